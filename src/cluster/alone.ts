@@ -6,10 +6,13 @@ const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
 /** The cluster port of a node without a cluster. */
 export const alone: Cluster = {
   alone: true,
+  id: '',
   ready: true,
   draining: false,
   isMember: () => false,
   isDraining: () => false,
+  replacementRisk: () => undefined,
+  awaitsEvicted: () => false,
   onDrain() {},
   setBroker() {},
   whenReady: (then) => then(),

@@ -20,6 +20,7 @@ import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Channels } from './channels.ts'
 import { Drain, type DrainProgress } from './drain.ts'
+import { Leases } from './failover/leases.ts'
 import { convertClusterState } from './format-4.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
@@ -67,6 +68,7 @@ const confirmMs = 5000
  */
 export class ClusterNode implements Cluster {
   readonly alone = false
+  readonly id: string
   readonly node: NodeId
   /** Increases with each start. */
   readonly incarnation: number
@@ -78,6 +80,7 @@ export class ClusterNode implements Cluster {
   readonly nodes: KnownNodes
   readonly handover: Handover
   readonly requests: NodeRequests
+  readonly leases: Leases
   broker!: BrokerSide
   retained!: RetainedReplication
   readonly #options: ClusterOptions
@@ -102,6 +105,7 @@ export class ClusterNode implements Cluster {
     const { node, host, store, recovered, settings = defaultClusterSettings } = options
     this.#options = options
     this.#settings = settings
+    this.id = options.clusterId
     this.node = node
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
@@ -143,6 +147,7 @@ export class ClusterNode implements Cluster {
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
     const { links, membership, nodes, persistedTables } = this
+    this.leases = new Leases({ clock, peers: links, membership, nodes, replica: store.replica })
     const joins = options.join.length > 0
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, joins })
     this.#listen()
@@ -263,7 +268,7 @@ export class ClusterNode implements Cluster {
       tombstoneSeconds: this.#settings.tombstoneSeconds,
     })
     this.#modules.push(this.membership, this.gossip, this.forwarding, this.retained, this.handover, this.requests)
-    this.#modules.push(this.#channels)
+    this.#modules.push(this.leases, this.#channels)
   }
 
   readonly channel: OpenChannel = (kind, listener) => this.#channels.open(kind, listener)
@@ -274,6 +279,14 @@ export class ClusterNode implements Cluster {
 
   isDraining(node: NodeId): boolean {
     return this.nodes.isDraining(node)
+  }
+
+  replacementRisk(): string | undefined {
+    return this.leases.risk()
+  }
+
+  awaitsEvicted(): boolean {
+    return this.leases.awaitsEvicted
   }
 
   onDrain(state: Drainable): void {
@@ -407,7 +420,10 @@ export class ClusterNode implements Cluster {
   }
 
   #listen(): void {
-    this.links.onRefused((node) => this.membership.refused(node))
+    this.links.onRefused((node) => {
+      this.membership.refused(node)
+      this.leases.refused(node)
+    })
     this.membership.on({
       discovered: (node, address) => this.links.connect(node, address),
       alive: (node) => this.forwarding.setAlive(node, true),
@@ -466,6 +482,7 @@ export class ClusterNode implements Cluster {
 
   #tick(): void {
     this.nodes.tick()
+    this.leases.tick()
     this.#addresses.tick()
     this.#missedMoves.tick()
     this.handover.tick()

@@ -39,6 +39,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   onReadable = (): void => {}
   /** Whether batches wait for an answer. Before a move, they get some seconds for it. */
   isBusy = (): boolean => false
+  mayRun = (): boolean => false
   interrupt = (): void => {}
   readonly #stream: BufferStream | MessageStream
   readonly #log: MessageLog

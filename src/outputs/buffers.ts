@@ -8,6 +8,9 @@ import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
 
+/** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
+const closeAfterMs = 2000
+
 export interface BufferListener {
   /** The output must run on this node now. */
   start(buffer: OutputBuffer): void
@@ -18,15 +21,23 @@ export interface BufferListener {
 /**
  * Decides which outputs run on this node: those whose buffer or stream is here.
  *
+ * None runs while this node may have been replaced. That is checked before each step, because a process can be paused between two ticks.
+ *
  * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
  */
 export class OutputBuffers {
+  /** Why the outputs of this node are stopped. */
+  stoppedBy: string | undefined = undefined
   readonly #broker: Broker
   readonly #destinations: Destinations
   readonly #listener: BufferListener
   /** By name. */
   readonly #running = new Map<string, OutputBuffer>()
   #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
+  /** The first tick of the current risk of a replacement. */
+  #riskSinceMs: number | undefined = undefined
+  /** An output has left out a step because of a risk, and must be woken. */
+  #isAwaited = false
 
   constructor(broker: Broker, listener: BufferListener) {
     this.#broker = broker
@@ -81,17 +92,49 @@ export class OutputBuffers {
   }
 
   #tick(): void {
-    if (!this.#broker.parts.cluster.ready) return
+    const { cluster } = this.#broker.parts
+    if (!cluster.ready) return
+    const isSafe = this.#checkRisk()
     for (const name of this.#definitions.keys()) {
       const hosted = this.#hostedOf(name)
       const running = this.#running.get(name)
       const isFinishing = hosted?.state.isRetired === true && hasUnsent(hosted, name)
       this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
-      const isDue = hosted !== undefined && this.#isTurnOf(hosted, name)
-      if (running === undefined && isDue && !hosted.isMoving) this.#start(new OutputBuffer(name, hosted))
-      else if (running !== undefined && !isDue) this.#stop(running)
+      const isDue = hosted !== undefined && this.#isTurnOf(hosted, name) && this.stoppedBy === undefined
+      if (running !== undefined && !isDue) this.#stop(running)
+      else if (running === undefined && isDue && isSafe && !hosted.isMoving && !cluster.awaitsEvicted())
+        this.#start(new OutputBuffer(name, hosted))
     }
     if (this.#destinations.buffers.length > 0) for (const buffer of this.removed()) this.#closeRemoved(buffer)
+  }
+
+  #risk(): string | undefined {
+    const { cluster, store } = this.#broker.parts
+    return cluster.replacementRisk() ?? store.replica?.replacementRisk
+  }
+
+  /** True: there is none. */
+  #checkRisk(): boolean {
+    const { clock, log } = this.#broker.parts.host
+    const hasOutputs = [...this.#definitions.keys()].some((name) => this.#hostedOf(name) !== undefined)
+    const risk = hasOutputs ? this.#risk() : undefined
+    if (risk !== undefined) {
+      if (clock.now() - (this.#riskSinceMs ??= clock.now()) < closeAfterMs) return false
+      if (this.stoppedBy !== risk) log.warn({ why: risk }, 'the outputs and bridges of this node are stopped')
+      this.stoppedBy = risk
+      return false
+    }
+    if (this.stoppedBy !== undefined) log.info({}, 'the outputs and bridges of this node continue')
+    this.stoppedBy = this.#riskSinceMs = undefined
+    if (this.#isAwaited) for (const buffer of this.#running.values()) buffer.onReadable()
+    this.#isAwaited = false
+    return true
+  }
+
+  readonly #mayRun = (): boolean => {
+    if (this.#risk() === undefined) return true
+    this.#isAwaited = true
+    return false
   }
 
   #isTurnOf({ destination, state }: HostedDestination, name: string): boolean {
@@ -120,6 +163,7 @@ export class OutputBuffers {
   #start(buffer: OutputBuffer): void {
     const { outputs } = buffer.hosted.destination
     this.#running.set(buffer.name, buffer)
+    buffer.mayRun = this.#mayRun
     buffer.interrupt = () => this.#stop(buffer)
     outputs.readers.add(buffer)
     // The row tells moves and retention that the stream has this output.

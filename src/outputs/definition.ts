@@ -1,6 +1,6 @@
 import type { Broker } from '../broker/broker.ts'
 import type { Host } from '../host.ts'
-import type { Message } from '../mqtt/message.ts'
+import type { OutputBuffer } from './buffer.ts'
 import type { Expression } from './expression.ts'
 import type { Sink } from './sink.ts'
 
@@ -24,8 +24,8 @@ export interface SinkContext {
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: Broker | undefined
-  /** The identity of the output's stream, and `OutputBuffer.add`. Undefined for a preview. */
-  readonly buffer?: { readonly id: string; add(message: Message): boolean } | undefined
+  /** Undefined for a preview. */
+  readonly buffer?: Pick<OutputBuffer, 'progress' | 'add' | 'mayRun'> | undefined
 }
 
 export type CreateSink = (context: SinkContext) => Sink

@@ -3,6 +3,7 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { OutputBuffer } from './buffer.ts'
+import type { OutputBuffers } from './buffers.ts'
 import type { HostedOutput, OutputStats } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
 import { OutputReader, type Target } from './reader.ts'
@@ -16,14 +17,14 @@ export class LocalOutput implements HostedOutput {
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
   readonly #broker: Broker
   readonly #host: Host
-  readonly #delete: () => void
+  readonly #buffers: OutputBuffers
 
-  constructor(buffer: OutputBuffer, definition: LoadedOutput | undefined, broker: Broker, remove: () => void) {
+  constructor(buffer: OutputBuffer, definition: LoadedOutput | undefined, broker: Broker, buffers: OutputBuffers) {
     this.buffer = buffer
     this.#definition = definition
     this.#broker = broker
     this.#host = hostOf(broker.parts.host, buffer.name)
-    this.#delete = remove
+    this.#buffers = buffers
   }
 
   get isRunning(): boolean {
@@ -94,7 +95,7 @@ export class LocalOutput implements HostedOutput {
   }
 
   delete(): void {
-    this.#delete()
+    this.#buffers.delete(this.buffer.name)
   }
 
   stats(): OutputStats {
@@ -103,10 +104,12 @@ export class LocalOutput implements HostedOutput {
     const { reader, target } = this.#running ?? {}
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
+    const state = this.#state()
+    const problem = failure?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
-      ...{ name, kind, to, filters, stream, state: this.#state(), offset: progress.offset, ...lag },
-      ...{ problem: failure?.why, warning: target?.sink.warning, failingMs },
+      ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },
+      ...{ problem, warning: target?.sink.warning, failingMs },
       ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,
     }
@@ -115,6 +118,7 @@ export class LocalOutput implements HostedOutput {
   #state(): OutputStats['state'] {
     if (this.#definition === undefined) return 'removed'
     if (this.buffer.isPaused) return 'paused'
+    if (this.#buffers.stoppedBy !== undefined) return 'blocked'
     const reader = this.#running?.reader
     const failure = reader?.attempts.failure
     if (failure !== undefined) return failure.type === 'blocked' ? 'blocked' : 'retrying'
@@ -127,7 +131,7 @@ export class LocalOutput implements HostedOutput {
 
   #newTarget(): Target {
     const { createSink, when, batch } = this.#definition!
-    const buffer = { id: this.buffer.progress.stream, add: (message: Message) => this.buffer.add(message) }
+    const { buffer } = this
     return { sink: createSink({ host: this.#host, broker: this.#broker, buffer }), when, batch }
   }
 }

@@ -63,8 +63,8 @@ export class Outputs implements OutputControl {
 
   #outputOf(buffer: OutputBuffer): LocalOutput {
     const { name } = buffer
-    const remove = (): void => void this.#buffers.delete(name)
-    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(name), this.#broker, remove)
+    const buffers = this.#buffers
+    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(name), this.#broker, buffers)
     this.#outputs.set(name, output)
     if (!output.isRunning) output.buffer = buffer
     return output

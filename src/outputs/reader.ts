@@ -137,7 +137,7 @@ export class OutputReader {
   #run(): void {
     const target = this.#target
     if (this.#change !== undefined) return this.#sent.length === 0 ? this.#applyChange() : undefined
-    if (target === undefined || this.#delay.isRunning || this.#syncs > 0) return
+    if (target === undefined || this.#delay.isRunning || this.#syncs > 0 || !this.#source.mayRun()) return
     if (this.#link === 'closed') this.#open(target.sink)
     if (this.#link !== 'open') return
     const draft = (this.#draft ??= this.#newDraft(target))

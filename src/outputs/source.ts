@@ -20,6 +20,8 @@ export interface OutputSource {
   readonly progress: OutputProgress
   /** Messages before this offset are durable. */
   readonly end: number
+  /** False: another node may have taken over, so nothing may be sent. The reader is woken when that changes. */
+  mayRun(): boolean
   /**
    * The first durable message from an offset on.
    * @param blocks waits for the disk; otherwise undefined may mean that it is being read, and the reader is woken then

@@ -82,7 +82,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
         'the replica is converted to a new format, which older releases cannot open',
       )
     if (restores) {
-      const restored = { copy: yield* restore(options, copy), isIdentical: true }
+      const restored = { copy: yield* restore(options, copy), isIdentical: true, wasInUse: found!.leaseLeftMs > 0 }
       const history = begin(owner, historyOf(found!.folder, copy.history), logEndOf(copy.files))
       folder.acknowledge(copy.synced)
       return new Replicator(options, new WatchedDisk(folder.disk), { ...owner, history }, restored)

@@ -60,6 +60,8 @@ interface ClaimedCopy {
   readonly copy: Copy
   /** It has exactly the files of the disk. */
   readonly isIdentical: boolean
+  /** It was taken from a process whose lease had not ended. */
+  readonly wasInUse?: boolean
 }
 
 interface CopyWriter extends CopyOwner {
@@ -98,6 +100,13 @@ export class Replicator implements StoreReplica {
   /** The last one that this process has had. */
   #epoch: number | undefined = undefined
   #leaseMs: number = leaseMs.starting
+  /** The lease in the database lasts at least until this time. */
+  #leaseEndMs = -Infinity
+  /** Until this time, the previous holder of the copy may not have noticed that it is replaced. */
+  readonly #soleFromMs: number
+  #tickedMs = Infinity
+  /** This process was paused for the length of a lease, and the database has not confirmed a commit since. */
+  #wasPaused = false
   #copied: Lsn = 0
   /** Acknowledgements do not wait for the database. */
   #isLagging = true
@@ -133,6 +142,7 @@ export class Replicator implements StoreReplica {
     this.#owner = owner
     this.#snapshots = new Snapshots(disk)
     this.#history = history
+    this.#soleFromMs = claimed?.wasInUse ? context.host.clock.now() + leaseMs.serving : -Infinity
     if (claimed === undefined) return
     this.#continue(claimed.copy, claimed.isIdentical)
     this.#isLagging = !claimed.copy.isCurrent
@@ -148,6 +158,19 @@ export class Replicator implements StoreReplica {
 
   get behind(): boolean {
     return !this.#isUnreachable && this.#store.log.written - this.copied > behindBytes
+  }
+
+  get mayFailOver(): boolean {
+    return this.#owner.failsOver && this.#context.host.clock.now() >= this.#leaseEndMs
+  }
+
+  get replacementRisk(): string | undefined {
+    const nowMs = this.#context.host.clock.now()
+    if (this.#isFenced) return 'another process has taken over the replica'
+    if (nowMs < this.#soleFromMs) return 'the process that this one replaces may still run'
+    const isUnchecked = this.#wasPaused || nowMs - this.#tickedMs > leaseMs.serving
+    if (!isUnchecked || nowMs < this.#leaseEndMs || this.#isUnreachable) return undefined
+    return 'this process was paused, and the replica has not answered since'
   }
 
   get isBusy(): boolean {
@@ -260,11 +283,15 @@ export class Replicator implements StoreReplica {
     const { holder } = this.#owner
     const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.#leaseMs, ...change }
     const startMs = host.clock.now()
+    // A commit can shorten the lease, also if its answer is lost.
+    this.#leaseEndMs = Math.min(this.#leaseEndMs, startMs + commit.leaseMs)
     if (!(yield* this.#ask<boolean>((done) => database.commit(commit, done)))) {
       this.#position = undefined
       this.#isDue = true
       return false
     }
+    this.#leaseEndMs = startMs + commit.leaseMs
+    this.#wasPaused &&= host.clock.now() >= this.#leaseEndMs
     this.#snapshots.committed(change.chunk, host.clock.now() - startMs)
     this.#counts.commits++
     this.#counts.commitSeconds += (host.clock.now() - startMs) / 1000
@@ -367,6 +394,9 @@ export class Replicator implements StoreReplica {
 
   #tick(): void {
     const { settings, host, node } = this.#context
+    const nowMs = host.clock.now()
+    this.#wasPaused ||= nowMs - this.#tickedMs > leaseMs.serving
+    this.#tickedMs = nowMs
     this.#wake()
     this.#releaseLog()
     this.#recordAcknowledged()

@@ -13,6 +13,8 @@ export const ChannelKind = {
   collections: 8,
   creation: 9,
   keptMessages: 10,
+  outputStates: 15,
+  outputShares: 16,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

@@ -133,6 +133,8 @@ export interface Drainable {
 export interface Cluster {
   /** The node has no cluster, so the other members need not be called. */
   readonly alone: boolean
+  /** Random, and the same on all nodes. Empty without a cluster. */
+  readonly id: string
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
   readonly ready: boolean
   /** Calls `then` when `ready` becomes true, or at once. */
@@ -143,6 +145,10 @@ export interface Cluster {
   isMember(node: string): boolean
   /** Whether another node is being drained. That includes the stand-in of a failed node. */
   isDraining(node: string): boolean
+  /** Why another node may be running the outputs of this one. Call it regularly while there are any, which renews the leases. */
+  replacementRisk(): string | undefined
+  /** Whether a node that was evicted a moment ago may still be running its outputs. */
+  awaitsEvicted(): boolean
   onDrain(state: Drainable): void
   setBroker(broker: BrokerSide): void
   /** Call it before `restore`. */

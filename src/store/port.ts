@@ -147,6 +147,10 @@ export interface StoreReplica {
   /** The copy is not reachable, and new messages must be refused. */
   readonly refuses: boolean
   readonly behind: boolean
+  /** The lease in the database may have ended, so another node of the cluster can take the copy over. */
+  readonly mayFailOver: boolean
+  /** Why another process may be running from the same copy. An outage of the database alone is no reason. */
+  readonly replacementRisk: string | undefined
   /** It cannot send a batch now. It calls `log.resume` when it can, or after a fraction of a second. */
   readonly isBusy: boolean
   start(store: {

@@ -154,6 +154,10 @@ class ModelSource implements OutputSource {
     return this.letters.length + rejections.length > this.maxLetters
   }
 
+  mayRun(): boolean {
+    return true
+  }
+
   whenDurable(then: () => void): void {
     const [crashes, state] = [this.#crashes, this.states.at(-1)!]
     this.#world.later(() => {

@@ -73,6 +73,8 @@ export class Failover {
   constructor(parts: FailoverParts) {
     const { clock } = parts.host
     this.#parts = parts
+    // A stand-in that runs needs leases itself, and its link has replaced that of the failed node.
+    parts.cluster.leases.isReplacing = (node) => this.standIns.has(node) && !this.standIns.get(node)!.cluster
     this.#unseenMs = clock.now() + startMs
     this.#stopTicking = clock.every(tickMs, () => this.#tick())
     this.#tick()
@@ -141,6 +143,7 @@ export class Failover {
         node !== cluster.node &&
         (cluster.membership.state(node) ?? 'dead') === 'dead' &&
         !this.standIns.has(node) &&
+        !cluster.leases.isGrantedTo(node) &&
         nowMs >= (this.#earliestMs.get(node) ?? this.#unseenMs),
     )
   }

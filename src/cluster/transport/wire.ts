@@ -56,6 +56,9 @@ export const FrameType = {
   answer: 0x61,
   // queues and other features of the broker
   channel: 0x70,
+  // leases for outputs
+  leaseRequest: 0xb0,
+  leaseGrant: 0xb1,
 } as const
 
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]

@@ -50,14 +50,18 @@ export class Bridge implements Sink {
 
   constructor(settings: BridgeSettings, context: SinkContext, dial: DialUrl) {
     // The identity of the buffer is random, and stays the same over restarts and moves to other nodes.
-    const id = Buffer.from(fingerprint(`${settings.name}/${context.buffer?.id}`), 'base64url').toString('hex', 0, 6)
+    const id = Buffer.from(fingerprint(`${settings.name}/${context.buffer?.progress.stream}`), 'base64url').toString(
+      'hex',
+      0,
+      6,
+    )
     this.#settings = settings
     this.#context = context
     this.#host = context.host
     this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
     this.#mark = new LoopMark(id)
-    this.#connector = new BridgeConnector(settings, this.#clientId, dial, context.host.clock)
-    this.#outgoing = new BridgeOutgoing(settings, context.host)
+    this.#connector = new BridgeConnector(settings, this.#clientId, whileSafe(dial, context), context.host.clock)
+    this.#outgoing = new BridgeOutgoing(settings, context)
     this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => this.#outgoing.add(batch, end))
   }
 
@@ -131,7 +135,7 @@ export class Bridge implements Sink {
     this.#outgoing.attach(accepted)
     this.#connection = {
       link,
-      incoming: new BridgeIncoming(accepted, settings, this.#mark, this.#host, this.#broker),
+      incoming: new BridgeIncoming(accepted, settings, this.#mark, this.#context),
       subscriptions: new BridgeSubscriptions(accepted, settings, filters, log),
       sinceMs: clock.now(),
       // A retained message of the remote broker must not replace a newer one that still waits in the buffer.
@@ -171,4 +175,18 @@ export class Bridge implements Sink {
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, payload, 0, 1, properties)
     if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
   }
+}
+
+/** A CONNECT takes the remote session from whoever has it, and the process may have been paused since the attempt began. */
+function whileSafe(dial: DialUrl, { buffer }: SinkContext): DialUrl {
+  return (url, opened, failed) =>
+    dial(
+      url,
+      (stream) => {
+        if (buffer!.mayRun()) return opened(stream)
+        failed(new Error('another node may have taken over the bridge'))
+        return { data() {}, closed() {} }
+      },
+      failed,
+    )
 }

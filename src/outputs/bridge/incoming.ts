@@ -9,6 +9,7 @@ import { senderNote } from '../../mqtt/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
 import type { Table } from '../../store/tables/table.ts'
+import type { SinkContext } from '../definition.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, First } from './link.ts'
 import type { LoopMark } from './loop-mark.ts'
@@ -35,6 +36,7 @@ export class BridgeIncoming {
   readonly #mark: LoopMark
   readonly #host: Host
   readonly #broker: Broker
+  readonly #mayRun: () => boolean
   readonly #packetIds: Table<number>
   /** Stands for a session, which a slow subscriber can pause. */
   readonly #publisher: object
@@ -56,12 +58,15 @@ export class BridgeIncoming {
   #whenAcknowledged: (() => void) | undefined = undefined
   #replay: { readonly untilMs: number; readonly topics: Set<string> } | undefined = undefined
 
-  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, mark: LoopMark, host: Host, broker: Broker) {
+  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, mark: LoopMark, context: SinkContext) {
+    const { host } = context
+    const broker = context.broker!
     this.#link = link
     this.#settings = settings
     this.#mark = mark
     this.#host = host
     this.#broker = broker
+    this.#mayRun = context.buffer!.mayRun
     this.#packetIds = bridgeTables(broker.parts.store).packetIds
     const release = (): void => void (--this.#holds === 0 && host.clock.endOfTurn(() => this.resume()))
     const clientId = `$bridge/${settings.name}`
@@ -119,6 +124,7 @@ export class BridgeIncoming {
 
   /** False: the packet must wait. */
   #take(chunk: Uint8Array, start: number, body: number, end: number): boolean {
+    if (!this.#mayRun()) return false
     const first = chunk[start]!
     const reader = this.#reader.over(chunk, body, end)
     if (first === First.pubrel) {

@@ -1,5 +1,6 @@
 import type { Host } from '../../host.ts'
 import { Reason, reasonName } from '../../mqtt/reason.ts'
+import type { SinkContext } from '../definition.ts'
 import type { Position } from '../sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
@@ -39,6 +40,7 @@ export class BridgeOutgoing {
   warning: string | undefined = undefined
   readonly #settings: BridgeSettings
   readonly #host: Host
+  readonly #context: SinkContext
   readonly #packetIds = new RemotePacketIds()
   #flight: InFlightMessages | undefined = undefined
   #batches: BridgeBatch[] = []
@@ -74,9 +76,10 @@ export class BridgeOutgoing {
   #tokensMs = 0
   #isScheduled = false
 
-  constructor(settings: BridgeSettings, host: Host) {
+  constructor(settings: BridgeSettings, context: SinkContext) {
     this.#settings = settings
-    this.#host = host
+    this.#host = context.host
+    this.#context = context
   }
 
   get isIdle(): boolean {
@@ -164,7 +167,7 @@ export class BridgeOutgoing {
   #send(): void {
     const flight = this.#flight
     const nowMs = this.#host.clock.now()
-    if (flight === undefined || this.#probe !== undefined) return
+    if (flight === undefined || this.#probe !== undefined || !this.#context.buffer!.mayRun()) return
     if (this.#resumeMs !== undefined) {
       if (flight.count > 0 || nowMs < this.#resumeMs) return
       this.#resumeMs = undefined

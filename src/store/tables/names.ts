@@ -54,6 +54,8 @@ export const tableNumbers = {
   'early-messages': 114,
   /** How far each output has read its buffer or stream. */
   'output-positions': 50,
+  /** What outputs and bridges keep besides their position. Each node of a cluster has a copy. */
+  'output-states': 115,
   /** The last message that each output to a topic has published. */
   republished: 59,
   /** The clients that are connected, for presence events after a crash. */

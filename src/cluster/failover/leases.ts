@@ -1,0 +1,183 @@
+import type { Clock } from '../../host.ts'
+import { leaseMs } from '../../replica/replicator.ts'
+import type { StoreReplica } from '../../store/port.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import type { KnownNodes } from '../known-nodes.ts'
+import type { Membership } from '../membership/membership.ts'
+import type { ClusterModule, NodeId, Peers } from '../transport/peers.ts'
+import { FrameType } from '../transport/wire.ts'
+
+/** A node runs its outputs for this time without a majority. Its successor waits as long. */
+const majorityMs = 10_000
+const renewMs = 500
+/** After a longer time between two ticks, what this node knows of the others is outdated. */
+const pauseMs = 1000
+/** The first wire version with leases. */
+const leaseVersion = 3
+
+interface LeaseParts {
+  readonly clock: Clock
+  readonly peers: Peers
+  readonly membership: Membership
+  readonly nodes: KnownNodes
+  readonly replica: StoreReplica | undefined
+}
+
+/** Times are those of this node's monotonic clock. */
+interface PeerLease {
+  /** When this node sent the last request that the peer has granted. */
+  heldSinceMs: number
+  /** When this node last granted a request of the peer. */
+  grantedMs: number
+  /** When the peer last counted as alive. */
+  aliveMs: number
+  /** When its process was seen to end. Undefined: it may run. */
+  endedMs: number | undefined
+  wasLinked: boolean
+}
+
+/**
+ * Tells whether another node may have taken over the outputs of this one. A node with outputs asks the others for a lease twice a second.
+ *
+ *   replaced by   is ruled out by                                              the successor waits for
+ *   a failover    the lease in the database, or leases of all nodes (3 s)      the end of both
+ *   an eviction   leases of a majority of the nodes that may run (10 s)        10 s from the death of the node
+ *
+ * A lease counts from its request, so an answer that has waited during a pause extends nothing.
+ */
+export class Leases implements ClusterModule {
+  readonly family = 0xb0
+  /** Whether this node is taking over another one. */
+  isReplacing = (_node: NodeId): boolean => false
+  readonly #parts: LeaseParts
+  readonly #leases = new Map<NodeId, PeerLease>()
+  readonly #startMs: number
+  /** Since when leases of a majority, and of all nodes, are held. */
+  #majoritySinceMs = -Infinity
+  #allSinceMs = -Infinity
+  #isNeeded = false
+  #requestedMs = -Infinity
+  #tickedMs: number
+  #resumedMs = -Infinity
+
+  constructor(parts: LeaseParts) {
+    this.#parts = parts
+    this.#startMs = this.#tickedMs = parts.clock.now()
+  }
+
+  /** See `Cluster.replacementRisk`. */
+  risk(): string | undefined {
+    const { clock, membership, replica } = this.#parts
+    const nowMs = clock.now()
+    this.#isNeeded = true
+    if (membership.evicted) return 'this node was evicted from the cluster; restart it'
+    if (replica?.mayFailOver === true && nowMs >= this.#allSinceMs + leaseMs.serving)
+      return 'this node reaches neither the replica nor all other nodes, so one of them may take it over'
+    if (nowMs < this.#majoritySinceMs + majorityMs) return undefined
+    return 'this node reaches no majority of the cluster, which may evict it; restore the links, or evict the nodes that are lost'
+  }
+
+  /** See `Cluster.awaitsEvicted`. */
+  get awaitsEvicted(): boolean {
+    const { clock, membership, nodes } = this.#parts
+    const members = new Set(nodes.all())
+    return [...this.#leases].some(
+      ([node, { aliveMs, endedMs }]) =>
+        !members.has(node) &&
+        membership.state(node) !== 'left' &&
+        endedMs === undefined &&
+        clock.now() < aliveMs + majorityMs,
+    )
+  }
+
+  /** Whether the node may rely on this one not to take it over. */
+  isGrantedTo(node: NodeId): boolean {
+    return this.#parts.clock.now() < (this.#leases.get(node)?.grantedMs ?? this.#startMs) + leaseMs.serving
+  }
+
+  /** No process listens at the address of the node. After a link, that may also be the answer of a firewall. */
+  refused(node: NodeId): void {
+    const lease = this.#of(node)
+    if (!lease.wasLinked) lease.endedMs ??= this.#parts.clock.now()
+  }
+
+  linked(node: NodeId): void {
+    Object.assign(this.#of(node), { wasLinked: true, endedMs: undefined })
+    this.#requestedMs = -Infinity
+  }
+
+  /** A partition makes a node suspect before its link ends. The end of its process closes the link first. */
+  unlinked(node: NodeId): void {
+    const { clock, membership } = this.#parts
+    if (membership.state(node) === 'alive' && this.#isCurrent()) this.#of(node).endedMs = clock.now()
+  }
+
+  frame(from: NodeId, type: number, reader: RecordReader): void {
+    const { clock, membership } = this.#parts
+    if (type === FrameType.leaseGrant) {
+      this.#of(from).heldSinceMs = reader.f64()
+      this.#count()
+    } else if (type === FrameType.leaseRequest && !membership.isEvicted(from) && !this.isReplacing(from)) {
+      this.#of(from).grantedMs = clock.now()
+      this.#send(from, FrameType.leaseGrant, reader.f64())
+    }
+  }
+
+  tick(): void {
+    const { clock, membership, nodes } = this.#parts
+    const nowMs = clock.now()
+    if (nowMs - this.#tickedMs > pauseMs) this.#resumedMs = nowMs
+    this.#tickedMs = nowMs
+    for (const node of nodes.all()) {
+      const lease = this.#of(node)
+      if (!membership.isAlive(node)) continue
+      lease.aliveMs = nowMs
+      // Only the link has ended: other nodes still reach it.
+      if (nowMs - (lease.endedMs ?? nowMs) > majorityMs && membership.state(node) === 'alive') lease.endedMs = undefined
+    }
+    if (this.#isNeeded && nowMs - this.#requestedMs >= renewMs) this.#request(nowMs)
+    this.#count()
+  }
+
+  #request(nowMs: number): void {
+    const { peers, membership } = this.#parts
+    this.#isNeeded = false
+    this.#requestedMs = nowMs
+    for (const node of peers.linked())
+      if (peers.version(node) >= leaseVersion) this.#send(node, FrameType.leaseRequest, nowMs)
+      // An earlier release answers only the probes of the membership.
+      else if (membership.state(node) === 'alive' && this.#isCurrent()) this.#of(node).heldSinceMs = nowMs
+  }
+
+  #count(): void {
+    const others = [...this.#parts.nodes.all()].map((node) => this.#of(node))
+    const newest = others.filter(({ endedMs }) => endedMs === undefined).map(({ heldSinceMs }) => heldSinceMs)
+    // This node is a part of the majority.
+    const needed = Math.ceil(newest.length / 2)
+    this.#majoritySinceMs = needed === 0 ? Infinity : newest.sort((a, b) => b - a || 0)[needed - 1]!
+    this.#allSinceMs = others.reduce((oldest, { heldSinceMs }) => Math.min(oldest, heldSinceMs), Infinity)
+  }
+
+  /** False during the first moments after a pause of this process. */
+  #isCurrent(): boolean {
+    const nowMs = this.#parts.clock.now()
+    return nowMs - this.#tickedMs <= pauseMs && nowMs - this.#resumedMs > pauseMs
+  }
+
+  #of(node: NodeId): PeerLease {
+    let lease = this.#leases.get(node)
+    if (lease === undefined) {
+      const times = { heldSinceMs: -Infinity, grantedMs: this.#startMs, aliveMs: this.#startMs, endedMs: undefined }
+      this.#leases.set(node, (lease = { ...times, wasLinked: false }))
+    }
+    return lease
+  }
+
+  #send(to: NodeId, type: FrameType, requestedMs: number): void {
+    const { peers } = this.#parts
+    const writer = peers.begin(to, type)
+    if (writer === undefined) return
+    writer.f64(requestedMs)
+    peers.end()
+  }
+}
