@@ -13,6 +13,7 @@ class MessageOrigin {
   origin: string | undefined = undefined
   serial = 0
   sender: string | undefined = undefined
+  owner: string | undefined = undefined
 }
 
 /**
@@ -31,7 +32,7 @@ export class Message {
   frameVersion = 0
   /** Whether the store keeps the message for persistent sessions. */
   persistent = false
-  /** Fields that only a cluster or an output needs. One more field in each message would make a single broker 1 % slower. */
+  /** Fields that only a cluster, an output or a retained message needs. One more field in each message would make a single broker 1 % slower. */
   #clusterData: MessageOrigin | undefined = undefined
   #isOwnCopy = false
 
@@ -108,6 +109,15 @@ export class Message {
 
   set sender(sender: string | undefined) {
     if (sender !== this.sender) (this.#clusterData ??= new MessageOrigin()).sender = sender
+  }
+
+  /** Whose share it uses as a retained message: a result of `ownerOf`. Undefined: that of anonymous clients. */
+  get owner(): string | undefined {
+    return this.#clusterData?.owner
+  }
+
+  set owner(owner: string | undefined) {
+    if (owner !== this.owner) (this.#clusterData ??= new MessageOrigin()).owner = owner
   }
 
   get payloadLength(): number {

@@ -5,7 +5,8 @@ import type { TopicFilter } from '../mqtt/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
 import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
-import { ownerOf, type Quota, type Quotas } from '../store/quotas.ts'
+import { anonymous, type Quota, type Quotas } from '../store/quotas.ts'
+import { defaultOwner, publishingOwner, relayedOwner } from './owners.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
@@ -75,6 +76,7 @@ export class RetainedStore {
   readonly #sysVolume: RetainedVolume = { ...empty }
   readonly #setTimes = new SetTimes()
   #quotas: { readonly messages: Quota; readonly bytes: Quota } | undefined = undefined
+  #verifiesUsers = (): boolean => false
   #bytes = 0
   #lastSerial = 0
 
@@ -85,6 +87,7 @@ export class RetainedStore {
 
   /** Gives each owner a share of the limits. Call it before the first message. */
   share(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }): void {
+    this.#verifiesUsers = () => quotas.verifiesUsers()
     this.#quotas = {
       messages: quotas.create('limits.retainedMessages', () => limits.retainedMessages),
       bytes: quotas.create('limits.retainedBytes', () => limits.retainedBytes),
@@ -189,17 +192,20 @@ export class RetainedStore {
   /**
    * Replaces the topic's message; an empty message clears the topic. Returns false, without a change, when a limit
    * would be exceeded. A message that is not larger than the previous one is always accepted, even if a limit was
-   * lowered.
+   * lowered. Sets `Message.owner`, for the store and the other nodes.
    * @param quota limits of the tenant
    */
   set(message: Message, quota?: RetainedLimits): boolean {
     if (message.payloadLength === 0) return this.clear(message.topic, message.stamp)
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
-    const owner = publishingOwner(message)
+    const owner = this.#limitedOwner(message)
     const refusal = this.#refusal(packed, kept, quota, owner)
-    if (refusal === undefined) this.#store(packed, kept, owner)
-    else if (!refusal.isQuota && owner !== undefined)
+    if (refusal === undefined) {
+      if (owner !== undefined && owner !== anonymous) message.owner = owner
+      packed.owner = message.owner
+      this.#store(packed, kept)
+    } else if (!refusal.isQuota && owner !== undefined)
       this.#quotas?.[refusal.limit === 'retainedBytes' ? 'bytes' : 'messages'].countRefusal(owner)
     return refusal === undefined
   }
@@ -210,8 +216,16 @@ export class RetainedStore {
       this.#packer.pack(message),
       this.#messages.find(message.topic.name),
       quota,
-      publishingOwner(message),
+      this.#limitedOwner(message),
     )
+  }
+
+  /**
+   * The owner whose share must have room. Undefined for messages of the operator, and for those of other nodes: their node has
+   * checked the share, and all nodes must keep the same messages.
+   */
+  #limitedOwner(message: Message): string | undefined {
+    return publishingOwner(message) ?? relayedOwner(message, this.#verifiesUsers)
   }
 
   #refusal(
@@ -241,14 +255,10 @@ export class RetainedStore {
     else this.#store(message, this.#messages.find(message.name))
   }
 
-  /**
-   * @param kept the topic's current message
-   * @param owner undefined: the message comes from the store, another node or the host program, so only its tenant is known
-   */
-  #store(message: PackedRetained, kept: PackedRetained | undefined, owner?: string): void {
+  /** @param kept the topic's current message */
+  #store(message: PackedRetained, kept: PackedRetained | undefined): void {
     const { name, stamp, expiresAtMs } = message
-    if (this.#quotas !== undefined && !isSysTopic(name))
-      message.owner = owner ?? kept?.owner ?? ownerOf(tenantNameOf(name), undefined)
+    message.owner = this.#quotas === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
     this.#charge(message)
     if (kept !== undefined) this.#release(kept)
     this.#count(name, kept === undefined ? 1 : 0, message.bytes - (kept?.bytes ?? 0))
@@ -463,15 +473,6 @@ export class RetainedStore {
     if (volume.messages === 0) this.#volumes.delete(tenantPrefix)
     else this.#volumes.set(tenantPrefix, volume)
   }
-}
-
-/** The owner of the session that has published a message. */
-function publishingOwner({ publisher }: Message): string | undefined {
-  return (publisher as { readonly owner?: string } | undefined)?.owner
-}
-
-function tenantNameOf(topicName: string): string | undefined {
-  return hiddenPrefixLength(topicName) === 0 ? undefined : topicName.split('/', 2)[1]
 }
 
 function tenantPrefixOf(topicName: string): string {

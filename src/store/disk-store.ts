@@ -365,7 +365,7 @@ export class DiskStore implements Store {
     this.#writer = this.log.begin(RecordType.message)
     this.#openMessage = this.log.next
     this.#recipients.reset()
-    writeBody(this.#writer, message, this.offsetMs)
+    writeBody(this.#writer, message, this.offsetMs, message.owner)
   }
 
   #recordQos2Held(publisher: number, packetId: number, durability: Durability): Lsn {

@@ -92,8 +92,6 @@ interface Row {
   readonly works: (user: User) => void
   /** Tenants cannot use it. */
   readonly noTenants?: true
-  /** The owner is not stored, so the first user gets a new share of the rest after a restart. */
-  readonly forgetsUsers?: true
 }
 
 function queuesWork(user: User): void {
@@ -112,7 +110,6 @@ function createsDestination(kind: string): Row['works'] {
 function retainedRow(limits: Partial<Limits>): Row {
   return {
     limits,
-    forgetsUsers: true,
     take: (user, count) => user.publish(`${user.name}/${count}`, kilobyte, { retain: true }),
     works: (user) => {
       expect(user.publish(user.name, 'important', { retain: true })).toBe(0)
@@ -311,7 +308,7 @@ describe.each([
         node.powerCycle('a')
         for (const user of [ann, bob]) user.restart()
         row.start?.(ann)
-        if (!row.forgetsUsers) fill(row, ann, count)
+        fill(row, ann, count)
       }
       row.works(bob)
     })

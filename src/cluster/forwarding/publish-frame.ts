@@ -13,7 +13,7 @@ import { WireError } from '../transport/wire.ts'
 // A `publish` frame:
 //
 //   flags u8 · more u8 · [position] · serial varint · topic · [expiry in ms varint] · [properties] · [stamp] · [publisher]
-//   · [count varint · groups] · payload · [origin · serial varint · [sender note]]
+//   · [count varint · groups] · payload · [origin · serial varint · [sender note, or empty · [owner]]]
 //
 //   position   QoS 1 and 2 only: stream varint, an index into the `streams` frame · seq varint · seq - resendFrom varint
 //   topic      a number that this link has assigned, or the next number and the name that it is assigned to, or 0 and the name.
@@ -124,10 +124,12 @@ export class PublishWriter {
     }
     writer.block(message.source, message.payloadStart, message.payloadEnd)
     const sender = this.#isEntry ? undefined : message.sender
-    if (origin === undefined && sender === undefined) return
+    const owner = this.#isEntry ? undefined : message.owner
+    if (origin === undefined && sender === undefined && owner === undefined) return
     writer.text(origin ?? this.#self!)
     writer.varint(serial)
-    if (sender !== undefined) writer.text(sender)
+    if (sender !== undefined || owner !== undefined) writer.text(sender ?? '')
+    if (owner !== undefined) writer.text(owner)
   }
 
   #topic(writer: RecordWriter, topic: Topic): void {
@@ -209,7 +211,8 @@ export class PublishReader implements PublishRecipients {
     const isOfSender = reader.left === 0
     this.message.origin = isOfSender ? this.origin : reader.text()
     this.message.serial = isOfSender ? serial : reader.varint()
-    if (reader.left > 0) this.message.sender = reader.text()
+    if (reader.left > 0) this.message.sender = reader.text() || undefined
+    if (reader.left > 0) this.message.owner = reader.text()
     this.message.stamp = stamp
   }
 

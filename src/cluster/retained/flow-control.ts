@@ -59,7 +59,7 @@ export class RetainedFlowControl {
     const { peers, clock } = this.#options
     const writer = peers.begin(this.#node, FrameType.retained)
     if (writer === undefined) return
-    writeBody(writer, message, -clock.now())
+    writeBody(writer, message, -clock.now(), message.owner)
     peers.end()
     this.#sentBytes += message.bytes
   }

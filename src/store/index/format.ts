@@ -102,7 +102,7 @@ export class FrameWriter {
   }
 
   retained(message: Message, offsetMs: number): void {
-    writeBody(this.#begin(IndexRecord.retained), message, offsetMs)
+    writeBody(this.#begin(IndexRecord.retained), message, offsetMs, message.owner)
     this.#end()
   }
 

@@ -12,7 +12,8 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 //   body        flags u8 · size that counts in limits varint · topic · [expiry f64] · [properties] · [publisher] · [stamp]
 //               · [origin] · payload
 //   stamp       ms varint · count varint · node         from format 2 on
-//   publisher   the client id if the message is retained · [NUL · sender note]          the note from format 6 on
+//   publisher   the client id if the message is retained · [NUL · 0x02 · owner] · [NUL · sender note]
+//               the note from format 6 on, the owner from format 7 on
 //   origin      node ('': this one) · serial varint                                                         from format 2 on
 //   recipients  blocks of 64: ( session: zigzag varint from the one before, from 0 at the start of a block · flags u8
 //               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [note] )…   the last two from format 5 on
@@ -27,13 +28,20 @@ const Recipient = { ids: 1, filter: 2, wide: 32, arrival: 64, note: 128 } as con
 const Trailer = { retains: 1, publisher: 2, blocks: 4 } as const
 const blockRecipients = 64
 
-/** Writes a message without its recipients. */
-export function writeBody(writer: RecordWriter, message: Message, offsetMs: number): void {
+/** No sender note begins with it. */
+const ownerMark = 2
+
+/**
+ * Writes a message without its recipients.
+ * @param owner `Message.owner`. Nodes of wire version 2 skip it in a `retained` frame, and would misread it in other frames.
+ */
+export function writeBody(writer: RecordWriter, message: Message, offsetMs: number, owner?: string): void {
   const { properties, expiresAtMs } = message
   const expires = expiresAtMs !== Infinity
   const { sender } = message
   const clientId = message.retain ? publisherOf(message) : undefined
-  const publisher = sender === undefined ? clientId : `${clientId ?? ''}\0${sender}`
+  const owned = owner === undefined ? clientId : `${clientId ?? ''}\0${String.fromCharCode(ownerMark)}${owner}`
+  const publisher = sender === undefined ? owned : `${owned ?? ''}\0${sender}`
   const stamp = message.retain ? message.stamp : undefined
   writer.u8(
     message.qos |
@@ -177,7 +185,8 @@ export class MessageReader {
   #propertiesEnd = 0
   #publisherStart = -1
   #publisherEnd = 0
-  /** The sender note is between `#publisherEnd` and this. */
+  /** The owner is between `#publisherEnd` and this, and the sender note between this and `#senderEnd`. */
+  #ownerEnd = 0
   #senderEnd = 0
   #stampAt = -1
   #originAt = -1
@@ -288,8 +297,8 @@ export class MessageReader {
   message(topics: TopicTable, offsetMs: number): Message {
     const message = this.#message(topics, offsetMs, undefined)
     if (this.#originAt >= 0) this.#readOrigin(message)
-    if (this.#senderEnd > this.#publisherEnd)
-      message.sender = this.#reader.buffer.toString('utf8', this.#publisherEnd + 1, this.#senderEnd)
+    if (this.#senderEnd > this.#ownerEnd)
+      message.sender = this.#reader.buffer.toString('utf8', this.#ownerEnd + 1, this.#senderEnd)
     return message.payloadLength < directWriteBytes ? message : message.keep()
   }
 
@@ -328,7 +337,9 @@ export class MessageReader {
     if (hasPublisher) writer.block(buffer, this.#publisherStart, this.#publisherEnd)
     const packed = packer.end(buffer, this.payloadStart, this.payloadEnd)
     const expiry = this.expiryStoreMs === Infinity ? undefined : this.expiryStoreMs
-    return new PackedRetained(name, packed, expiry, this.stamp())
+    const retained = new PackedRetained(name, packed, expiry, this.stamp())
+    retained.owner = this.#owner()
+    return retained
   }
 
   /** Copies the encoded body. */
@@ -355,7 +366,13 @@ export class MessageReader {
       publisher,
     )
     message.stamp = this.stamp()
+    message.owner = this.#owner()
     return message
+  }
+
+  #owner(): string | undefined {
+    if (this.#ownerEnd === this.#publisherEnd) return undefined
+    return this.#reader.buffer.toString('utf8', this.#publisherEnd + 2, this.#ownerEnd)
   }
 
   #findIn(block: number, session: number, seq: number): boolean {
@@ -405,8 +422,8 @@ export class MessageReader {
     this.#propertiesStart = flags & Body.properties ? this.#skipBlock() : -1
     this.#propertiesEnd = reader.at
     this.#publisherStart = flags & Body.publisher ? this.#skipBlock() : -1
-    this.#publisherEnd = this.#senderEnd = reader.at
-    if (this.#publisherStart >= 0) this.#findSender(bytes)
+    this.#publisherEnd = this.#ownerEnd = this.#senderEnd = reader.at
+    if (this.#publisherStart >= 0) this.#splitPublisher(bytes)
     this.#stampAt = flags & Body.stamp ? this.#skipStamp() : -1
     this.#originAt = flags & Body.origin ? this.#skipOrigin() : -1
     this.payloadStart = this.#skipBlock()
@@ -414,11 +431,14 @@ export class MessageReader {
     this.session = this.#inBlock = 0
   }
 
-  #findSender(bytes: Uint8Array): void {
+  #splitPublisher(bytes: Uint8Array): void {
     let at = this.#publisherStart
     while (at < this.#senderEnd && bytes[at] !== 0) at++
     this.#publisherEnd = at
     if (at === this.#publisherStart && at < this.#senderEnd) this.#publisherStart = -1
+    if (at + 1 < this.#senderEnd && bytes[at + 1] === ownerMark)
+      for (at++; at < this.#senderEnd && bytes[at] !== 0;) at++
+    this.#ownerEnd = at
   }
 
   #readOrigin(message: Message): void {

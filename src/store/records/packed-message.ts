@@ -1,6 +1,7 @@
 import { Message } from '../../mqtt/message.ts'
 import type { Stamp } from '../../mqtt/stamp.ts'
 import { type QoS, Topic } from '../../mqtt/topic.ts'
+import { anonymous } from '../quotas.ts'
 import { publisherOf } from './records.ts'
 import { RecordReader, RecordWriter } from './codec.ts'
 
@@ -121,7 +122,7 @@ export class MessagePacker {
     return packed
   }
 
-  unpack({ name, packed, expiresAtMs, stamp }: PackedRetained): Message {
+  unpack({ name, packed, expiresAtMs, stamp, owner }: PackedRetained): Message {
     const isString = typeof packed === 'string'
     const nameBytes = Buffer.byteLength(name)
     this.#makeRoom(nameBytes + (isString ? packed.length : 0))
@@ -137,6 +138,7 @@ export class MessagePacker {
     const qos = (flags & Flags.qos) as QoS
     const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher)
     message.stamp = stamp
+    if (owner !== anonymous) message.owner = owner
     message.persistent = (flags & Flags.persistent) !== 0
     return message
   }

@@ -1,0 +1,37 @@
+import type { Message } from '../mqtt/message.ts'
+import { parseSenderNote } from '../mqtt/sender-note.ts'
+import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
+import { ownerOf } from '../store/quotas.ts'
+import { publisherOf } from '../store/records/records.ts'
+
+// Whose share a retained message uses.
+
+/** The owner of the session that has published a message. */
+export function publishingOwner({ publisher }: Message): string | undefined {
+  return (publisher as { readonly owner?: string } | undefined)?.owner
+}
+
+/**
+ * For a message that an output or bridge of this node publishes: the owner of the original message, or else the output or bridge
+ * itself. Undefined for other messages.
+ */
+export function relayedOwner(message: Message, verifiesUsers: () => boolean): string | undefined {
+  if (message.sender === undefined || message.origin !== undefined) return undefined
+  const { output, client, user } = parseSenderNote(message.sender)
+  if (output === '') return undefined
+  const tenant = tenantNameOf(message.topic.name)
+  // Not by `client`, which a client chooses.
+  const isOfBridge = publisherOf(message) === `$bridge/${output}`
+  if (client !== '' && !isOfBridge) return ownerOf(tenant, user !== '' && verifiesUsers() ? user : undefined)
+  const address = `$${isOfBridge ? 'bridge' : 'output'}/${output}`
+  return tenant === undefined ? address : ownerOf(tenant, address)
+}
+
+/** For a message of the operator or of an earlier release: the anonymous clients of its tenant. */
+export function defaultOwner(topicName: string): string {
+  return ownerOf(tenantNameOf(topicName), undefined)
+}
+
+function tenantNameOf(topicName: string): string | undefined {
+  return hiddenPrefixLength(topicName) === 0 ? undefined : topicName.split('/', 2)[1]
+}

@@ -1,0 +1,97 @@
+import { expect, test } from 'vitest'
+import { Message } from '../../src/mqtt/message.ts'
+import { senderNote } from '../../src/mqtt/sender-note.ts'
+import { TopicTable } from '../../src/mqtt/topic.ts'
+import { relayedOwner } from '../../src/retain/owners.ts'
+import { anonymous, ownerOf } from '../../src/store/quotas.ts'
+import { RecordWriter } from '../../src/store/records/codec.ts'
+import { MessageReader, writeBody } from '../../src/store/records/message.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+
+const topics = new TopicTable()
+const eve = ownerOf(undefined, 'eve')
+const limits = { retainedMessages: 20, sharePercent: 50 }
+
+function retainedMessage(topic: string, clientId?: string, sender?: string): Message {
+  const publisher = clientId === undefined ? undefined : { clientId }
+  const message = new Message(topics.named(topic), 1, true, Buffer.from('x'), 0, 1, undefined, Infinity, publisher)
+  message.sender = sender
+  return message
+}
+
+function usedBy(cluster: TestCluster, node: string, owner: string): number {
+  const { quotas } = cluster.machine(node).broker.parts.sessions
+  return quotas.all.find(({ key }) => key === 'limits.retainedMessages')!.of(owner)
+}
+
+/** @returns how many are accepted */
+function retain(cluster: TestCluster, node: string, username: string, prefix: string): number {
+  const client = cluster.client(node, prefix, { username })
+  for (let at = 0; at < 20; at++) client.publish(`t/${prefix}/${at}`, 'x', 1, { retain: true })
+  cluster.until(() => client.acked.length === 20)
+  cluster.run(500)
+  return client.acked.filter(({ reason }) => reason < 0x80).length
+}
+
+test('a record keeps the client id, the owner and the sender note apart', () => {
+  for (const clientId of [undefined, 'lamp', '\u0002'])
+    for (const sender of [undefined, senderNote('', '', ''), senderNote('o', 'c', 'u\0\u0002')])
+      for (const owner of [undefined, eve, '$bridge/b']) {
+        const writer = new RecordWriter()
+        writeBody(writer, retainedMessage('t', clientId, sender), 0, owner)
+        const body = writer.view()
+        const reader = new MessageReader().overBody(body, 0, body.length)
+        const [queued, retained] = [reader.message(topics, 0), reader.retained(topics, 0)]
+        expect([queued.sender, queued.owner, retained.owner]).toEqual([sender, owner, owner])
+        expect(retained.publisher).toEqual(clientId && { clientId })
+      }
+})
+
+test.for([
+  ['the user of the original message', 't', undefined, senderNote('o', 'c', 'eve'), eve],
+  ['an anonymous client with the id of a bridge', 't', undefined, senderNote('o', '$bridge/o', ''), anonymous],
+  ['an output that reads a stream', 't', undefined, senderNote('o', '', ''), '$output/o'],
+  ['a bridge', 't', '$bridge/b', senderNote('b', '$bridge/b', ''), '$bridge/b'],
+  ['a bridge of a tenant', '$tenant/n/t', '$bridge/b', senderNote('b', '$bridge/b', ''), ownerOf('n', '$bridge/b')],
+  ['no output', 't', undefined, senderNote('', 'c', 'eve'), undefined],
+] as const)('the owner of a relayed message: %s', ([, topic, clientId, sender, owner]) => {
+  expect(relayedOwner(retainedMessage(topic, clientId, sender), () => true)).toBe(owner)
+})
+
+test.for([
+  ['output', undefined, senderNote('o', 'c', 'eve'), eve],
+  ['bridge', '$bridge/b', senderNote('b', '$bridge/b', ''), '$bridge/b'],
+] as const)('above the share, the %s goes on and retains nothing more', ([origin, clientId, sender, owner]) => {
+  const cluster = new TestCluster(['a'], { logIns: true, limits })
+  const { broker, process } = cluster.machine('a')
+  for (let at = 0; at < 20; at++)
+    process.enter(() =>
+      expect(broker.admission.submit(origin, retainedMessage(`r/${at}`, clientId, sender))).toBeUndefined(),
+    )
+  expect([usedBy(cluster, 'a', owner), broker.ledger.notRetained]).toEqual([10, 10])
+  expect(retain(cluster, 'a', 'ann', 'ann')).toBe(5)
+})
+
+test.for(['no subscriber', 'a subscriber', 'a subscriber, and is down', 'no subscriber, and is down'])(
+  'the share holds on a node that has %s, and after restarts',
+  (kind) => {
+    const cluster = new TestCluster(['a', 'b'], { logIns: true, limits })
+    if (kind.startsWith('a '))
+      cluster.subscribe(cluster.client('b', 's', { username: 's', clean: false, expirySeconds: 999 }), 't/#')
+    cluster.run(500)
+    if (kind.endsWith('down')) cluster.crash('b')
+    cluster.run(kind.endsWith('down') ? 10_000 : 0)
+    expect(retain(cluster, 'a', 'eve', 'first')).toBe(10)
+    if (kind.endsWith('down')) cluster.restart('b')
+    cluster.run(5000)
+    expect(retain(cluster, 'b', 'eve', 'second')).toBe(0)
+    // The first start replays the log, and the second one reads a checkpoint.
+    for (const runMs of [120_000, 3000]) {
+      for (const node of ['a', 'b']) cluster.crash(node)
+      for (const node of ['a', 'b']) cluster.restart(node)
+      cluster.run(runMs)
+      expect([usedBy(cluster, 'a', eve), usedBy(cluster, 'b', eve)]).toEqual([10, 10])
+    }
+    expect(retain(cluster, 'b', 'ann', 'ann')).toBe(5)
+  },
+)
