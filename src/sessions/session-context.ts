@@ -62,6 +62,8 @@ export interface SessionContext extends OutboxContext {
   countSubscriptions(session: Session, change: number): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
+  /** With `overflow: reject`: the queue of the session has grown or shrunk. */
+  queueChanged(session: LocalSubscriber): void
   /** Calls `pump` of the session once more records are durable. */
   pumpWhenDurable(session: SessionDelivery): void
   atEndOfTurn(run: () => void): void

@@ -138,6 +138,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
+    if (this.context.limits.overflow === 'reject') this.context.queueChanged(this)
     return seq
   }
 
@@ -190,6 +191,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
       const missing = outbox.pump(connection.sender, nowMs)
       if (missing > 0) this.#fetch(missing, outbox)
+      if (this.context.limits.overflow === 'reject') this.context.queueChanged(this)
       if (outbox.waitsForStore) {
         outbox.waitsForStore = false
         this.context.pumpWhenDurable(this)

@@ -56,6 +56,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The queues of clients. */
   readonly queueQuotas: QueueQuotas
   readsLost = false
+  /** Set by a cluster, whose other nodes must know which queues are full. */
+  queueChanged: SessionContext['queueChanged'] = () => {}
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly fullQueues: SessionContext['fullQueues']

@@ -15,10 +15,12 @@ import { type ClusterTables, parseRowKey } from '../tables.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
-import { isOfNode, type RemoteGroup, type RemoteSubscriptions } from './subscriptions.ts'
+import { isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForDestinations } from './eviction.ts'
+import { LocalFullSubscriptions, Rejects } from './full-subscriptions.ts'
+import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { type Unserved, UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
@@ -69,11 +71,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     queueBytes: Infinity,
     overflow: 'drop-newest',
   } as const
-  broker!: BrokerSide
   /** Messages for shared subscriptions that had no member left on any node. */
   unserved = 0
   /** Messages that were dropped when their node was evicted. */
   evicted = 0
+  #broker!: BrokerSide
+  #ownFull!: LocalFullSubscriptions
   readonly #clock: Clock
   readonly #fenceLsn: () => Lsn
   readonly #subscriptions: RemoteSubscriptions<NodeQueue>
@@ -126,6 +129,16 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       for (const receiver of this.#receivers.values()) receiver.storeSerial()
     })
     parts.store.onProgress(() => this.#onStoreProgress())
+  }
+
+  get broker(): BrokerSide {
+    return this.#broker
+  }
+
+  /** Set it before the broker restores its sessions. */
+  set broker(broker: BrokerSide) {
+    this.#broker = broker
+    this.#ownFull = new LocalFullSubscriptions(this.peers, broker, (run) => this.soon(run))
   }
 
   now(): number {
@@ -187,6 +200,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const queue = this.#queues.get(node)
     const dropped = queue ? keepForDestinations(queue, this.broker.backlog, this.store) : { messages: 0, bytes: 0 }
     queue?.evict()
+    if (queue) this.#subscriptions.full.forget(queue)
     this.#receivers.get(node)?.end()
     this.#receivers.delete(node)
     this.evicted += dropped.messages
@@ -245,10 +259,15 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       const reason = this.#refusalOf(subscriber, message, qos === persistentQos, isStored)
       if (reason !== undefined) return reason
     }
+    const { full } = this.#subscriptions
+    const code = encodeDurability(durability, this.store)
+    const rejecting = full.any ? full.rejecting(message.topic, kindOf(code)) : undefined
+    if (rejecting !== undefined) return subscriberIsFull(rejecting)
     for (const { name } of groups) {
-      const group = isAmong(local.groups, name) ? undefined : this.#subscriptions.group(name)
-      const queue = group && this.#pickMember(group, noNodes, true)
-      const reason = queue && this.#refusalOf(queue, message, group.persists(queue), isStored)
+      const queue = isAmong(local.groups, name) ? undefined : this.#pickMember(name, code, noNodes, true)
+      if (queue === undefined) continue
+      if (full.rejectsFor(queue, name, kindOf(code))) return subscriberIsFull(queue)
+      const reason = this.#refusalOf(queue, message, this.#subscriptions.group(name)!.persists(queue), isStored)
       if (reason !== undefined) return reason
     }
     return undefined
@@ -270,9 +289,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     forwarded.wait = undefined
     if (isLocal(message.topic)) return forwarded
     const { deliveries, groups } = this.#subscriptions.match(message.topic)
-    if (groups.length > 0) this.#selectNodes(groups, local.groups)
     const selected = this.#groupsByNode
     const code = encodeDurability(durability, this.store)
+    if (groups.length > 0) this.#selectNodes(groups, local.groups, code)
     for (let i = 0; i < deliveries.length; i++) {
       const { subscriber, qos } = deliveries[i]!
       const choice = selected.size > 0 ? selected.get(subscriber) : undefined
@@ -341,14 +360,17 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Selects a node for each shared subscription without a member on this node. */
-  #selectNodes(groups: readonly SharedGroup<NodeQueue>[], local: readonly SharedGroup<LocalSubscriber>[]): void {
+  #selectNodes(
+    groups: readonly SharedGroup<NodeQueue>[],
+    local: readonly SharedGroup<LocalSubscriber>[],
+    durabilityCode: number,
+  ): void {
     for (const { name } of groups) {
       if (isAmong(local, name)) continue
-      const group = this.#subscriptions.group(name)
-      const queue = group && this.#pickMember(group, noNodes, false)
+      const queue = this.#pickMember(name, durabilityCode, noNodes, false)
       if (queue === undefined) continue
       const selected = this.#groupsByNode.get(queue)
-      const persistent = group!.persists(queue)
+      const persistent = this.#subscriptions.group(name)!.persists(queue)
       if (selected === undefined) this.#groupsByNode.set(queue, { groups: [name], persistent })
       else {
         selected.groups.push(name)
@@ -357,24 +379,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     }
   }
 
-  /**
-   * A node with a member of the group: a reachable one, or else one with a persistent session.
-   * @param tried nodes to leave out
-   * @param peek does not advance the round-robin
-   */
-  #pickMember(group: RemoteGroup<NodeQueue>, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
-    return (
-      // Tables restored from the store contain persistent members only, so `any` may be lower.
-      group.pick(
-        (queue, { any, persistent }) =>
-          queue.reachable && !tried.includes(queue.node) ? Math.max(any, persistent) : 0,
-        peek,
-      ) ??
-      group.pick(
-        (queue, { persistent }) => (queue.reachable || queue.isEvicted || tried.includes(queue.node) ? 0 : persistent),
-        peek,
-      )
-    )
+  /** See `pickMember`. @param name of the shared subscription */
+  #pickMember(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
+    const group = this.#subscriptions.group(name)
+    const { full } = this.#subscriptions
+    const isFull = full.any ? (queue: NodeQueue) => full.rejectsFor(queue, name, kindOf(durabilityCode)) : undefined
+    return group && pickMember(group, tried, peek, isFull)
   }
 
   /** Sends a message for a shared subscription to another member, here or on another node. False if no member is known. */
@@ -393,7 +403,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       return true
     }
     const group = this.#subscriptions.group(name)
-    const queue = group && this.#pickMember(group, tried, false)
+    const queue = this.#pickMember(name, durabilityCode, tried, false)
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
     const options = new StreamDeliveryOptions(durabilityCode, false, [name], group!.persists(queue), tried)
@@ -423,7 +433,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const receiver = this.#receiverOf(node)
     this.#delayedUnsubscribes.linked(node)
     receiver.linkUp()
+    this.#subscriptions.full.forget(this.queueTo(node))
     this.queueTo(node).linkUp()
+    this.#ownFull.linked(node)
     // The answer contains the serial up to which everything was received. Earlier releases did not store it.
     if (receiver.lastSerial === 0) this.fence(node, 'sent', () => {})
   }
@@ -457,6 +469,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
         return this.queueTo(from).acknowledged(reader.varint(), reader.varint())
       case FrameType.unserved:
         return this.#onUnserved(from, reader.varint(), reader.varint(), reader.text())
+      case FrameType.fullSubscriptions:
+        return this.#subscriptions.full.read(this.queueTo(from), reader)
       case FrameType.fence: {
         const id = reader.varint()
         const isOfSent = reader.u8() === 1
@@ -513,6 +527,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     for (const queue of this.#queues.values()) queue.updateReachable()
     this.#delayedUnsubscribes.tick()
     this.#unserved.tick()
+    this.#ownFull.tick()
     const nowMs = this.now()
     if (nowMs < this.#expireAtMs) return
     this.#expireAtMs = nowMs + expireMs
@@ -529,6 +544,15 @@ interface SelectedGroups {
 /** `RemoteSubscriptions` uses the QoS of a delivery to say that the node has a persistent session for it. */
 const persistentQos: Delivery<Subscriber>['qos'] = 2
 const noNodes: readonly NodeId[] = []
+
+function kindOf(durabilityCode: number): number {
+  return durabilityCode === DurabilityCode.memory ? Rejects.memory : Rejects.stored
+}
+
+function subscriberIsFull(queue: NodeQueue): string {
+  queue.refused++
+  return `the queue of a subscriber is full on node ${queue.node}`
+}
 
 const dollar = 0x24
 

@@ -1,11 +1,12 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../mqtt/topic.ts'
-import type { Match, Subscriber } from '../../routing/delivery.ts'
+import type { Match } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { Session } from '../../sessions/session.ts'
 import { hasEnded, isLater } from '../handover/epochs.ts'
+import { type RemoteNode, RemoteFullSubscriptions } from './full-subscriptions.ts'
 
 // The subscriptions of a node in its table:
 //
@@ -160,13 +161,15 @@ export class RemoteGroup<P> {
  *
  * The QoS of a grant is 2 if the node has a persistent session for the filter, or else 1.
  */
-export class RemoteSubscriptions<P extends Subscriber> {
+export class RemoteSubscriptions<P extends RemoteNode> {
+  readonly full: RemoteFullSubscriptions<P>
   readonly #tree: SubscriptionTree<P>
   /** By `$share/<group>/<filter>`. */
   readonly #groups = new Map<string, RemoteGroup<P>>()
 
   constructor(hashKey: HashKey) {
     this.#tree = new SubscriptionTree<P>({ hashKey })
+    this.full = new RemoteFullSubscriptions<P>(hashKey)
   }
 
   match(topic: Topic): Match<P> {

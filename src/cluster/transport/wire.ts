@@ -34,6 +34,7 @@ export const FrameType = {
   unserved: 0x33,
   fence: 0x35,
   fenced: 0x36,
+  fullSubscriptions: 0x37,
   // retained messages
   retained: 0x40,
   retainedDigest: 0x41,

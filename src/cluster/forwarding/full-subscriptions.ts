@@ -1,0 +1,234 @@
+import { isRouted } from '../../broker/session-tree.ts'
+import { MqttError } from '../../mqtt/reason.ts'
+import { parseFilter, type Topic } from '../../mqtt/topic.ts'
+import { type Subscriber, unpackGrant } from '../../routing/delivery.ts'
+import type { HashKey } from '../../routing/path.ts'
+import { SubscriptionTree } from '../../routing/tree.ts'
+import type { BrokerSide } from '../../services/cluster-port.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
+import type { NodeId, Peers } from '../transport/peers.ts'
+import { FrameType } from '../transport/wire.ts'
+
+// With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
+// Messages that they have accepted before are queued above the limit.
+//
+//   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has room again
+//
+// A link begins with all of them.
+
+/** Which messages the queue of a subscription rejects. */
+export const Rejects = {
+  /** Those of the class `memory`. */
+  memory: 1,
+  stored: 2,
+  /** The session is persistent, so it is still full while its node is unreachable. */
+  whileUnreachable: 4,
+} as const
+const allBits = Object.values(Rejects)
+
+const filtersPerFrame = 256
+
+interface FullSession {
+  readonly rejects: number
+  readonly filters: readonly string[]
+}
+
+/** Announces the subscriptions of this node whose queues reject messages. */
+export class LocalFullSubscriptions {
+  readonly #peers: Peers
+  readonly #broker: Pick<BrokerSide, 'sessions' | 'tree'>
+  readonly #soon: (run: () => void) => void
+  /** By session key. */
+  readonly #sessions = new Map<string, FullSession>()
+  /** By filter: the number of full sessions for each bit of `Rejects`. */
+  readonly #counts = new Map<string, number[]>()
+  /** Those of `#counts` that are shared subscriptions. They also depend on the members that have room. */
+  readonly #groups = new Set<string>()
+  readonly #announced = new Map<string, number>()
+  /** Sessions to look at when the turn ends. */
+  readonly #changed = new Set<string>()
+
+  constructor(peers: Peers, broker: Pick<BrokerSide, 'sessions' | 'tree'>, soon: (run: () => void) => void) {
+    this.#peers = peers
+    this.#broker = broker
+    this.#soon = soon
+    const { sessions } = broker
+    sessions.onChange((key) => {
+      if (sessions.limits.overflow === 'reject') this.#updateSoon(key)
+    })
+    sessions.queueChanged = (session) => {
+      if (this.#rejectsOf(session) !== (this.#sessions.get(session.clientId)?.rejects ?? 0))
+        this.#updateSoon(session.clientId)
+    }
+  }
+
+  linked(node: NodeId): void {
+    this.#send(node, [...this.#announced])
+  }
+
+  /** Call it regularly: expiry, other queues and a reload also make room. */
+  tick(): void {
+    for (const [key, { rejects }] of this.#sessions)
+      if (this.#rejectsOf(this.#broker.sessions.get(key)) !== rejects) this.#changed.add(key)
+    if (this.#changed.size + this.#groups.size > 0) this.#update()
+  }
+
+  #updateSoon(key: string): void {
+    if (this.#changed.size === 0) this.#soon(() => this.#update())
+    this.#changed.add(key)
+  }
+
+  #update(): void {
+    const filters = new Set(this.#groups)
+    for (const key of this.#changed) {
+      const session = this.#broker.sessions.get(key)
+      const rejects = this.#rejectsOf(session)
+      const before = this.#sessions.get(key)
+      if (before !== undefined) this.#count(before, -1, filters)
+      if (rejects === 0) this.#sessions.delete(key)
+      else {
+        const full = { rejects, filters: queueingFilters(session!) }
+        this.#sessions.set(key, full)
+        this.#count(full, 1, filters)
+      }
+    }
+    this.#changed.clear()
+    const changes = [...filters]
+      .map((filter) => [filter, this.#rejectsFor(filter)] as const)
+      .filter(([filter, rejects]) => rejects !== (this.#announced.get(filter) ?? 0))
+    for (const [filter, rejects] of changes)
+      if (rejects === 0) this.#announced.delete(filter)
+      else this.#announced.set(filter, rejects)
+    for (const node of this.#peers.linked()) this.#send(node, changes)
+  }
+
+  #count({ rejects, filters }: FullSession, change: number, changed: Set<string>): void {
+    for (const filter of filters) {
+      const before = this.#counts.get(filter)
+      const counts = allBits.map((bit, at) => (before?.[at] ?? 0) + (rejects & bit ? change : 0))
+      changed.add(filter)
+      if (counts.some((count) => count > 0)) {
+        this.#counts.set(filter, counts)
+        if (isShared(filter)) this.#groups.add(filter)
+      } else {
+        this.#counts.delete(filter)
+        this.#groups.delete(filter)
+      }
+    }
+  }
+
+  /** A shared subscription rejects what all members reject that could be picked. */
+  #rejectsFor(filter: string): number {
+    const counts = this.#counts.get(filter)
+    if (counts === undefined) return 0
+    const ofAny = allBits.reduce<number>((bits, bit, at) => bits | (counts[at]! > 0 ? bit : 0), 0)
+    if (!isShared(filter)) return ofAny
+    const members = this.#broker.tree.group(parseFilter(filter))?.deliveries ?? []
+    const online = members.filter(({ subscriber }) => subscriber.online)
+    return (online.length > 0 ? online : members).reduce(
+      (bits, { subscriber, qos }) => bits & (qos > 0 ? this.#rejectsOf(subscriber) : 0),
+      ofAny,
+    )
+  }
+
+  #rejectsOf(subscriber: LocalSubscriber | undefined): number {
+    if (subscriber === undefined) return 0
+    const rejects =
+      (subscriber.rejectsOverflow(1, false) ? Rejects.memory : 0) |
+      (subscriber.rejectsOverflow(1, this.#broker.sessions.store.hasDisk) ? Rejects.stored : 0)
+    return rejects !== 0 && subscriber.persistent ? rejects | Rejects.whileUnreachable : rejects
+  }
+
+  #send(node: NodeId, changes: readonly (readonly [filter: string, rejects: number])[]): void {
+    for (let at = 0; at < changes.length; at += filtersPerFrame) {
+      const writer = this.#peers.begin(node, FrameType.fullSubscriptions)
+      if (writer === undefined) return
+      for (const [filter, rejects] of changes.slice(at, at + filtersPerFrame)) {
+        writer.text(filter)
+        writer.u8(rejects)
+      }
+      this.#peers.end()
+    }
+  }
+}
+
+/** The filters whose messages can enter the queue of the session. */
+function queueingFilters({ subscriptions }: Session): string[] {
+  return [...subscriptions].flatMap(([text, grant]) => {
+    const { filter, group } = parseFilter(text)
+    return unpackGrant(grant).qos > 0 && isRouted(filter, group) ? text : []
+  })
+}
+
+function isShared(filter: string): boolean {
+  return filter.startsWith('$share/')
+}
+
+export interface RemoteNode extends Subscriber {
+  readonly reachable: boolean
+}
+
+/** What the other nodes have announced. */
+export class RemoteFullSubscriptions<P extends RemoteNode> {
+  /** The subscription id of a grant is its `Rejects`. */
+  readonly #tree: SubscriptionTree<P>
+  readonly #byNode = new Map<P, Map<string, number>>()
+
+  constructor(hashKey: HashKey) {
+    this.#tree = new SubscriptionTree<P>({ hashKey })
+  }
+
+  /** False: no subscription is full. */
+  get any(): boolean {
+    return this.#byNode.size > 0
+  }
+
+  /** A node with a full queue for the topic, by a subscription that is not shared. @param kind `Rejects.memory` or `Rejects.stored` */
+  rejecting(topic: Topic, kind: number): P | undefined {
+    for (const { subscriber, subscriptionIds } of this.#tree.match(topic).deliveries)
+      for (const rejects of subscriptionIds!) if (applies(rejects, kind, subscriber)) return subscriber
+    return undefined
+  }
+
+  /** Whether the members of a shared subscription on a node are full. */
+  rejectsFor(node: P, group: string, kind: number): boolean {
+    return applies(this.#byNode.get(node)?.get(group) ?? 0, kind, node)
+  }
+
+  /** Reads a `fullSubscriptions` frame. @throws CorruptRecordError */
+  read(node: P, reader: RecordReader): void {
+    while (reader.left > 0) this.#set(node, reader.text(), reader.u8())
+  }
+
+  /** For a new link, and for a node that was removed. */
+  forget(node: P): void {
+    for (const filter of this.#byNode.get(node)?.keys() ?? []) this.#set(node, filter, 0)
+  }
+
+  #set(node: P, filter: string, rejects: number): void {
+    try {
+      if (!isShared(filter)) this.#route(node, filter, rejects)
+    } catch (error) {
+      // The limits of the other node allow this filter. No topic that is allowed here can match it.
+      if (error instanceof MqttError) return
+      throw error
+    }
+    const filters = this.#byNode.get(node) ?? new Map<string, number>()
+    if (rejects === 0) filters.delete(filter)
+    else filters.set(filter, rejects)
+    if (filters.size === 0) this.#byNode.delete(node)
+    else this.#byNode.set(node, filters)
+  }
+
+  #route(node: P, filter: string, rejects: number): void {
+    const grant = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: rejects } as const
+    if (rejects === 0) this.#tree.unsubscribe(node, parseFilter(filter))
+    else this.#tree.subscribe(node, parseFilter(filter), grant)
+  }
+}
+
+function applies(rejects: number, kind: number, { reachable }: RemoteNode): boolean {
+  return (rejects & kind) !== 0 && (reachable || (rejects & Rejects.whileUnreachable) !== 0)
+}

@@ -1,0 +1,28 @@
+import type { NodeId } from '../transport/peers.ts'
+import type { NodeQueue } from './node-queue.ts'
+import type { RemoteGroup } from './subscriptions.ts'
+
+/**
+ * A node with a member of a shared subscription: a reachable one, or else one with a persistent session.
+ * @param tried nodes to leave out
+ * @param peek does not advance the round-robin
+ * @param isFull such a node is the last of the reachable ones; undefined: none is full
+ */
+export function pickMember(
+  group: RemoteGroup<NodeQueue>,
+  tried: readonly NodeId[],
+  peek: boolean,
+  isFull: ((queue: NodeQueue) => boolean) | undefined,
+): NodeQueue | undefined {
+  // Tables restored from the store contain persistent members only, so `any` may be lower.
+  const reachable: Parameters<typeof group.pick>[0] = (queue, { any, persistent }) =>
+    queue.reachable && !tried.includes(queue.node) ? Math.max(any, persistent) : 0
+  return (
+    (isFull && group.pick((queue, weights) => (isFull(queue) ? 0 : reachable(queue, weights)), peek)) ??
+    group.pick(reachable, peek) ??
+    group.pick(
+      (queue, { persistent }) => (queue.reachable || queue.isEvicted || tried.includes(queue.node) ? 0 : persistent),
+      peek,
+    )
+  )
+}

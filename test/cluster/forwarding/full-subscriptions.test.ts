@@ -1,0 +1,142 @@
+import { describe, expect, test } from 'vitest'
+import { DurabilityRules } from '../../../src/services/durability.ts'
+import type { TestClient } from '../support/client.ts'
+import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+
+const limit = 3
+const persistent = { clean: false, expirySeconds: 10_000 }
+const numbers = (count: number, from = 0): string[] => Array.from({ length: count }, (_, at) => String(from + at))
+
+function setUp(nodes = ['a', 'b'], options: TestClusterOptions = {}) {
+  const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
+  const cluster = new TestCluster(nodes, { keeping, limits: { queueMessages: limit }, ...options })
+  return {
+    cluster,
+    offline(node: string, id: string, filter: string, qos: 0 | 1 | 2 = 2, username?: string): void {
+      const client = cluster.client(node, id, { ...persistent, ...(username && { username }) })
+      cluster.subscribe(client, filter, qos)
+      client.disconnect()
+      cluster.run(50)
+    },
+    /** Publishes one by one. @returns the texts that were accepted */
+    send(publisher: TestClient, texts: readonly string[], qos: 1 | 2 = 1, topic = 't/1'): string[] {
+      return texts.filter((text) => {
+        if (publisher.state === 'closed') return false
+        const sent = publisher.publish(topic, text, qos)
+        cluster.until(() => publisher.hasAck(sent) || publisher.state === 'closed')
+        return publisher.acked.some(({ id, reason }) => id === sent && reason < 0x80)
+      })
+    },
+    receive(node: string, id: string): string[] {
+      const client = cluster.client(node, id, persistent)
+      cluster.run(500)
+      return client.received.map(({ text }) => text)
+    },
+  }
+}
+
+describe('a full queue on another node refuses the publisher until it has room', () => {
+  for (const [filter, version, qos, stores] of [
+    ['t/+', 5, 1, 'disk'],
+    ['t/+', 5, 2, 'disk'],
+    ['t/+', 4, 1, 'disk'],
+    ['t/+', 4, 2, 'memory'],
+    ['$share/g/t/#', 5, 1, 'disk'],
+    ['$share/g/t/#', 4, 2, 'disk'],
+  ] as const)
+    test(`${filter}, version ${version}, QoS ${qos}, ${stores}`, () => {
+      const { cluster, offline, send, receive } = setUp(undefined, { stores })
+      offline('b', 'backend', filter)
+      expect(send(cluster.client('a', 'first', { version }), numbers(10), qos)).toEqual(numbers(limit))
+      const second = cluster.client('a', 'second', { version })
+      expect(send(second, ['other'], qos, 'other')).toEqual(['other'])
+      expect(receive('b', 'backend')).toEqual(numbers(limit))
+      expect(send(second, ['later'], qos)).toEqual(['later'])
+    })
+})
+
+test('a subscription with QoS 0 of a full session refuses nothing', () => {
+  const { cluster, offline, send } = setUp()
+  offline('b', 'backend', 'live', 0)
+  offline('b', 'backend', 't/+')
+  const publisher = cluster.client('a', 'publisher')
+  send(publisher, numbers(limit))
+  expect([send(publisher, ['x']), send(publisher, ['x'], 1, 'live')]).toEqual([[], ['x']])
+})
+
+test('a full queue refuses only the publishers of its tenant', () => {
+  const { cluster, offline, send } = setUp(undefined, { logIns: true })
+  offline('b', 'backend', '#', 1, 'ann@north')
+  const accepted = ['north', 'south'].map((tenant) =>
+    send(cluster.client('a', 'publisher', { username: `bob@${tenant}` }), numbers(5)),
+  )
+  expect(accepted).toEqual([numbers(limit), numbers(5)])
+})
+
+test('messages that were in transit are queued above the limit', () => {
+  const { cluster, offline, receive } = setUp()
+  offline('b', 'backend', 't/+')
+  const publisher = cluster.client('a', 'publisher')
+  for (const text of numbers(20)) publisher.publish('t/1', text, 1)
+  cluster.run(100)
+  expect(publisher.acked.map(({ reason }) => reason)).toEqual(numbers(20).map(() => 0))
+  expect(receive('b', 'backend')).toEqual(numbers(20))
+})
+
+for (const qos of [1, 2] as const)
+  test(
+    `what is accepted while the node is down arrives, and the queue refuses after restarts: QoS ${qos}`,
+    { tags: qos === 1 ? [] : ['slow'] },
+    () => {
+      const { cluster, offline, send, receive } = setUp()
+      offline('b', 'backend', 't/+')
+      cluster.crash('b')
+      expect(send(cluster.client('a', 'publisher'), numbers(10), qos)).toEqual(numbers(10))
+      for (const node of ['b', 'a', 'b']) {
+        if (cluster.machine(node).isUp) cluster.crash(node)
+        cluster.restart(node)
+        cluster.run(5000)
+        expect(send(cluster.client('a', 'publisher'), ['x'], qos)).toEqual([])
+      }
+      cluster.crash('b')
+      cluster.run(5000)
+      expect(send(cluster.client('a', 'publisher'), ['x'], qos)).toEqual([])
+      cluster.restart('b')
+      cluster.run(5000)
+      expect(receive('a', 'backend')).toEqual(numbers(10))
+      expect(send(cluster.client('b', 'publisher'), ['y'], qos)).toEqual(['y'])
+      cluster.audit()
+    },
+  )
+
+test('an evicted node refuses nothing', () => {
+  const { cluster, offline, send } = setUp(['a', 'b', 'c'])
+  offline('b', 'backend', 't/+')
+  offline('c', 'other', 't/+', 0)
+  const publisher = cluster.client('a', 'publisher')
+  send(publisher, numbers(limit))
+  cluster.crash('b')
+  cluster.node('a').evict('b')
+  expect(send(publisher, ['x'])).toEqual(['x'])
+})
+
+test('a shared subscription is refused only when its members on all nodes are full', () => {
+  const { cluster, offline, send, receive } = setUp(['a', 'b', 'c'])
+  const members = [
+    ['b', 'one'],
+    ['b', 'two'],
+    ['b', 'three'],
+    ['c', 'four'],
+  ] as const
+  for (const [node, id] of members) offline(node, id, '$share/g/t/+')
+  expect(send(cluster.client('a', 'publisher'), numbers(20))).toEqual(numbers(4 * limit))
+  expect(members.flatMap(([node, id]) => receive(node, id)).sort()).toEqual(numbers(4 * limit).sort())
+})
+
+test('the messages of a member whose session ends are queued for a full member', () => {
+  const { cluster, offline, send, receive } = setUp(['a'])
+  for (const id of ['one', 'two']) offline('a', id, '$share/g/t/+')
+  send(cluster.client('a', 'publisher'), numbers(2 * limit))
+  cluster.client('a', 'one')
+  expect(receive('a', 'two').sort()).toEqual(numbers(2 * limit))
+})
