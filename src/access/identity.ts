@@ -103,13 +103,19 @@ export interface Decoys {
 // The characters that MQTT refuses in user names, for names from other sources. They could forge log lines.
 const controls = /[\u0000-\u001f\u007f-\u009f\ufdd0-\ufdef\ufffe\uffff]/
 
+export const maxNameChars = 256
+
 /**
  * Whether the value is a valid name of a user, tenant or group: 1 to 256 characters, well-formed, without control
  * characters.
  */
 export function isName(value: unknown): value is string {
   return (
-    typeof value === 'string' && value.length > 0 && value.length <= 256 && !controls.test(value) && isWellFormed(value)
+    typeof value === 'string' &&
+    value.length > 0 &&
+    value.length <= maxNameChars &&
+    !controls.test(value) &&
+    isWellFormed(value)
   )
 }
 

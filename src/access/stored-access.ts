@@ -26,6 +26,8 @@ export interface Entries<T> {
 export interface AccessChanges {
   readonly users?: readonly (readonly [name: string, user: StoredUser | undefined])[]
   readonly rules?: readonly (readonly [id: string, rule: StoredRule | undefined])[]
+  /** For a deleted rule: the id of its changed form, which a concurrent deletion of the old one also deletes. */
+  readonly successors?: ReadonlyMap<string, string>
 }
 
 /** What a change would do to the clients of this node. */

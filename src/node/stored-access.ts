@@ -1,4 +1,5 @@
-import { type Identity, isName } from '../access/identity.ts'
+import { maxBannedName } from '../access/bans.ts'
+import { type Identity, isName, maxNameChars } from '../access/identity.ts'
 import { hashPassword, parseHash } from '../access/password-hash.ts'
 import { makeVerifier, parseVerifier } from '../access/scram.ts'
 import { Slices } from '../access/steps.ts'
@@ -23,9 +24,11 @@ import { BucketMap } from '../store/tables/bucket-map.ts'
 import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 
-/** Of a user or rule as JSON. */
-const maxChars = 65_536
-const nameRule = '1 to 256 characters without control characters'
+/** Of a list of a user or rule, as JSON. */
+const maxListChars = 65_536
+const maxSecretChars = 1024
+const maxTopicChars = 4096
+const nameRule = `1 to ${maxNameChars} characters without control characters`
 
 /** The node, as far as changes of its stored users and rules need it. */
 interface AccessNode {
@@ -94,6 +97,8 @@ export class NodeStoredAccess implements StoredAccess {
     if (!user) return undefined
     const { password, scram, tenant, groups } = user
     if (password === undefined && scram === undefined) return 'password: is missing'
+    const tooLong = lengthFault('password', password, maxSecretChars) ?? lengthFault('scram', scram, maxSecretChars)
+    if (tooLong !== undefined) return tooLong
     const [hash, verifier] = [
       password === undefined || parseHash(password),
       scram === undefined || parseVerifier(scram),
@@ -101,7 +106,7 @@ export class NodeStoredAccess implements StoredAccess {
     if (typeof hash === 'string') return `password: ${hash}`
     if (typeof verifier === 'string') return `scram: ${verifier}`
     if (groups && !groups.every(isName)) return `groups: each must be ${nameRule}`
-    if (groups && JSON.stringify(groups).length > maxChars) return `groups: have more than ${maxChars} characters`
+    if (groups && JSON.stringify(groups).length > maxListChars) return listTooLong('groups')
     if (tenant === undefined) return undefined
     if (!isTenantName(tenant)) return `tenant: must be ${tenantNameRule}`
     const { named, others } = this.#config.tenants
@@ -118,12 +123,14 @@ export class NodeStoredAccess implements StoredAccess {
   async change(changes: AccessChanges): Promise<void> {
     const { users = [], rules = [] } = changes
     const slices = new Slices(this.#host.clock)
+    // Changes of other nodes can arrive between two slices, and must not be overwritten.
+    const [userRows, ruleRows] = [rowsOf(this.users, users), rowsOf(this.rules, rules)]
     await this.#check(changes, slices)
     const { store, memory } = this.#node.broker.parts
     if ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value))
       throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit is reached')
-    await write(this.users, users, slices)
-    await write(this.rules, rules, slices)
+    await write(this.users, users, userRows, slices, (name) => this.users.delete(name))
+    await write(this.rules, rules, ruleRows, slices, (id) => this.rules.retire(id, changes.successors?.get(id)))
     this.#apply()
     await this.#collections.confirmed()
   }
@@ -184,20 +191,51 @@ export class NodeStoredAccess implements StoredAccess {
   }
 }
 
+type Changes<T> = readonly (readonly [key: string, value: T | undefined])[]
+
+function rowsOf<T extends object>({ rows }: Collection<T>, changes: Changes<T>): Map<string, string> {
+  return new Map(changes.map(([key]) => [key, rows.get(key) ?? '']))
+}
+
+/** @param bases the rows from which the changes were derived */
 async function write<T extends object>(
   collection: Collection<T>,
-  changes: readonly (readonly [key: string, value: T | undefined])[],
+  changes: Changes<T>,
+  bases: Map<string, string>,
   slices: Slices,
+  remove: (key: string) => void,
 ): Promise<void> {
   for (const [key, value] of changes) {
-    if (value) collection.set(key, value)
-    else collection.delete(key)
+    if (value) collection.set(key, value, bases.get(key))
+    else remove(key)
+    bases.delete(key)
     if (slices.isOver()) await slices.next()
   }
 }
 
 function ruleFault(rule: StoredRule): string | undefined {
-  if (JSON.stringify(rule).length > maxChars) return `the rule has more than ${maxChars} characters`
-  const [issue] = permissionsSchema.element.safeParse(rule).error?.issues ?? []
-  return issue && `${issue.path.join('.')}: ${issue.message}`
+  const { data, error } = permissionsSchema.element.safeParse(rule)
+  if (error) return `${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`
+  const { who, actions, topics } = data
+  const lists = [
+    ['who.users', who.users, maxNameChars],
+    ['who.groups', who.groups, maxNameChars],
+    ['who.clientIds', who.clientIds, maxBannedName],
+    ['actions', actions, maxNameChars],
+    ['topics', topics, maxTopicChars],
+  ] as const
+  for (const [field, texts = [], most] of lists) {
+    const at = texts.findIndex((text) => text.length > most)
+    if (at >= 0) return lengthFault(`${field}.${at}`, texts[at], most)
+    if (JSON.stringify(texts).length > maxListChars) return listTooLong(field)
+  }
+  return undefined
+}
+
+function lengthFault(field: string, text: string | undefined, most: number): string | undefined {
+  return text !== undefined && text.length > most ? `${field}: has more than ${most} characters` : undefined
+}
+
+function listTooLong(field: string): string {
+  return `${field}: have more than ${maxListChars} characters together`
 }

@@ -1,26 +1,34 @@
+import type { Ban } from '../access/bans.ts'
 import type { Clock } from '../host.ts'
-import type { Stamp } from '../mqtt/stamp.ts'
-import { attempt } from '../platform/attempt.ts'
 import type { Lsn, Store } from '../store/port.ts'
 import { CorruptRecordError } from '../store/records/codec.ts'
 import { bucketCount } from '../store/tables/bucket-map.ts'
 import { textCodec } from '../store/tables/codecs.ts'
 import { largeTables } from '../store/tables/names.ts'
 import type { LargeTable } from '../store/tables/table.ts'
+import {
+  type CollectionEntry,
+  deletedSuccessors,
+  type EndNote,
+  isEnded,
+  joinEntries,
+  type MergeRules,
+  noEntry,
+  withoutValue,
+  withValue,
+} from './collection-entry.ts'
+import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, valueOfRow } from './collection-row.ts'
 import { HybridClock } from './hybrid-clock.ts'
 
-// A row is one text. Of two rows for a key the greater text wins, on every node and in any order of arrival.
-//
-//   milliseconds (10 digits of base 36) · counter (4 digits) · the value as JSON, or "~" after a deletion
-
-const msDigits = 10
-const stampDigits = msDigits + 4
-const deleted = '~'
-const rowStart = /^[0-9a-z]{14}[{~]/
+const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
+  'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups' },
+  'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
+  bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
+}
 
 /** What copies rows to other nodes. */
 export interface CollectionCopier {
-  /** @param isOwn the change was made on this node */
+  /** @param isOwn the change was made on this node, or has resulted from a merge on it */
   changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void
   /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
   whenApplied(then: () => void): void
@@ -42,7 +50,7 @@ export class Collections {
     // Stamps need no node name, because the value decides between equal ones.
     this.clock = new HybridClock('', clock)
     this.all = largeTables.map(
-      (name, at) => new Collection(this, at, store.table(name, textCodec) as LargeTable<string>),
+      (name, at) => new Collection(this, at, store.table(name, textCodec) as LargeTable<string>, mergeRules[name]),
     )
   }
 
@@ -77,10 +85,12 @@ export class Collection<T extends object> {
   version = 0
   readonly #owner: Collections
   readonly #number: number
+  readonly #rules: MergeRules
   readonly #listeners: CollectionListener<T>[] = []
   #size = 0
 
-  constructor(owner: Collections, number: number, rows: LargeTable<string>) {
+  constructor(owner: Collections, number: number, rows: LargeTable<string>, rules: MergeRules) {
+    this.#rules = rules
     this.#owner = owner
     this.#number = number
     this.rows = rows
@@ -117,18 +127,45 @@ export class Collection<T extends object> {
     return undefined
   }
 
-  set(key: string, value: T): void {
-    this.#write(key, JSON.stringify(value))
+  /** @param base the row that the value was derived from, empty if there was none. Changes since then count as concurrent */
+  set(key: string, value: T, base = this.rows.get(key)): void {
+    const stamp = this.#nextStamp(key)
+    this.#write(key, stamp, withValue(entryOf(base, this.#rules), value, stamp, this.#rules), base)
   }
 
   /** The deletion stays in the table, so that it wins over a node that returns with the value at any later time. */
   delete(key: string): void {
-    if (this.has(key)) this.#write(key, deleted)
+    if (this.has(key)) this.#write(key, this.#nextStamp(key), withoutValue(this.#entry(key)))
   }
 
-  /** Removes a row from this node only, without a trace. For values that expire on every node. */
+  /**
+   * As `delete`, for values whose key follows from their content, so that a change gives them another key.
+   * @param successor the key of the changed value. It is deleted too if another node deletes `key` concurrently
+   */
+  retire(key: string, successor?: string): void {
+    const entry = this.#entry(key)
+    const next = successor === undefined ? undefined : this.incarnationOf(successor)
+    const notes = entry.incarnations.map(({ id }): EndNote => (next === undefined ? [id] : [id, successor!, next]))
+    if (notes.length > 0) this.#write(key, this.#nextStamp(key), withoutValue(entry, notes))
+  }
+
+  /** Removes a value from this node only. For values that expire on every node. What it has replaced stays deleted. */
   forget(key: string): void {
-    if (this.rows.has(key)) this.#replace(key, undefined, false)
+    const [row, entry] = [this.rows.get(key), this.#entry(key)]
+    if (!hasValue(row)) return
+    const rest = entry.ended.length > 0 ? rowOf(stampText(stampOf(row)), { ...entry, incarnations: [] }) : undefined
+    this.#replace(key, rest, false)
+  }
+
+  /** Differs from that of an earlier value that was deleted. Undefined: the key has no value. */
+  incarnationOf(key: string): string | undefined {
+    return this.#entry(key).incarnations[0]?.id
+  }
+
+  /** Whether an incarnation was deleted, or has lost against a concurrent one. False for one that has not arrived yet. */
+  hasEnded(key: string, incarnation: string): boolean {
+    const entry = this.#entry(key)
+    return isEnded(entry, incarnation) || entry.incarnations.findIndex(({ id }) => id === incarnation) > 0
   }
 
   /** Called for each later change, also one of another node. */
@@ -136,22 +173,43 @@ export class Collection<T extends object> {
     this.#listeners.push(listener)
   }
 
-  /** Applies a row of another node if it is newer. @throws CorruptRecordError */
+  /** Applies what is new in a row of another node. @throws CorruptRecordError */
   merge(key: string, row: string): void {
-    if (row <= (this.rows.get(key) ?? '')) return
-    if (!rowStart.test(row) || (hasValue(row) && !attempt(() => this.#valueOf(row))))
-      throw new CorruptRecordError('a row of a collection is malformed')
+    const known = this.rows.get(key)
+    if (row === known) return
+    if (!isValidRow(row, this.#rules)) throw new CorruptRecordError('a row of a collection is malformed')
     // A stamp from a clock that is far ahead is accepted too. Later changes of its key continue from it.
     this.#owner.clock.observe(stampOf(row))
-    this.#replace(key, row, false)
+    const joined = known === undefined ? row : joinRows(known, row, this.#rules)
+    if (joined === known) return
+    this.#replace(key, joined, joined !== row)
+    if (known !== undefined) this.#deleteSuccessors(key)
   }
 
-  #write(key: string, content: string): void {
+  #deleteSuccessors(first: string): void {
+    const left = deletedSuccessors(this.#entry(first))
+    for (const [key, id] of left) {
+      const entry = this.#entry(key)
+      if (entry.notes.some((note) => note.length === 1 && note[0] === id)) continue
+      const next = joinEntries(entry, { ...noEntry, ended: [id], notes: [[id]] }, this.#rules)
+      // The row of the successor may not have arrived yet. It is older than the row that names it.
+      this.#write(key, this.#nextStamp(this.rows.has(key) ? key : first), next)
+      left.push(...deletedSuccessors(next))
+    }
+  }
+
+  #entry(key: string): CollectionEntry {
+    return entryOf(this.rows.get(key), this.#rules)
+  }
+
+  #nextStamp(key: string): string {
     const known = this.rows.get(key)
-    const { ms, count } = this.#owner.clock.next(known === undefined ? undefined : stampOf(known))
-    const parts = [ms.toString(36).padStart(msDigits, '0'), count.toString(36).padStart(stampDigits - msDigits, '0')]
-    // Unlike `+`, `join` gives a flat string, which takes less memory.
-    this.#replace(key, [...parts, content].join(''), true)
+    return stampText(this.#owner.clock.next(known === undefined ? undefined : stampOf(known)))
+  }
+
+  #write(key: string, stamp: string, entry: CollectionEntry, base = this.rows.get(key)): void {
+    const isCurrent = base === this.rows.get(key)
+    this.#replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)), true)
   }
 
   #replace(key: string, row: string | undefined, isOwn: boolean): void {
@@ -164,14 +222,6 @@ export class Collection<T extends object> {
   }
 
   #valueOf(row: string | undefined): T | undefined {
-    return hasValue(row) ? (JSON.parse(row!.slice(stampDigits)) as T) : undefined
+    return valueOfRow(row) as T | undefined
   }
-}
-
-function hasValue(row: string | undefined): boolean {
-  return row !== undefined && row[stampDigits] !== deleted
-}
-
-function stampOf(row: string): Stamp {
-  return { ms: parseInt(row.slice(0, msDigits), 36), count: parseInt(row.slice(msDigits, stampDigits), 36), node: '' }
 }

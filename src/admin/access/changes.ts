@@ -127,15 +127,22 @@ export class AccessAdmin {
     const { replaces, dryRun: _, ...given } = request.body
     const rule = given as StoredRule
     const id = ruleId(rule)
-    if (replaces !== undefined) this.#checkRule(replaces)
-    const added = this.#stored.rules.has(id) ? [] : [[id, rule] as const]
-    const removed = replaces === undefined || replaces === id ? [] : [[replaces, undefined] as const]
-    return { id, ...(await this.#run(request, () => ({ rules: [...added, ...removed] }))) }
+    const plan = (): AccessChanges => {
+      if (replaces !== undefined) this.#checkRule(replaces)
+      const added = this.#stored.rules.has(id) ? [] : [[id, rule] as const]
+      if (replaces === undefined || replaces === id) return { rules: added }
+      // A new denial is kept, whatever happens to the rule that it was made from.
+      const successors = new Map(added.length > 0 && rule.effect === 'allow' ? [[replaces, id]] : [])
+      return { rules: [...added, [replaces, undefined]], successors }
+    }
+    return { id, ...(await this.#run(request, plan)) }
   }
 
   deleteRule(request: Request<'deleteRule'>): Promise<Changed> {
-    this.#checkRule(request.body.id)
-    return this.#run(request, () => ({ rules: [[request.body.id, undefined]] }))
+    return this.#run(request, () => {
+      this.#checkRule(request.body.id)
+      return { rules: [[request.body.id, undefined]] }
+    })
   }
 
   apply(request: Request<'apply'>): Promise<Changed> {

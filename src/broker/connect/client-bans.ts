@@ -107,7 +107,7 @@ export class ClientBans {
     if (isLoop) this.#banLoop(target)
   }
 
-  /** Each node forgets expired bans itself: a deletion could win over a newer ban that it has not received yet. */
+  /** Each node forgets expired bans itself: a deletion by a node whose clock is ahead would end the ban on all nodes. */
   tick(nowMs: number): void {
     if (nowMs < this.#cleanUpDueMs) return
     this.#cleanUpDueMs = nowMs + cleanUpMs
@@ -153,6 +153,8 @@ export class ClientBans {
     if (hasNoAddress || this.index.find(facts, createdMs)) return
     const reason = `reconnect loop: ${connections} connections within ${seconds} s`
     const expiresMs = createdMs + banSeconds * 1000
+    // An expired ban that is replaced would leave a deletion behind for ever.
+    this.stored.forget(banKey(target))
     this.stored.set(banKey(target), { ...target, reason, createdMs, expiresMs, automatic: true })
     this.counts.automatic++
     this.#log.log(banKey(target), (more) =>

@@ -25,7 +25,7 @@ class CollectionCluster {
   }
 
   users(node: string) {
-    return this.collections(node).of<{ id: number }>('stored-users')
+    return this.collections(node).of<{ tenant: number }>('stored-users')
   }
 
   confirm(node: string): void {
@@ -46,21 +46,21 @@ class CollectionCluster {
 test('a confirmed change is on all nodes, and survives a power cut of all; an earlier release does not delay it', () => {
   const site = new CollectionCluster([...names, 'old'])
   const startMs = site.cluster.time.now()
-  site.users('a').set('ann', { id: 1 })
+  site.users('a').set('ann', { tenant: 1 })
   site.confirm('a')
   expect(site.cluster.time.now() - startMs).toBeLessThan(100)
-  expect([...names, 'old'].map((node) => site.users(node).get('ann')?.id)).toEqual([1, 1, 1, undefined])
+  expect([...names, 'old'].map((node) => site.users(node).get('ann')?.tenant)).toEqual([1, 1, 1, undefined])
   expect(site.cluster.flaps('a', 'old')).toBe(site.cluster.flaps('a', 'b'))
   for (const node of names) site.cluster.crash(node, 'power')
   site.cluster.restart('a')
-  expect(site.users('a').get('ann')).toEqual({ id: 1 })
+  expect(site.users('a').get('ann')).toEqual({ tenant: 1 })
   site.catchUp('a')
 })
 
 test('a change reaches a node through a third one within a second', () => {
   const site = new CollectionCluster()
   site.cluster.partition(['a'], ['c'])
-  site.users('a').set('ann', { id: 1 })
+  site.users('a').set('ann', { tenant: 1 })
   site.cluster.until(() => site.users('c').has('ann'), 1000)
   site.confirm('a')
 })
@@ -68,7 +68,7 @@ test('a change reaches a node through a third one within a second', () => {
 test.each([0, yearMs, -yearMs])('a deletion wins over a node that returns, with a clock that is off by %d ms', (ms) => {
   const site = new CollectionCluster()
   site.cluster.machine('c').stepClock(ms)
-  site.users('c').set('ann', { id: 1 })
+  site.users('c').set('ann', { tenant: 1 })
   site.confirm('c')
   site.cluster.run(500)
   site.cluster.crash('c')
@@ -80,15 +80,15 @@ test.each([0, yearMs, -yearMs])('a deletion wins over a node that returns, with 
   expect(site.users('c').has('ann')).toBe(false)
   site.cluster.run(1000)
   expect(names.map((node) => site.users(node).size)).toEqual([0, 0, 0])
-  site.users('c').set('ann', { id: 2 })
+  site.users('c').set('ann', { tenant: 2 })
   site.confirm('c')
-  expect(site.users('a').get('ann')).toEqual({ id: 2 })
+  expect(site.users('a').get('ann')).toEqual({ tenant: 2 })
 })
 
 test('a new node gets all rows once before it accepts clients, and a returning node only what it has missed', () => {
   const site = new CollectionCluster(['a', 'b'])
   const [count, rowBytes] = [3000, 1000]
-  const large = { id: 0, filler: 'x'.repeat(rowBytes) }
+  const large = { tenant: 0, filler: 'x'.repeat(rowBytes) }
   for (let at = 0; at < count; at++) site.users('a').set(`device-${at}`, large)
   site.cluster.until(() => site.users('b').size === count)
   site.bytes = 0
@@ -125,9 +125,9 @@ searchSeeds(
         const before = site.users(node).get(key)
         if (isDeletion && before) deleted.add(key)
         if (isDeletion) site.users(node).delete(key)
-        else site.users(node).set(key, { id })
+        else site.users(node).set(key, { tenant: id })
         site.collections(node).whenConfirmed(() => {
-          if (before) replaced.add(before.id)
+          if (before) replaced.add(before.tenant)
           if (!isDeletion) added.add(key)
         })
       }
@@ -153,7 +153,7 @@ searchSeeds(
     expect(rest).toEqual([first, first])
     expect(site.users('a').size).toBe(Object.keys(first!).length)
     expect(replaced.size).toBeGreaterThan(10)
-    expect(Object.values(first!).filter(({ id }) => replaced.has(id))).toEqual([])
+    expect(Object.values(first!).filter(({ tenant }) => replaced.has(tenant))).toEqual([])
     expect([...added].filter((key) => !deleted.has(key) && !first![key])).toEqual([])
   },
 )
