@@ -28,6 +28,11 @@ export function banKey({ client, user, address, tenant }: BanTarget): string {
   return JSON.stringify([client, user, address, tenant])
 }
 
+/** The name that an operator may take for a pattern. */
+export function fieldWithStar(target: BanTarget): 'client' | 'user' | undefined {
+  return (['client', 'user'] as const).find((field) => target[field]?.includes('*'))
+}
+
 /** `client lamp-7, tenant north`. */
 export function banTargetText({ client, user, address, tenant }: BanTarget): string {
   return Object.entries({ client, user, address, tenant })

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { maxBannedName, networkOf } from '../access/bans.ts'
+import { fieldWithStar, maxBannedName, networkOf } from '../access/bans.ts'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { int, parsedText, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
@@ -7,7 +7,9 @@ import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
 
 const addressRule = 'must be an IP address, or a range such as 192.0.2.0/24 or 2001:db8::/32'
-const name = z.string().max(maxBannedName)
+const noWildcard =
+  '"*" is no wildcard, names are compared exactly. Ban a user or an address range, or use the option literal if the name has this character'
+const name = z.string().max(maxBannedName, `has more than ${maxBannedName} characters`)
 const target = {
   client: name.min(1).optional().describe('Client id.'),
   user: name.optional().describe('User name. Empty: clients without one.'),
@@ -57,14 +59,24 @@ export const banContract = contractOf(paths.bans, () => ({
   add: {
     scope: 'operate',
     summary: 'Bans the clients that match all given fields, on all nodes; replaces a ban with the same fields',
-    body: z.strictObject({
-      ...target,
-      reason: z.string().max(500).default('').describe('For operators; clients do not get it.'),
-      seconds: wholeNumber(1, 36_500 * 86_400)
-        .optional()
-        .describe('Duration. Without it and `expiresAt`, the ban does not end.'),
-      expiresAt: z.iso.datetime({ offset: true }).optional(),
-    }),
+    body: z
+      .strictObject({
+        ...target,
+        reason: z
+          .string()
+          .max(500, 'has more than 500 characters')
+          .default('')
+          .describe('For operators; clients do not get it.'),
+        seconds: wholeNumber(1, 36_500 * 86_400)
+          .optional()
+          .describe('Duration. Without it and `expiresAt`, the ban does not end.'),
+        expiresAt: z.iso.datetime({ offset: true }).optional(),
+        literal: z.boolean().default(false).describe('Accept `*` as a character of `client` or `user`.'),
+      })
+      .superRefine((given, context) => {
+        const field = given.literal ? undefined : fieldWithStar(given)
+        if (field !== undefined) context.addIssue({ code: 'custom', path: [field], message: noWildcard })
+      }),
     answer: ban,
   },
   delete: {

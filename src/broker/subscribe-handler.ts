@@ -267,7 +267,7 @@ export class SubscribeHandler {
     session.sendRetained(request.filter, delivery, retained.matching(request.parsed!.filter, now(), searchStride))
   }
 
-  #limitRefusal(session: Session, { filter, conditions }: RequestedFilter): MqttError | undefined {
+  #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
     if (session.persistent && this.#parts.store.full)
       return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(this.#parts.store))
     const noRoom = (): MqttError | undefined => {
@@ -275,6 +275,7 @@ export class SubscribeHandler {
       return why === undefined ? undefined : tooMany(why)
     }
     if (session.subscriptions.has(filter)) return noRoom()
+    if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
     if (this.#parts.memory.refusesNew) return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'memory is short')
     const { limits, warnings } = this.#parts
     const most = limits.subscriptionsPerSession
@@ -288,6 +289,13 @@ export class SubscribeHandler {
     return tooMany(`its tenant may have ${tenant.limits.subscriptions} subscriptions`)
   }
 }
+
+const maxGroupChars = 1024
+const groupTooLong = new MqttError(
+  Reason.topicFilterInvalid,
+  'MQTT-3.9.3',
+  `the name of the group has more than ${maxGroupChars} characters`,
+)
 
 function checkPermissions({ session, topicPrefix }: Client, requests: readonly RequestedFilter[]): void {
   const { rights } = session!

@@ -51,15 +51,19 @@ export function bansCommand(io: Io): Command {
       targetFlags(adminCommand('add', 'disconnect clients, and refuse them from now on'))
         .option('--for <time>', 'duration, such as 10m or 7d (default: until it is removed)', duration())
         .option('--reason <text>', 'note for operators; clients do not get it')
+        .option('--literal', 'accept * as a character of the client id or user name; it is no wildcard')
         .addHelpText('after', addHelp)
-        .action(async (flags: TargetFlags & { readonly for?: number; readonly reason?: string }) => {
-          const ban = await callAdmin(flags, io, api.bans.add, {
-            ...targetOf(flags),
-            seconds: flags.for,
-            reason: flags.reason,
-          })
-          note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
-        }),
+        .action(
+          async (flags: TargetFlags & { readonly for?: number; readonly reason?: string; readonly literal?: true }) => {
+            const ban = await callAdmin(flags, io, api.bans.add, {
+              ...targetOf(flags),
+              seconds: flags.for,
+              reason: flags.reason,
+              literal: flags.literal,
+            })
+            note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
+          },
+        ),
     )
     .addCommand(
       targetFlags(adminCommand('rm', 'remove the bans that have all given fields'))

@@ -25,7 +25,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const { items, ...rest } = mergePages([page], query.limit)
       return { items: items as BanItem[], ...rest }
     },
-    add: async ({ body: { reason, seconds, expiresAt, ...target } }) => {
+    add: async ({ body: { reason, seconds, expiresAt, literal: _, ...target } }) => {
       const [key, createdMs] = [keyOf(target), clock.wall()]
       if (seconds !== undefined && expiresAt !== undefined) throw malformed('seconds: give it or expiresAt, not both')
       const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)

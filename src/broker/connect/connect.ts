@@ -165,7 +165,8 @@ export class ConnectHandshake {
 
   #refuses(client: Client, sessionId: string): boolean {
     if (this.#parts.bans.refuses(client)) return true
-    const refusal = this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
+    const refusal =
+      userNameRefusal(client) ?? this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
     if (!refusal) return false
     this.#parts.audit.refused(client, 'connect', '', refusal.message)
     client.fail(refusal)
@@ -298,6 +299,16 @@ function clientIdRefusal(
     )
   if (bytes > 0 || version === 5 || (version === 4 && clean)) return undefined
   return new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session')
+}
+
+/** The name is stored with sessions and messages. Some clients send a token as their name. */
+const maxUserNameChars = 8192
+
+/** After the log-in, which may have replaced the name of CONNECT. */
+function userNameRefusal({ username = '' }: Client): MqttError | undefined {
+  if (username.length <= maxUserNameChars) return undefined
+  const why = `the user name has more than ${maxUserNameChars} characters`
+  return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why)
 }
 
 /** Clients of 3.x cannot be told a shorter keep alive, so they keep their own; TCP finds dead connections. */

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { fieldWithStar } from '../../access/bans.ts'
 import type { Rule } from '../../access/rules.ts'
 import { ruleId, type StoredUser } from '../../access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../api/access-changes.ts'
@@ -28,9 +29,10 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
     bans: byTarget(
       bans
         .filter(({ automatic }) => !automatic)
-        .map(({ client, user, address, tenant, reason, expiresAt }) =>
-          definedOnly({ client, user, address, tenant, reason, expiresAt }),
-        ),
+        .map(({ client, user, address, tenant, reason, expiresAt }) => {
+          const literal = fieldWithStar({ client, user }) && true
+          return definedOnly({ client, user, address, tenant, reason, expiresAt, literal })
+        }),
     ),
   }
 }

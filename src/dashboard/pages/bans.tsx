@@ -86,7 +86,7 @@ export function BanClient({ client, user, address, tenant }: BanTarget): VNode {
       label="Ban"
       question="Matching clients are disconnected and refused on all nodes. Their sessions are kept."
       danger
-      run={(values) => ban(targets[Number(values.target)]!, values)}
+      run={(values) => ban({ ...targets[Number(values.target)]!, literal: true }, values)}
     >
       <Select label="Whom" name="target" options={Object.keys(names)} labels={Object.fromEntries(names.entries())} />
       <Terms />
@@ -116,7 +116,7 @@ function Terms(): VNode {
   )
 }
 
-async function ban(target: BanTarget, { duration, reason }: Values): Promise<string> {
+async function ban(target: BanTarget & { literal?: true }, { duration, reason }: Values): Promise<string> {
   const added = await call(api.bans.add, { ...target, reason, seconds: durations.get(duration!) })
   return `Banned ${targetText(added)}.`
 }
