@@ -24,9 +24,9 @@ const destinationSummary = z.object({
   node: z.string(),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
   state: z
-    .enum(['active', 'full', 'moved'])
+    .enum(['active', 'full', 'moved', 'pending'])
     .describe(
-      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages.',
+      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: a new stream waits for a majority of the nodes, and its messages are kept.',
     ),
   filter: z.string().optional(),
   messages: int.describe('Including those in flight.'),

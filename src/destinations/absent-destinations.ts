@@ -9,9 +9,10 @@ import { internalQueues } from '../services/stored/stored-sessions.ts'
 import { Tasks } from '../services/tasks.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
-import type { Lsn, RecoveredSession } from '../store/port.ts'
+import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
 import { destinationKey, filtersOf } from './address.ts'
 import { Backlog } from './backlog.ts'
+import type { PendingStreams } from './creation/pending-streams.ts'
 import type { Definition, Definitions } from './definition.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 
@@ -26,6 +27,7 @@ interface DestinationLocations {
   readonly self: string
   readonly configured: Definitions
   readonly hosted: ReadonlyMap<string, HostedDestination>
+  readonly pending: Pick<PendingStreams, 'version' | 'filters'>
   readonly directory: {
     readonly version: number
     nodesOf(address: string): string[]
@@ -34,17 +36,20 @@ interface DestinationLocations {
   }
 }
 
-/** A configured destination that takes no new messages. */
+/** A configured or pending destination that takes no new messages. */
 interface Absence {
   readonly address: string
-  readonly definition: Definition
-  readonly why: string
+  readonly filters: readonly string[]
+  /** The setting `node`. */
+  readonly node: string | undefined
+  /** Why messages are refused. Undefined: they are kept. */
+  readonly why: string | undefined
   /** A node has it, and is getting the backlog. */
   readonly exists: boolean
 }
 
-/** Limits a backlog for messages that cannot be refused. */
-const maxUnrefused = 100_000
+/** Limits a backlog for messages that are published here. */
+const maxKept = 100_000
 /** Of the messages that are sent in one turn. */
 const runBytes = 256 * 1024
 /** Pause after a node has returned a message. */
@@ -54,7 +59,7 @@ const retryMs = 5000
  * Configured queues and streams that no known node has: their node has not started, is not known here, or was removed. Nothing
  * subscribes for them, so their messages would be acknowledged and dropped.
  *
- *   PUBLISH ─▶ refused
+ *   PUBLISH ─▶ refused; for a pending stream it is kept
  *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
  */
 export class AbsentDestinations implements DestinationBacklog {
@@ -69,6 +74,7 @@ export class AbsentDestinations implements DestinationBacklog {
   #absences: readonly Absence[] = []
   /** What `#absences` was computed from. The version is -1 after a change of a backlog. */
   #version = -1
+  #pendingVersion = -1
   #configured: Definitions | undefined = undefined
 
   constructor(context: AbsenceContext) {
@@ -91,27 +97,47 @@ export class AbsentDestinations implements DestinationBacklog {
     return [...this.#backlogs.values()].reduce((sum, { size }) => sum + size, 0)
   }
 
+  /** Whether messages wait here for a destination. */
+  has(address: string): boolean {
+    return this.#backlogs.has(address)
+  }
+
   /** Why a message cannot be stored for a destination. @param isPublished false: only to explain, without a log line */
   refusal({ topic, qos }: Message, isPublished: boolean): string | undefined {
     if (qos === 0) return undefined
     const absences = this.#current()
     for (let i = 0; i < absences.length; i++) {
-      const absence = absences[i]!
-      if (!takes(absence.address, absence.definition, topic)) continue
-      if (isPublished) this.#logRefusal(absence)
-      return absence.why
+      const { address, filters, why = this.#whyNoRoom(address) } = absences[i]!
+      if (why === undefined || !takes(filters, topic)) continue
+      if (isPublished) this.#logRefusal(address, why)
+      return why
     }
     return undefined
   }
 
-  /** Keeps a message that is published although `refusal` may have a reason. Call it before the message's own record begins. */
-  keepUnrefused(message: Message): void {
-    if (message.qos === 0) return
-    for (const { address, definition, exists } of this.#current()) {
-      if (exists || !takes(address, definition, message.topic)) continue
-      if (this.#backlogOf(address).size < maxUnrefused) this.keep(destinationKey(address), message)
+  /**
+   * Keeps a message that is published here: one for a pending stream, or one that cannot be refused.
+   * @returns true when the message was added to the store's record, which must not have begun before
+   */
+  keepPublished(message: Message, mayBeRefused: boolean): boolean {
+    const absences = this.#current()
+    return absences.length > 0 && message.qos > 0 && this.#keepForAll(absences, message, mayBeRefused)
+  }
+
+  #keepForAll(absences: readonly Absence[], message: Message, mayBeRefused: boolean): boolean {
+    const backlogs: Backlog[] = []
+    for (const { address, filters, why, exists } of absences) {
+      if (exists || (mayBeRefused && why !== undefined) || !takes(filters, message.topic)) continue
+      const backlog = this.#backlogOf(address)
+      if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
       else this.#lose('queue-full', address, message)
     }
+    let isRecorded = false
+    for (const backlog of backlogs) {
+      if (backlog.add(message)) isRecorded = true
+      backlog.orderedEnd = backlog.next
+    }
+    return isRecorded
   }
 
   /**
@@ -126,10 +152,7 @@ export class AbsentDestinations implements DestinationBacklog {
   #keepForOwn(absences: readonly Absence[], message: Message): boolean {
     const { self } = this.destinations
     return absences
-      .filter(
-        ({ address, definition, exists }) =>
-          !exists && definition.node === self && takes(address, definition, message.topic),
-      )
+      .filter(({ filters, node, exists }) => !exists && node === self && takes(filters, message.topic))
       .map(({ address }) => this.#backlogOf(address))
       .map((backlog) => backlog.add(message))
       .includes(true)
@@ -158,7 +181,7 @@ export class AbsentDestinations implements DestinationBacklog {
       .filter(([address]) => directory.nodesOf(address).includes(node) && !directory.isCopied(address))
       .map(([address, definition]) => ({
         key: destinationKey(address),
-        takes: (topic) => takes(address, definition, topic),
+        takes: (topic) => takes(filtersOf(address, definition), topic),
       }))
   }
 
@@ -179,27 +202,46 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   #current(): readonly Absence[] {
-    const { configured, directory } = this.destinations
-    if (directory.version !== this.#version || configured !== this.#configured) this.#findAbsences()
+    const { configured, directory, pending } = this.destinations
+    const isCurrent = directory.version === this.#version && pending.version === this.#pendingVersion
+    if (!isCurrent || configured !== this.#configured) this.#findAbsences()
     return this.#absences
   }
 
   #findAbsences(): void {
-    const { configured, directory } = this.destinations
+    const { configured, directory, pending } = this.destinations
     this.#version = directory.version
+    this.#pendingVersion = pending.version
     this.#configured = configured
-    this.#absences = [...configured].flatMap(([address, definition]) => {
-      const exists = directory.takesMessages(address)
+    const wanted = new Map<string, Omit<Absence, 'address' | 'exists'>>()
+    for (const { address, filter } of pending.filters)
+      wanted.set(address, {
+        filters: [...(wanted.get(address)?.filters ?? []), filter],
+        node: undefined,
+        why: undefined,
+      })
+    for (const [address, definition] of configured) {
+      const filters = filtersOf(address, definition)
+      wanted.set(address, { filters, node: definition.node, why: whyAbsent(address, definition) })
+    }
+    this.#absences = [...wanted].flatMap(([address, absence]): Absence[] => {
+      if (!directory.takesMessages(address)) return [{ ...absence, address, exists: false }]
       const backlog = this.#backlogs.get(address)
-      if (exists && (backlog === undefined || backlog.head >= backlog.orderedEnd)) return []
-      const why = exists
-        ? `${address} must first get the messages that were kept for it`
-        : whyAbsent(address, definition)
-      return [{ address, definition, why, exists }]
+      if (backlog === undefined || backlog.head >= backlog.orderedEnd) return []
+      return [
+        { ...absence, address, why: `${address} must first get the messages that were kept for it`, exists: true },
+      ]
     })
   }
 
-  #logRefusal({ address, why }: Absence): void {
+  #whyNoRoom(address: string): string | undefined {
+    const { store } = this.#context.queues
+    if (store.full) return whyFull(store)
+    const isFull = (this.#backlogs.get(address)?.size ?? 0) >= maxKept
+    return isFull ? `${address} waits for a majority of the nodes, and ${maxKept} messages are kept for it` : undefined
+  }
+
+  #logRefusal(address: string, why: string): void {
     this.#log.log(address, (more) =>
       this.#context.log.warn({ address, why, ...more }, 'messages for a queue or stream are refused'),
     )
@@ -282,12 +324,13 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 }
 
-function takes(address: string, definition: Definition, { name }: Topic): boolean {
-  return filtersOf(address, definition).some((filter) => topicMatches(filter, name))
+function takes(filters: readonly string[], { name }: Topic): boolean {
+  return filters.some((filter) => topicMatches(filter, name))
 }
 
-function whyAbsent(address: string, { node }: Definition): string {
+function whyAbsent(address: string, { node, kind }: Definition): string {
+  const majority = kind === 'stream' ? ', or too few nodes are reachable to create it' : ''
   return node === undefined
-    ? `${address} does not exist yet: no node has created it, or its node has been down since this one joined`
-    : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration`
+    ? `${address} does not exist yet: no node has created it, or its node has been down since this one joined${majority}`
+    : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration${majority}`
 }

@@ -27,6 +27,8 @@ export class Backlog extends StoredMessages {
     // The retained message was set when it was published.
     const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
     copy.sender = message.retain ? markRetained(message.sender) : message.sender
+    copy.origin = message.origin
+    copy.serial = message.serial
     return copy
   }
 }

@@ -7,6 +7,9 @@ import { OutputNodes } from './output/output-nodes.ts'
 import type { Senders } from './output/senders.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
+import { EarlyMessages } from './creation/early-messages.ts'
+import { PendingStreams } from './creation/pending-streams.ts'
+import { StreamVotes } from './creation/stream-votes.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import {
   type ClientDefinition,
@@ -18,6 +21,7 @@ import {
 import type { Destination } from './destination.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
+import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
 import { placeReader, withRestartNotice } from './stream/identity.ts'
 import { KnownReaders } from './stream/known-readers.ts'
@@ -50,6 +54,7 @@ interface DestinationParts
     Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events'> {
   readonly deadLetters: DeadLetters
   readonly senders: Senders
+  readonly absentDestinations: { has(address: string): boolean }
 }
 
 /** Time in which all nodes learn of a new destination. */
@@ -63,6 +68,7 @@ export class Destinations {
   readonly hosted = new Map<string, HostedDestination>()
   readonly directory: Directory
   readonly moves: Moves
+  readonly pending: PendingStreams
   /** The name of this node; empty without a cluster. */
   readonly self: string
   readonly outputNodes: OutputNodes
@@ -75,6 +81,7 @@ export class Destinations {
   readonly #context: HostContext
   readonly #channel: Channel
   readonly #remote: RemoteDestinations
+  readonly #votes: StreamVotes
   /** Since when a configured destination is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
   /** When another node last had each configured destination. */
@@ -106,11 +113,17 @@ export class Destinations {
     const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now)
     this.self = channel.self
     this.directory = new Directory(channel, parts.fullQueues)
+    const votes = (this.#votes = new StreamVotes(parts, this.directory))
+    const { cluster, store, clock, host } = parts
+    this.pending = new PendingStreams({ cluster, store, clock, log: host.log }, votes, this.directory, (...stream) =>
+      this.declare(...stream, 'api'),
+    )
     const destinations = destinationContext(parts)
     this.#context = {
       parts,
       destinations,
       knownReaders: new KnownReaders(destinations.tables.knownReaders, channel),
+      earlyMessages: new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node)),
       directory: this.directory,
       space: spaceQuota(parts),
       clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
@@ -164,18 +177,28 @@ export class Destinations {
     this.#createConfigured()
   }
 
-  /** Creates a destination on this node, or changes it. */
+  /** Creates a destination on this node, or changes it. A new stream must have been granted by `StreamVotes`. */
   declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
+    if (known) return known
     const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
-    return known ?? this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false }, [])
+    const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
+    if (range || origin === 'configuration') this.#context.earlyMessages.created(address)
+    const hosted = this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false, ...range }, [])
+    this.#reserveOffsets(hosted)
+    return hosted
   }
 
   /** Deletes a destination of this node with its messages. False: there is none. */
   delete(address: string): boolean {
     this.moves.cancel(address)
-    this.hosted.get(address)?.delete()
+    const hosted = this.hosted.get(address)
+    // Another part may go on using offsets.
+    if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
+      this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
+    hosted?.delete()
+    this.#context.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)
     return this.hosted.delete(address)
   }
@@ -185,13 +208,16 @@ export class Destinations {
     if (hosted.destination.append(message)) this.#parts.store.endMessage(message)
   }
 
-  /** Calls `then` when the changes of a destination are durable, and the other nodes send it their messages. */
-  whenEffective({ destination }: HostedDestination, then: () => void): void {
-    destination.whenRecorded(() => {
+  /** Calls `then` when the changes of a destination are durable, and the other nodes send it their messages. Undefined: a pending stream. */
+  whenEffective(hosted: HostedDestination | undefined, then: () => void): void {
+    const { store } = this.#parts
+    const recorded = (): void => {
       const wait = this.#parts.cluster.subscribeBarrier()
       if (wait === undefined || wait.over) then()
       else wait.waiter = { over: then }
-    })
+    }
+    if (hosted) hosted.destination.whenRecorded(recorded)
+    else store.whenDurable(store.sync(), recorded)
   }
 
   /** The node that creates a destination. All nodes select the same one, so that it is not created twice. */
@@ -217,12 +243,16 @@ export class Destinations {
   }
 
   tick(nowMs: number): void {
+    this.#votes.tick(nowMs)
     this.#createConfigured()
+    this.pending.tick(nowMs)
+    if (this.#parts.cluster.ready) this.#context.earlyMessages.tick()
     this.moves.tick(nowMs)
     const wallMs = this.wall()
     for (const hosted of this.#nextToTick()) {
       if (hosted.isLeaving) continue
       hosted.correctCreation(wallMs)
+      this.#reserveOffsets(hosted)
       hosted.destination.tick(nowMs)
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
@@ -251,15 +281,41 @@ export class Destinations {
   }
 
   readonly #attachHere: Attach = (consumer, request, attached) => {
+    const { address } = request
+    if (this.hosted.has(address) || this.moves.has(address) || !this.#needsVote(address))
+      return this.#attachNow(consumer, request, attached)
     this.checkRequest(request)
-    const known = this.hosted.get(request.address)
-    if (known?.isLeaving ?? this.moves.has(request.address)) return this.#postpone(consumer)
-    const hosted = known ?? this.#createFor(request)
+    this.#definitionFor(request)
+    const later = new LaterAttachment(attached)
+    this.#parts.clock.endOfTurn(() =>
+      this.#votes.request(address, this.configured.get(address)?.node === this.self, (why) =>
+        later.begin(() => {
+          if (why === undefined || this.hosted.has(address)) return this.#attachNow(consumer, request, attached)
+          throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} cannot be created now: ${why}`)
+        }),
+      ),
+    )
+    return later
+  }
+
+  #needsVote(address: string): boolean {
+    return address.startsWith('$stream/') && !this.#parts.cluster.alone
+  }
+
+  /** @throws MqttError */
+  #attachNow(consumer: Consumer, request: AttachRequest, attached: Attached): Attachment {
+    const { address } = request
+    this.checkRequest(request)
+    const known = this.hosted.get(address)
+    if (known?.isLeaving ?? this.moves.has(address)) return this.#postpone(consumer)
+    // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
+    if (known?.destination instanceof MessageStream && this.directory.isCopied(address)) return this.#postpone(consumer)
+    const hosted = known ?? this.declare(address, ...this.#definitionFor(request))
     const { destination } = hosted
     const stream = destination instanceof MessageStream ? destination : undefined
     const id = stream && hosted.state.id
     const [attachment, offset] = stream
-      ? this.#attachReader(stream, id!, consumer, request)
+      ? this.#attachReader(stream, hosted.state, consumer, request)
       : destination.attach(consumer, request)
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
@@ -277,7 +333,7 @@ export class Destinations {
   /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
   #attachReader(
     stream: MessageStream,
-    id: string,
+    { id = '', first = 0 }: DestinationState,
     consumer: Consumer,
     asked: AttachRequest,
   ): readonly [Attachment, number] {
@@ -286,7 +342,7 @@ export class Destinations {
     const key = stream.offsetKeyOf(asked)
     const known = stream.storedReader(key)
     const hasLostOffset = isWhole && key !== undefined && !known && this.#context.knownReaders.hasReadOther(key, id)
-    const { request, isNew } = placeReader(asked, id, hasLostOffset)
+    const { request, isNew } = placeReader(asked, id, first, hasLostOffset)
     const isRestarted = isNew && isWhole
     const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)
     const attached = stream.attach(isRestarted || isUntold ? withRestartNotice(consumer) : consumer, request)
@@ -299,13 +355,15 @@ export class Destinations {
     return attached
   }
 
-  #createFor({ address, create: filter, owner = anonymous }: AttachRequest): HostedDestination {
+  /** The arguments of `declare` for a destination that a consumer needs. @throws MqttError */
+  #definitionFor(request: AttachRequest): readonly [Definition, DestinationOrigin, string?] {
+    const { address, create: filter, owner = anonymous } = request
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
     if (this.#mayBeOnUnknownNode(configured))
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} may be on a node that is down`)
     if (configured !== undefined && this.directory.nodesOf(address).length === 0) {
-      if (!this.#wasSeenElsewhere(address)) return this.declare(address, configured, 'configuration')
+      if (!this.#wasSeenElsewhere(address)) return [configured, 'configuration']
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
@@ -323,7 +381,7 @@ export class Destinations {
     const defaults: ClientDefinition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }
       : streamDefaults
-    return this.declare(address, { ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner)
+    return [{ ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner]
   }
 
   #deleteAbandoned({ destination }: HostedDestination): void {
@@ -350,12 +408,37 @@ export class Destinations {
       const { node } = definition
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
       if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
+      else if (this.#needsVote(address)) this.#votes.mayBeCreatedBy(address, node)
       const isOwn = ready && (node ?? this.self) === this.self
       const isMissing = isOwn && !this.#wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
       // The nodes before this one may not have the destination in their configuration.
       const waitMs = isMissing && node === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
-      if (this.#hasHeldFor(address, isMissing, waitMs) || alone) this.declare(address, definition, 'configuration')
+      if (!this.#hasHeldFor(address, isMissing, waitMs) && !alone) continue
+      if (!this.#needsVote(address)) this.declare(address, definition, 'configuration')
+      else if (!this.#votes.has(address))
+        this.#votes.request(address, node !== undefined, (why) => {
+          if (why === undefined && this.configured.get(address) === definition)
+            this.declare(address, definition, 'configuration')
+        })
     }
+  }
+
+  /** The other nodes must know how far its offsets may go if it is lost with this node. */
+  #reserveOffsets(hosted: HostedDestination): void {
+    const { destination, state } = hosted
+    if (!(destination instanceof MessageStream) || this.#parts.cluster.alone) return
+    const { ranges } = this.#votes
+    const { generation = 0 } = state
+    ranges.reserve(destination.address, generation, destination.log.end)
+    if (!state.isSuperseded && ranges.of(destination.address)!.generation > generation)
+      hosted.update({ isSuperseded: true })
+  }
+
+  /** Messages that wait for an unreachable node with a part of the destination are kept if that node is evicted. */
+  #mayKeepFor(address: string, host: string): boolean {
+    const nodes = this.directory.nodesOf(address)
+    const isAway = this.#channel.members().some(({ node, isReachable }) => !isReachable && nodes.includes(node))
+    return !this.#parts.cluster.ready || !nodes.includes(host) || isAway || this.#parts.absentDestinations.has(address)
   }
 
   /**
@@ -446,6 +529,8 @@ export class Destinations {
       else tables.offsets.delete(key)
     }
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
+    this.#votes.restore()
+    this.pending.restore()
     this.#isRestored = true
     this.#configure(this.configured)
   }

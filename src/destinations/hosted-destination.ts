@@ -1,5 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter } from '../mqtt/topic.ts'
+import type { EarlyMessages } from './creation/early-messages.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
@@ -33,6 +34,7 @@ export interface HostContext {
   readonly clientDestinations: Quota
   readonly directory: Directory
   readonly knownReaders: KnownReaders
+  readonly earlyMessages: EarlyMessages
 }
 
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -74,7 +76,7 @@ export class HostedDestination extends InternalSubscriber {
         : definition.kind === 'stream'
           ? new MessageStream(address, definition, destinations, sessions)
           : new BufferStream(address, definition, destinations, sessions)
-    for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? 0)
+    for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? state.first ?? 0)
     if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
       this.destination.sizeChanged = () => this.checkFull()
     if (this.destination instanceof BufferStream) this.destination.isSpaceShort = () => this.#isSpaceShort()
@@ -159,7 +161,10 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   override deliver(message: Message): boolean {
+    const { address } = this.destination
+    const { earlyMessages } = this.#context
     if (this.destination.ignores(message)) return false
+    if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
     if (isHeld !== undefined) return isHeld
     const { ledger, store, fullQueues } = this.#context.parts

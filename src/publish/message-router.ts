@@ -157,7 +157,6 @@ export class MessageRouter {
     if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
     if (senders.areNoted) senders.note(message)
-    if (this.#clustered && repeatedBy !== 'publisher') this.#parts.absentDestinations.keepUnrefused(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
@@ -169,8 +168,8 @@ export class MessageRouter {
     const { deliveries, groups } = match
     // QoS 0 messages are not queued, so the queues are not read.
     const prefetches = message.qos > 0 && deliveries.length >= prefetchMinimum
-    let copies = groups.length
-    let recorded = false
+    let recorded = this.#clustered && this.#parts.absentDestinations.keepPublished(message, repeatedBy === 'publisher')
+    let copies = groups.length + (recorded ? 1 : 0)
     for (let i = 0; i < deliveries.length; i++) {
       if (prefetches && i % prefetchCount === 0) this.#prefetch(deliveries, i + prefetchCount)
       let delivery = deliveries[i]!

@@ -111,7 +111,7 @@ describe('deletion', () => {
     cluster.powerCycle(creator)
     expect(cluster.consume(other, address).granted).toBe(0x8f)
     const publisher = cluster.client(creator, 'publisher')
-    publisher.subscribe(`${address}/t/#`)
+    cluster.subscribe(publisher, `${address}/t/#`, 1)
     publisher.unsubscribe(`${address}/t/#`)
     publisher.publish('t/a', '5')
     cluster.run(2000)

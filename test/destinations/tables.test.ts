@@ -109,7 +109,7 @@ test('a start deletes what an interrupted deletion has left', () => {
   for (const address of [queue, stream]) tablesOf(cluster).states.delete(address)
   cluster.powerCycle('a')
   // The configuration has created them again.
-  expect([queue, stream].map((address) => cluster.destination(address).received)).toEqual([0, 0])
+  expect([queue, stream].map((address) => cluster.destination(address).messages)).toEqual([0, 0])
   expect(
     storedSessions(cluster)
       .map(({ key }) => key)

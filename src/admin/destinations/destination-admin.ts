@@ -5,12 +5,13 @@ import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { topicPrefixOf, withTenantFilter } from '../../destinations/address.ts'
 import type { ClientDefinition } from '../../destinations/definition.ts'
+import type { PendingStream } from '../../destinations/creation/pending-streams.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
-import { detailsOf, summaryOf } from './stats.ts'
+import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf } from './stats.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class DestinationAdmin<Kind extends Destination = Destination> {
@@ -41,25 +42,30 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseConfigured(name)
     if (parts.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
-    // The node that has it moves it. A node of an earlier release gets a second part instead.
-    if (nodes.length > 0 && named !== undefined && destinations.moves.reaches(named)) return nodes
+    // The node that has it moves it. A node of an earlier release gets a second part of a queue instead.
+    if (nodes.length > 0 && named !== undefined && (this.kind === 'stream' || destinations.moves.reaches(named)))
+      return nodes
     const last = named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
   }
 
   list(request: PageRequest): Page<SourceSummary> {
+    const { hosted, pending } = this.broker.destinations
     const order = {
-      value: ({ destination }: HostedDestination) => destination.address,
-      id: ({ destination }: HostedDestination) => `${destination.address} ${this.#node}`,
-      where: ({ destination }: HostedDestination) => destination.definition.kind === this.kind,
+      value: (address: string) => address,
+      id: (address: string) => `${address} ${this.#node}`,
+      where: (address: string) => address.startsWith(this.addressOf('')),
     }
-    return selectPage(this.broker.destinations.hosted.values(), request, order, (hosted) =>
-      summaryOf(hosted, this.#node),
+    return selectPage(new Set([...hosted.keys(), ...pending.own.keys()]), request, order, (address) =>
+      hosted.has(address)
+        ? summaryOf(hosted.get(address)!, this.#node)
+        : pendingSummaryOf(address.slice(this.addressOf('').length), pending.own.get(address)!, this.#node),
     )
   }
 
   show(name: string): SourceDetails {
-    return detailsOf(this.#hosted(name), this.#node)
+    const pending = this.#pending(name)
+    return pending ? pendingDetailsOf(name, pending, this.#node) : detailsOf(this.#hosted(name), this.#node)
   }
 
   find(name: string): Kind {
@@ -72,9 +78,12 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseMoving(name)
     const address = this.addressOf(name)
     const stored = parseField('filter', () => withTenantFilter(address, definition))
-    const hosted = this.broker.destinations.declare(address, stored, 'api')
-    await this.#effective(hosted)
-    return detailsOf(hosted, this.#node)
+    const { destinations, parts } = this.broker
+    if (stored.kind === 'queue' || parts.cluster.alone || destinations.hosted.has(address))
+      destinations.declare(address, stored, 'api')
+    else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
+    await this.#effective(destinations.hosted.get(address))
+    return this.show(name)
   }
 
   /** @returns the number of its messages */
@@ -108,19 +117,34 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     return result
   }
 
-  #effective(hosted: HostedDestination): Promise<void> {
+  #effective(hosted: HostedDestination | undefined): Promise<void> {
     return new Promise((resolve) => this.broker.destinations.whenEffective(hosted, resolve))
   }
 
   #hosted(name: string): HostedDestination {
     const hosted = this.broker.destinations.hosted.get(this.addressOf(name))
+    if (this.#pending(name))
+      throw new AdminProblem(
+        409,
+        'pending',
+        `the stream ${name} waits for a majority of the nodes: try again afterwards`,
+      )
     if (hosted === undefined) throw missing(this.kind, name)
     return hosted
   }
 
+  #pending(name: string): PendingStream | undefined {
+    const { hosted, pending } = this.broker.destinations
+    return hosted.has(this.addressOf(name)) ? undefined : pending.own.get(this.addressOf(name))
+  }
+
   /** Without a cluster, the directory has no name for this node. */
   #knownNodes(name: string): string[] {
-    const nodes = this.broker.destinations.directory.nodesOf(this.addressOf(name))
+    const { directory, pending, moves } = this.broker.destinations
+    const nodes = directory.nodesOf(this.addressOf(name))
+    if (nodes.length === 0)
+      for (const { address, node } of pending.filters)
+        if (address === this.addressOf(name) && moves.reaches(node)) nodes.push(node)
     return nodes.map((node) => node || this.#node).reverse()
   }
 

@@ -3,6 +3,7 @@ import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
+import type { PendingStream } from '../../destinations/creation/pending-streams.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
@@ -45,6 +46,17 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
       prefetch: Math.min(request.prefetch, window.size),
     })),
   }
+}
+
+export function pendingSummaryOf(name: string, { definition }: PendingStream, node: string): SourceSummary {
+  const counts = { messages: 0, bytes: 0, received: 0, consumers: 0, inFlight: 0, acknowledged: 0, redelivered: 0 }
+  return { name, node, origin: 'api', state: 'pending', filter: definition.filter, ...counts }
+}
+
+export function pendingDetailsOf(name: string, pending: PendingStream, node: string): SourceDetails {
+  const createdAt = timeText(pending.createdSeconds * 1000)
+  const settings = settingsOf(pending.definition)
+  return { ...pendingSummaryOf(name, pending, node), createdAt, storedBytes: 0, settings, clients: [] }
 }
 
 export function groupsOf({ readers }: MessageStream): StreamReader[] {

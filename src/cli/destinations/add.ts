@@ -45,7 +45,9 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
-  const { node } = await client.call(routes.set, { ...settings, name })
+  const { node, state } = await client.call(routes.set, { ...settings, name })
+  if (state === 'pending')
+    return note(io, `stream ${name} waits for a majority of the nodes; until then its messages are kept`)
   note(
     io,
     `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name.split('@')[0]!}`,

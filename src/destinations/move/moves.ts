@@ -167,6 +167,7 @@ export class Moves {
       !this.#departures.has(address) &&
       parts.now() - (this.#failures.get(hosted)?.atMs ?? -Infinity) >= pauseMs &&
       !directory.isCopied(address) &&
+      !this.#context.earlyMessages.has(address) &&
       services.cluster.ready &&
       channel.reachesAll()
     )

@@ -13,7 +13,8 @@ import type { DestinationState } from '../tables.ts'
 const Rank = {
   named: 1,
   firstCreated: 2,
-  undated: 0xffff_fffc,
+  undated: 0xffff_fffb,
+  superseded: 0xffff_fffc,
   arriving: 0xffff_fffd,
   departed: 0xffff_fffe,
   retired: 0xffff_ffff,
@@ -99,10 +100,11 @@ export class Directory {
     this.announced(this.#channel.self, key, value)
   }
 
-  #rankOf({ definition, createdSeconds, isRetired, arrival, departure }: DestinationState): number {
+  #rankOf({ definition, createdSeconds, isRetired, isSuperseded, arrival, departure }: DestinationState): number {
     if (arrival !== undefined) return arrival.phase === 'copying' ? 0 : Rank.arriving
     if (departure !== undefined) return Rank.departed
     if (isRetired) return Rank.retired
+    if (isSuperseded) return Rank.superseded
     if (definition.node === this.#channel.self) return Rank.named
     return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated
   }

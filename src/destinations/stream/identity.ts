@@ -9,17 +9,21 @@ const restartProperty = Uint8Array.of(...propertyName('stream-restarted'), 0, 1,
 
 /**
  * Where a consumer continues in the stream with this identity.
+ * @param first its first offset. Lower ones are those of earlier streams with this address
  * @param hasLostOffset its offset was stored in another stream with this address, and is not in this one
  * @returns `isNew`: it has read another stream with this address, so it begins with the oldest message
  */
 export function placeReader(
   request: AttachRequest,
   id: string,
+  first: number,
   hasLostOffset: boolean,
 ): { readonly request: AttachRequest; readonly isNew: boolean } {
-  const { group, positions = {}, resets } = request
+  const { group, positions = {}, resets, start } = request
   const offset = positions[id]
   if (offset !== undefined) return { request: { ...request, start: { offset }, resets: false }, isNew: false }
+  if (resets === true && group === undefined && typeof start === 'object' && 'offset' in start)
+    if (start.offset > 0 && start.offset < first) return { request, isNew: true }
   const isNew = Object.keys(positions).length > 0 || (hasLostOffset && (group !== undefined || resets !== true))
   return { request: isNew ? { ...request, start: 'earliest', resets: false } : request, isNew }
 }

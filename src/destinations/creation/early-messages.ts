@@ -1,0 +1,99 @@
+import type { Message } from '../../mqtt/message.ts'
+import { type Channel, ChannelKind } from '../../services/channel.ts'
+import type { Cluster } from '../../services/cluster-port.ts'
+import type { Store } from '../../store/port.ts'
+import { numberCodec } from '../../store/tables/codecs.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { hashOf } from '../hash.ts'
+
+/** A frame is one of these (u8) and an address (text). */
+const Frame = { question: 0, hasNone: 1 } as const
+/** As many as a node stores for another one by default. */
+const maxRows = 1_000_000
+
+/**
+ * A node that does not know a new queue or stream yet may keep a message for it, and also send the message to its node for another
+ * subscriber. So the destination remembers the messages of each node until that one has nothing more for it, and takes each once.
+ *
+ *   row   ADDRESS NODE          the node may still have kept messages
+ *         ADDRESS NODE SERIAL   the hash of a message; a serial can come again after a restart with a wrong clock
+ */
+export class EarlyMessages {
+  /** The nodes that may still have kept messages, by address. */
+  readonly #awaited = new Map<string, Set<string>>()
+  readonly #rows: Table<number>
+  readonly #channel: Channel
+
+  /** @param mayKeep whether this node has kept messages for the destination of another one, or may still get some */
+  constructor(cluster: Cluster, store: Store, mayKeep: (address: string, host: string) => boolean) {
+    this.#rows = store.table('early-messages', numberCodec)
+    const channel = (this.#channel = cluster.channel(ChannelKind.keptMessages, {
+      frame: (from, reader) => {
+        const [type, address] = [reader.u8(), reader.text()]
+        if (type === Frame.hasNone) channel.whenForwarded(() => this.#end(address, from))
+        else if (!mayKeep(address, from)) this.#send(from, Frame.hasNone, address)
+      },
+    }))
+    for (const key of this.#rows.keys()) {
+      const [address, node, serial] = key.split('\0') as [string, string, string?]
+      if (serial === undefined) this.#awaited.set(address, (this.#awaited.get(address) ?? new Set<string>()).add(node))
+    }
+  }
+
+  /** Whether messages of the destination are still remembered. They do not move with it. */
+  has(address: string): boolean {
+    return this.#awaited.size > 0 && this.#awaited.has(address)
+  }
+
+  created(address: string): void {
+    const nodes = this.#channel.members().map(({ node }) => node)
+    if (nodes.length > 0) this.#awaited.set(address, new Set(nodes))
+    for (const node of nodes) this.#rows.set(`${address}\0${node}`, 1)
+  }
+
+  deleted(address: string): void {
+    for (const node of this.#awaited.get(address) ?? []) this.#end(address, node)
+  }
+
+  /** Remembers a message for a destination for which `has` is true. @returns whether it was known */
+  add(address: string, message: Message): boolean {
+    const { origin, serial, qos } = message
+    if (origin === undefined || serial === 0 || qos === 0 || !this.#awaited.get(address)!.has(origin)) return false
+    const key = `${address}\0${origin}\0${serial}`
+    let hash = hashOf(message.topic.name)
+    for (const byte of message.payload()) hash = Math.imul(hash ^ byte, 0x01000193) >>> 0
+    if (this.#rows.get(key) === hash) return true
+    if (this.#rows.size < maxRows) this.#rows.set(key, hash)
+    return false
+  }
+
+  /** Call it regularly once the cluster is ready. */
+  tick(): void {
+    if (this.#awaited.size === 0) return
+    const members = new Map(this.#channel.members().map((member) => [member.node, member]))
+    const knowsAll = this.#channel.knowsAll()
+    for (const [address, nodes] of this.#awaited)
+      for (const node of nodes) {
+        const member = members.get(node)
+        // Earlier releases send kept messages without their serials.
+        if (member === undefined || (!member.hasFeature && knowsAll)) this.#end(address, node)
+        else if (member.isReachable) this.#send(node, Frame.question, address)
+      }
+  }
+
+  #end(address: string, node: string): void {
+    const nodes = this.#awaited.get(address)
+    if (!nodes?.delete(node)) return
+    if (nodes.size === 0) this.#awaited.delete(address)
+    const prefix = `${address}\0${node}\0`
+    for (const key of this.#rows.keys()) if (key.startsWith(prefix)) this.#rows.delete(key)
+    this.#rows.delete(`${address}\0${node}`)
+  }
+
+  #send(node: string, type: number, address: string): void {
+    this.#channel.send(node, (writer) => {
+      writer.u8(type)
+      writer.text(address)
+    })
+  }
+}

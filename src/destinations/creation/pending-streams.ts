@@ -1,0 +1,127 @@
+import type { Log } from '../../host.ts'
+import { jsonCodec } from '../../store/tables/codecs.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { topicOfAddress } from '../address.ts'
+import type { StreamDefinition } from '../definition.ts'
+import type { Directory } from '../remote/directory.ts'
+import type { StreamVotes, VoteParts } from './stream-votes.ts'
+
+export interface PendingStream {
+  readonly definition: StreamDefinition
+  /** Unix time. */
+  readonly createdSeconds: number
+}
+
+/** That a node waits for a majority for a stream. */
+interface PendingFilter {
+  readonly node: string
+  readonly address: string
+  readonly filter: string
+}
+
+/** A stream that another node has created stays pending for this time, in which all nodes that keep its messages learn of it. */
+const overlapMs = 5000
+
+/**
+ * Streams that the admin API has defined without a majority. The node announces `ADDRESS FILTER`, and each node that knows of it
+ * keeps the messages (`AbsentDestinations`). The stream is created as soon as possible, unless the other side has done that.
+ */
+export class PendingStreams {
+  /** Those of this node, by address. */
+  readonly own: Table<PendingStream>
+  /** Grows with each change of `filters`. */
+  version = 0
+  readonly #filters = new Map<string, PendingFilter>()
+  readonly #foundMs = new Map<string, number>()
+  readonly #parts: VoteParts & { readonly log: Log }
+  readonly #votes: StreamVotes
+  readonly #directory: Directory
+  readonly #create: (address: string, definition: StreamDefinition) => void
+
+  constructor(
+    parts: VoteParts & { readonly log: Log },
+    votes: StreamVotes,
+    directory: Directory,
+    create: (address: string, definition: StreamDefinition) => void,
+  ) {
+    this.#parts = parts
+    this.#votes = votes
+    this.#directory = directory
+    this.#create = create
+    this.own = parts.store.table('pending-streams', jsonCodec<PendingStream>())
+    votes.onAnnounced = (node, key, value) => this.#announced(node, key, value)
+    parts.cluster.onDrain({
+      left: () => this.own.size,
+      handOver() {},
+      describe: () => Array.from(this.own.keys(), (address) => `${address}: it waits for a majority of the nodes`),
+    })
+  }
+
+  /** Those of all nodes. */
+  get filters(): PendingFilter[] {
+    return [...this.#filters.values()]
+  }
+
+  restore(): void {
+    for (const address of this.own.keys()) this.#announce(address, 1)
+  }
+
+  /** Creates a stream on this node, or lets it wait. @param then called when one of the two has happened */
+  define(address: string, definition: StreamDefinition, then: () => void): void {
+    const { clock, log } = this.#parts
+    this.#votes.request(address, false, (why) => {
+      this.#remove(address)
+      if (why === undefined) this.#create(address, definition)
+      else {
+        this.own.set(address, { definition, createdSeconds: Math.floor(clock.wall() / 1000) })
+        this.#announce(address, 1)
+        log.warn({ address, why }, 'a stream cannot be created yet: its messages are kept')
+      }
+      then()
+    })
+  }
+
+  tick(nowMs: number): void {
+    if (this.own.size === 0 || !this.#parts.cluster.ready) return
+    for (const address of [...this.own.keys()]) {
+      const [node] = this.#directory.nodesOf(address)
+      if (node !== undefined) this.#found(address, node, nowMs)
+      else if (!this.#votes.has(address))
+        this.#votes.request(address, false, (why) => why === undefined && this.#granted(address))
+    }
+  }
+
+  #granted(address: string): void {
+    const pending = this.own.get(address)
+    if (pending) this.#create(address, pending.definition)
+    this.#remove(address)
+  }
+
+  #found(address: string, node: string, nowMs: number): void {
+    const foundMs = this.#foundMs.get(address)
+    if (foundMs !== undefined) return nowMs - foundMs >= overlapMs ? this.#remove(address) : undefined
+    this.#foundMs.set(address, nowMs)
+    this.#parts.log.warn({ address, node }, 'another node has created a pending stream: its settings apply')
+  }
+
+  #remove(address: string): void {
+    if (!this.own.has(address)) return
+    this.#announce(address, 0)
+    this.own.delete(address)
+    this.#foundMs.delete(address)
+  }
+
+  #announce(address: string, value: number): void {
+    const { channel } = this.#votes
+    const key = `${address} ${this.own.get(address)!.definition.filter ?? topicOfAddress(address)}`
+    channel.announce(key, value)
+    this.#announced(channel.self, key, value)
+  }
+
+  #announced(node: string, key: string, value: number): void {
+    const space = key.indexOf(' ')
+    if (value === 0) this.#filters.delete(`${node}\0${key}`)
+    else this.#filters.set(`${node}\0${key}`, { node, address: key.slice(0, space), filter: key.slice(space + 1) })
+    this.version++
+  }
+}

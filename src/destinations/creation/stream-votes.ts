@@ -1,0 +1,249 @@
+import type { Clock } from '../../host.ts'
+import { type Channel, ChannelKind } from '../../services/channel.ts'
+import type { Cluster } from '../../services/cluster-port.ts'
+import { skipsWaiting, type Store } from '../../store/port.ts'
+import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
+import type { Table } from '../../store/tables/table.ts'
+import type { Directory } from '../remote/directory.ts'
+import { type RangeRow, type StreamRange, StreamRanges } from './stream-ranges.ts'
+import { voterKey, Voters } from './voters.ts'
+
+// A stream is created on one side of a partition only.
+//
+//   creator                                  each reachable node
+//   announces a claim
+//   ask, with the nodes that it reaches ─▶   knows no such stream and no other claim; finds these nodes enough
+//   all agree: creates the stream       ◀─   vote, when the claim is durable
+//   withdraws the claim
+//
+// Two majorities have a node in common, and that node sees one of the two claims first. The node in the setting `node` needs no
+// majority. Therefore nobody creates a stream without the nodes that this setting has named since the stream was last seen.
+
+/** A frame, as JSON. */
+type VoteFrame =
+  | { readonly type: 'ranges'; readonly rows: readonly RangeRow[] }
+  | Question
+  | { readonly type: 'vote'; readonly address: string; readonly round: number; readonly why?: string | undefined }
+
+interface Question {
+  readonly type: 'ask'
+  readonly address: string
+  /** The announced value of the claim, and a number for this question. */
+  readonly claim: number
+  readonly round: number
+  readonly reached: readonly string[]
+  readonly isNamed: boolean
+}
+
+/** Gets the reason of a refusal. Without one, it must create the stream at once. */
+type Decided = (why: string | undefined) => void
+
+interface Ballot {
+  readonly claim: number
+  readonly isNamed: boolean
+  readonly endMs: number
+  readonly waiting: Decided[]
+  round: number
+  /** Nodes that have not voted in this round. Undefined: no round is open. */
+  open: Set<string> | undefined
+  why: string
+}
+
+export interface VoteParts {
+  readonly cluster: Cluster
+  readonly store: Store
+  readonly clock: Clock
+}
+
+/** The address in the vote by which a node becomes a voter. */
+const admission = 'admission'
+/** In the list of possible creators: the setting `node` was absent. */
+const anyMajority = ''
+const ballotMs = 5000
+const rowsPerFrame = 500
+
+/** Decides whether this node may create a stream. */
+export class StreamVotes {
+  readonly channel: Channel
+  readonly ranges: StreamRanges
+  /** Gets announced keys that contain a space. */
+  onAnnounced = (_node: string, _key: string, _value: number): void => {}
+  readonly #parts: VoteParts
+  readonly #directory: Directory
+  readonly #voters: Voters
+  // By address.
+  readonly #creators: Table<readonly string[]>
+  readonly #claims = new Map<string, Map<string, number>>()
+  readonly #ballots = new Map<string, Ballot>()
+  #number: number
+
+  constructor(parts: VoteParts, directory: Directory) {
+    const { cluster, store, clock } = (this.#parts = parts)
+    this.#directory = directory
+    // Other nodes may still have a claim of the last start.
+    this.#number = Math.floor(Math.abs(clock.wall())) % 2 ** 30
+    const channel = (this.channel = cluster.channel(ChannelKind.creation, {
+      frame: (from, reader) => this.#receive(from, JSON.parse(reader.text()) as VoteFrame),
+      linked: (node) => this.#sendRanges(node, this.ranges.rows),
+      unlinked: (node) => {
+        for (const ballot of this.#ballots.values()) if (ballot.open?.has(node)) ballot.open = undefined
+      },
+      announced: (node, key, value) => this.#announced(node, key, value),
+    }))
+    this.#voters = new Voters(channel, store.table('stream-voter', numberCodec))
+    this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
+    this.ranges = new StreamRanges(store.table('stream-ranges', jsonCodec<StreamRange>()), (row) => {
+      for (const node of channel.nodes()) this.#sendRanges(node, [row])
+    })
+  }
+
+  /** Call it after the cluster was restored, and before the first link. */
+  restore(): void {
+    if (!this.#parts.cluster.alone) this.#voters.restore()
+  }
+
+  /** Whether a vote on the stream has begun here, and has not ended. */
+  has(address: string): boolean {
+    return this.#ballots.has(address)
+  }
+
+  /** Call it regularly for a configured stream that no known node has. @param node its setting */
+  mayBeCreatedBy(address: string, node = anyMajority): void {
+    const known = this.#creators.get(address) ?? []
+    if (!known.includes(node)) this.#creators.set(address, [...known, node])
+  }
+
+  /** Why this node cannot begin a vote now. @param isNamed the configuration names this node for the stream */
+  obstacle(address: string, isNamed: boolean): string | undefined {
+    const { channel } = this
+    if (this.#parts.cluster.alone) return undefined
+    if (!isNamed && !channel.knowsAll()) return 'it may be on a node that has been down since this one joined'
+    const reached = this.#reached()
+    if (isNamed && !this.#voters.isAdmitted && reached.length === 1 && channel.unansweredSeeds() > 0)
+      return 'this node has not joined the cluster yet'
+    // Of two claims, the one of the first name stays.
+    const rival = this.#claimants(address).find((node) => node < channel.self || !reached.includes(node))
+    return rival === undefined ? this.#objection(address, reached, isNamed) : `node ${rival} may be creating it`
+  }
+
+  /** @param then called once: at once if no other node has to be asked */
+  request(address: string, isNamed: boolean, then: Decided): void {
+    const known = this.#ballots.get(address)
+    if (known) return void known.waiting.push(then)
+    const why = this.obstacle(address, isNamed)
+    if (why !== undefined || this.channel.nodes().length === 0) return then(why)
+    const endMs = this.#parts.clock.now() + ballotMs
+    const claim = ++this.#number
+    const ballot = { claim, isNamed, endMs, waiting: [then], round: 0, open: undefined, why: 'a node does not answer' }
+    this.#ballots.set(address, ballot)
+    if (address !== admission) this.channel.announce(address, claim)
+    this.#ask(address, ballot)
+  }
+
+  tick(nowMs: number): void {
+    const { alone, ready } = this.#parts.cluster
+    if (alone || !ready) return
+    if (!this.#voters.isAdmitted && !this.has(admission))
+      this.request(admission, false, (why) => why === undefined && this.#voters.admit())
+    for (const address of this.#creators.keys())
+      if (this.#directory.nodesOf(address).length > 0) this.#creators.delete(address)
+    for (const [address, ballot] of [...this.#ballots]) {
+      const why = this.obstacle(address, ballot.isNamed) ?? (nowMs >= ballot.endMs ? ballot.why : undefined)
+      if (why !== undefined) this.#end(address, ballot, why)
+      else if (ballot.open === undefined) this.#ask(address, ballot)
+    }
+  }
+
+  // ── the creator ────────────────────────────────────────────────────────────────────────────────────────────────
+
+  #ask(address: string, ballot: Ballot): void {
+    const { claim, isNamed } = ballot
+    const reached = this.#reached()
+    const open = (ballot.open = new Set(this.channel.nodes()))
+    const round = (ballot.round = ++this.#number)
+    this.channel.whenKnown(() => {
+      if (ballot.open !== open) return
+      if (open.size === 0) return this.#end(address, ballot, this.obstacle(address, isNamed))
+      for (const node of open)
+        if (!this.#send(node, { type: 'ask', address, claim, round, reached, isNamed })) ballot.open = undefined
+    })
+  }
+
+  #count(from: string, address: string, round: number, why: string | undefined): void {
+    const ballot = this.#ballots.get(address)
+    if (ballot?.round !== round || !ballot.open?.delete(from)) return
+    if (why === undefined && ballot.open.size > 0) return
+    if (why === undefined) return this.#end(address, ballot, this.obstacle(address, ballot.isNamed))
+    ballot.why = `${why} (says node ${from})`
+    ballot.open = undefined
+  }
+
+  /** The stream is announced before the claim is withdrawn, so the other nodes always know one of them. */
+  #end(address: string, ballot: Ballot, why: string | undefined): void {
+    this.#ballots.delete(address)
+    ballot.open = undefined
+    for (const then of ballot.waiting) then(why)
+    if (address !== admission && !this.has(address)) this.channel.announce(address, 0)
+  }
+
+  // ── the other nodes ────────────────────────────────────────────────────────────────────────────────────────────
+
+  #vote(from: string, { address, claim, round, reached, isNamed }: Question): void {
+    const { store } = this.#parts
+    const rival = this.has(address) ? this.channel.self : this.#claimants(address).find((node) => node !== from)
+    let why = this.#objection(address, reached, isNamed)
+    if (address !== admission) {
+      if (this.#claims.get(address)?.get(from) !== claim) why ??= 'the claim has not arrived'
+      if (rival !== undefined) why ??= `node ${rival} may be creating it`
+    }
+    const range = this.ranges.of(address)
+    if (range) this.#sendRanges(from, [[address, range]])
+    const send = (): void => void this.#send(from, { type: 'vote', address, round, why })
+    if (why !== undefined || skipsWaiting(store)) send()
+    else store.whenDurable(store.sync(), send)
+  }
+
+  /** Why a node that reaches these nodes must not create the stream. */
+  #objection(address: string, reached: readonly string[], isNamed: boolean): string | undefined {
+    const [host] = this.#directory.nodesOf(address)
+    if (host !== undefined) return `node ${host} has it`
+    const creators = this.#creators.get(address) ?? []
+    const absent = creators.find((node) => this.#parts.cluster.isMember(node) && !reached.includes(node))
+    if (absent !== undefined) return `node ${absent} is not reachable, and may have created it`
+    return isNamed && !creators.includes(anyMajority) ? undefined : this.#voters.whyNoMajority(reached)
+  }
+
+  #reached(): string[] {
+    const others = this.channel.members().filter(({ isReachable }) => isReachable)
+    return [this.channel.self, ...others.map(({ node }) => node)]
+  }
+
+  #claimants(address: string): string[] {
+    return [...(this.#claims.get(address)?.keys() ?? [])]
+  }
+
+  #announced(node: string, key: string, value: number): void {
+    if (key === voterKey) return this.#voters.announced(node, value !== 0)
+    if (key.includes(' ')) return this.onAnnounced(node, key, value)
+    const claims = this.#claims.get(key) ?? new Map<string, number>()
+    if (value === 0) claims.delete(node)
+    else claims.set(node, value)
+    if (claims.size === 0) this.#claims.delete(key)
+    else this.#claims.set(key, claims)
+  }
+
+  #receive(from: string, frame: VoteFrame): void {
+    if (frame.type === 'ranges') for (const row of frame.rows) this.ranges.merge(...row)
+    else if (frame.type === 'ask') this.#vote(from, frame)
+    else if (frame.type === 'vote') this.#count(from, frame.address, frame.round, frame.why)
+  }
+
+  #sendRanges(node: string, rows: readonly RangeRow[]): void {
+    for (let at = 0; at < rows.length; at += rowsPerFrame)
+      this.#send(node, { type: 'ranges', rows: rows.slice(at, at + rowsPerFrame) })
+  }
+
+  #send(node: string, frame: VoteFrame): boolean {
+    return this.channel.send(node, (writer) => writer.text(JSON.stringify(frame)))
+  }
+}

@@ -1,0 +1,50 @@
+import { MqttError } from '../mqtt/reason.ts'
+import type { Attachment } from './consumer.ts'
+import type { Attached } from './remote/frames.ts'
+
+/** The attachment of a consumer to a stream that is still being created. */
+export class LaterAttachment implements Attachment {
+  readonly #attached: Attached
+  #inner: Attachment | undefined = undefined
+  #isOver = false
+
+  constructor(attached: Attached) {
+    this.#attached = attached
+  }
+
+  /** Does nothing if the consumer has left. @param attach may throw an `MqttError`, which the consumer gets */
+  begin(attach: () => Attachment): void {
+    try {
+      if (!this.#isOver) this.#inner = attach()
+    } catch (error) {
+      if (!(error instanceof MqttError)) throw error
+      this.#attached(error)
+    }
+  }
+
+  settle(...settled: Parameters<Attachment['settle']>): void {
+    this.#inner?.settle(...settled)
+  }
+
+  wake(): void {
+    this.#inner?.wake()
+  }
+
+  extend(seconds: number): void {
+    this.#inner?.extend(seconds)
+  }
+
+  setBehind(isBehind: boolean): void {
+    this.#inner?.setBehind(isBehind)
+  }
+
+  cancel(): void {
+    this.#isOver = true
+    this.#inner?.cancel()
+  }
+
+  close(hasCrashed?: boolean): void {
+    this.#isOver = true
+    this.#inner?.close(hasCrashed)
+  }
+}
