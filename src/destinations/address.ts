@@ -136,3 +136,8 @@ export function destinationKey(address: string): string {
 export function isDestinationKey(key: string): boolean {
   return key.startsWith(keyPrefix)
 }
+
+/** Whether QoS 0 messages wait for this subscriber while its node is unreachable: for the buffer of an output, and for a stream. */
+export function awaitsQos0({ clientId }: { readonly clientId: string }): boolean {
+  return isDestinationKey(clientId) && !clientId.startsWith('$queue/', keyPrefix.length)
+}

@@ -67,6 +67,8 @@ export interface ForwardedMessage {
   readonly plain: boolean
   /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node, or the key of one queue or stream. */
   readonly groups: readonly string[]
+  /** For one of the two copies of a QoS 0 message: whether it is that for outputs and streams, or that for all others. */
+  readonly awaited?: boolean | undefined
   /** Called if a queue or stream gets the message, before its record is completed. */
   readonly enters: () => void
 }

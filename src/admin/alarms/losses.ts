@@ -101,7 +101,9 @@ export class LossAlarms {
         ? 'start the node or repair its link; only messages for persistent sessions wait for it'
         : loss === 'session-ended'
           ? 'the node was removed with messages waiting for it; godwit cluster drain removes a node without loss'
-          : (remedies[loss] ?? 'see godwit cluster status')
+          : loss === 'queue-full'
+            ? 'start the node or repair its link, or raise cluster.handoffMessages and cluster.handoffBytes'
+            : (remedies[loss] ?? 'see godwit cluster status')
     this.#dropped.add(`node ${loss} ${node}`, 1, dropped(loss, { node }, remedy))
   }
 

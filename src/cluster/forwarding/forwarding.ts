@@ -15,7 +15,7 @@ import { type ClusterTables, parseRowKey } from '../tables.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
-import { isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
+import { hasAwaiting, hasOthers, isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForDestinations } from './eviction.ts'
@@ -293,19 +293,32 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const code = encodeDurability(durability, this.store)
     if (groups.length > 0) this.#selectNodes(groups, local.groups, code)
     for (let i = 0; i < deliveries.length; i++) {
-      const { subscriber, qos } = deliveries[i]!
+      const delivery = deliveries[i]!
+      const { subscriber } = delivery
       const choice = selected.size > 0 ? selected.get(subscriber) : undefined
-      const persistent = qos === persistentQos
-      if (choice === undefined)
+      const persistent = delivery.qos === persistentQos
+      if (choice !== undefined) selected.delete(subscriber)
+      if (message.qos === 0 && hasAwaiting(delivery)) this.#split(delivery, message, code, choice?.groups)
+      else if (choice === undefined)
         this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, persistent), repeatedBy)
       else {
-        selected.delete(subscriber)
         const options = new StreamDeliveryOptions(code, true, choice.groups, persistent || choice.persistent)
         this.#enqueue(subscriber, message, options, repeatedBy)
       }
     }
     if (selected.size > 0) this.#forwardToGroups(message, code, repeatedBy)
     return forwarded
+  }
+
+  /** A QoS 0 message waits for outputs and streams. Sessions get a copy of their own, which is never late or repeated. */
+  #split(delivery: Delivery<NodeQueue>, message: Message, durabilityCode: number, groups = noGroups): void {
+    const queue = delivery.subscriber
+    if (queue.isEvicted) return
+    this.#forwarded.nodes++
+    if (hasOthers(delivery) || groups.length > 0)
+      queue.sendQos0(message, { durabilityCode, plain: true, groups, isSplit: true })
+    if (queue.pushAwaited(message)) this.#forwarded.recorded = true
+    queue.slowDown((message.publisher as Session | undefined)?.connection)
   }
 
   /** Sends the message to selected nodes that have no other subscribers. */
@@ -543,6 +556,7 @@ interface SelectedGroups {
 
 /** `RemoteSubscriptions` uses the QoS of a delivery to say that the node has a persistent session for it. */
 const persistentQos: Delivery<Subscriber>['qos'] = 2
+const noGroups: readonly string[] = []
 const noNodes: readonly NodeId[] = []
 
 function kindOf(durabilityCode: number): number {

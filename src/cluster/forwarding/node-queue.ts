@@ -8,7 +8,7 @@ import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.
 import { internalQueues, type StoredSessions } from '../../services/stored/stored-sessions.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 import { DurabilityCode, type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
-import { OutgoingStream, type StreamLink, type StreamDeliveryOptions } from './stream.ts'
+import { OutgoingStream, type StreamLink, StreamDeliveryOptions } from './stream.ts'
 import { FrameType } from '../transport/wire.ts'
 
 /** Shared by the queues to all nodes. */
@@ -131,6 +131,31 @@ export class NodeQueue implements StreamLink {
     if (!this.linked || peers.congested(this.node)) return void this.droppedQos0++
     this.lastSerial = message.serial
     this.write(message, 0, false, undefined, recipients)
+  }
+
+  /**
+   * Queues a QoS 0 message for the outputs and streams of the node, like one of QoS 1. A full queue drops it.
+   * @returns as `push`
+   */
+  pushAwaited(message: Message): boolean {
+    const { store, ledger } = this.#context
+    const stored = this.storing && store.hasDisk
+    if (this.full || (stored && store.full)) {
+      ledger.copies++
+      ledger.lose('queue-full', { clientId: this.node }, message)
+      return false
+    }
+    const { persistent } = message
+    message.persistent = stored
+    const isRecorded = this.#current().push(
+      message,
+      StreamDeliveryOptions.awaited,
+      stored,
+      this.linked && !this.storing,
+      undefined,
+    )
+    message.persistent = persistent
+    return isRecorded
   }
 
   /**

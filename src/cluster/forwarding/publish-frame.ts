@@ -22,7 +22,7 @@ import { WireError } from '../transport/wire.ts'
 //              ignore them. They also precede a sender note
 
 const Flags = { qos: 3, retain: 4, dup: 8, plain: 16, stored: 32, expires: 64, properties: 128 } as const
-const More = { durability: 3, groups: 4, stamp: 8, publisher: 16 } as const
+const More = { durability: 3, groups: 4, stamp: 8, publisher: 16, split: 32 } as const
 
 /** A durability on the wire. It is relative to the store of a node, so nodes with and without a replica can work together. */
 export const DurabilityCode = { highest: 0, lower: 1, memory: 2 } as const
@@ -64,6 +64,11 @@ export interface PublishRecipients {
   readonly plain: boolean
   /** One member of each of these shared subscriptions. */
   readonly groups: readonly string[]
+  /**
+   * It is one of two copies of a QoS 0 message. That with QoS 1 is only for subscribers that await QoS 0 (`awaitsQos0`), and that with
+   * QoS 0 is for the others. Earlier releases do not announce such subscribers, so they get no such copies.
+   */
+  readonly isSplit?: boolean
 }
 
 /** Writes the messages of one link. */
@@ -105,6 +110,7 @@ export class PublishWriter {
       recipients.durabilityCode |
         (groups > 0 ? More.groups : 0) |
         (stamp ? More.stamp : 0) |
+        (recipients.isSplit === true ? More.split : 0) |
         (publisher === undefined ? 0 : More.publisher),
     )
     if (position) {
@@ -151,6 +157,9 @@ export class PublishReader implements PublishRecipients {
   durabilityCode: number = DurabilityCode.highest
   plain = false
   groups: readonly string[] = noGroups
+  isSplit = false
+  /** Of the frame. It differs from that of the message if `isSplit`. */
+  qos = 0
   dup = false
   // The position: QoS 1 and 2 only.
   stream = 0
@@ -177,6 +186,8 @@ export class PublishReader implements PublishRecipients {
     const more = reader.u8()
     const qos = flags & Flags.qos
     if (qos === 3) throw new WireError('a message of QoS 3')
+    this.qos = qos
+    this.isSplit = (more & More.split) !== 0
     this.dup = (flags & Flags.dup) !== 0
     this.plain = (flags & Flags.plain) !== 0
     this.stored = (flags & Flags.stored) !== 0
@@ -199,7 +210,7 @@ export class PublishReader implements PublishRecipients {
     const payloadEnd = reader.at
     this.message = new Message(
       topic,
-      qos as QoS,
+      this.isSplit ? 0 : (qos as QoS),
       (flags & Flags.retain) !== 0,
       reader.buffer,
       payloadStart,

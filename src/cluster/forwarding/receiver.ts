@@ -188,10 +188,11 @@ export class ForwardReceiver {
     const { broker } = this.#context
     const reader = this.#reader!
     reader.read(frame, this.#context.now())
-    const { message, durabilityCode, plain, groups } = reader
+    const { message, durabilityCode, plain, groups, qos } = reader
     const durability = decodeDurability(durabilityCode, this.#context.store)
-    const forwarded: ForwardedMessage = { message, durability, plain, groups, enters: this.#enters }
-    if (message.qos === 0) return void broker.deliverForwarded(forwarded, ignore)
+    const awaited = reader.isSplit ? qos > 0 : undefined
+    const forwarded: ForwardedMessage = { message, durability, plain, groups, awaited, enters: this.#enters }
+    if (qos === 0) return void broker.deliverForwarded(forwarded, ignore)
     const { seq } = reader
     const stream = this.#listed[reader.stream]
     if (stream === undefined) throw new WireError('a message of an unknown stream')
@@ -216,8 +217,8 @@ export class ForwardReceiver {
 
   /** The current message enters a queue or stream. */
   readonly #enters = (): void => {
-    const { stream, seq, message } = this.#reader!
-    if (message.qos > 0) this.#listed[stream]!.record(seq)
+    const { stream, seq, qos } = this.#reader!
+    if (qos > 0) this.#listed[stream]!.record(seq)
   }
 
   #deliver(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {

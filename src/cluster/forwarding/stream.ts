@@ -27,6 +27,10 @@ export function packetIdOf(seq: number): number {
   return 1 + (seq % packetIds)
 }
 
+const plainBit = 4
+const splitBit = 8
+const none: readonly string[] = []
+
 /** The recipients of a message on the other node, in the form in which outboxes and the store keep the options of a delivery. */
 export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients {
   readonly subscriptionIds: readonly number[]
@@ -40,8 +44,9 @@ export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients
     readonly persistent: boolean,
     /** Nodes that had no member for the groups. */
     readonly tried: readonly string[] = none,
+    readonly isSplit = false,
   ) {
-    this.subscriptionIds = [durabilityCode | (plain ? plainBit : 0)]
+    this.subscriptionIds = [durabilityCode | (plain ? plainBit : 0) | (isSplit ? splitBit : 0)]
     this.shared = groups.length > 0 ? groups.join(separator) : undefined
   }
 
@@ -50,16 +55,18 @@ export class StreamDeliveryOptions implements DeliveryOptions, PublishRecipients
     return plainOptions[durabilityCode * 2 + (persistent ? 1 : 0)]!
   }
 
+  /** For the copy of a QoS 0 message that waits for outputs and streams. */
+  static readonly awaited = new StreamDeliveryOptions(DurabilityCode.lower, true, none, true, none, true)
+
   /** From the fields that the store has kept. Only messages for persistent sessions are stored. */
   static of(subscriptionIds: readonly number[] | undefined, shared: string | undefined): StreamDeliveryOptions {
     const bits = subscriptionIds?.[0] ?? plainBit
+    if ((bits & splitBit) !== 0) return StreamDeliveryOptions.awaited
     if (shared === undefined) return StreamDeliveryOptions.plain(durabilityCodeOf(bits), true)
     return new StreamDeliveryOptions(durabilityCodeOf(bits), (bits & plainBit) !== 0, shared.split(separator), true)
   }
 }
 
-const plainBit = 4
-const none: readonly string[] = []
 /** U+0000 is not allowed in filters. */
 const separator = '\0'
 /** One object for each combination, so messages without shared subscriptions allocate none. */
@@ -197,7 +204,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
     this.#pushedOptions = options
     this.#context.ledger.copies++
     const sender = linked ? this : undefined
-    const pushed = outbox.push(message, message.qos as 1 | 2, message.retain, options, true, sender, false)
+    const pushed = outbox.push(message, message.qos === 2 ? 2 : 1, message.retain, options, true, sender, false)
     this.#pushedOptions = undefined
     if (wait) {
       wait.hold()
@@ -332,7 +339,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
         const options = held.options as StreamDeliveryOptions
         const wasSent = (outbox.entryOf(seq) & Entry.stateBits) === Entry.sent
         if (!keep(message, options, wasSent)) outbox.drop(seq, 'offline')
-        else if (message.persistent) {
+        else if (message.persistent || (options.isSplit && store.hasDisk)) {
           outbox.moveToStore(seq)
           this.#record(message, seq, options)
           lsn = store.endMessage(message, decodeDurability(options.durabilityCode, store))

@@ -1,7 +1,7 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../mqtt/topic.ts'
-import type { Match } from '../../routing/delivery.ts'
+import type { Delivery, Grant, Match } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -13,7 +13,14 @@ import { type RemoteNode, RemoteFullSubscriptions } from './full-subscriptions.t
 //   f<filter>           `SubscriberKind` bits
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
 //   p<group>/<filter>   the same for members with a persistent session
-export const SubscriberKind = { any: 1, persistent: 2 } as const
+export const SubscriberKind = {
+  any: 1,
+  persistent: 2,
+  /** QoS 0 messages wait for one of the subscribers: see `awaitsQos0`. */
+  awaiting: 4,
+  /** That holds for all of them. */
+  onlyAwaiting: 8,
+} as const
 
 /** This node's own table, which gossip copies to the others. */
 export interface SubscriptionTable {
@@ -32,15 +39,17 @@ export class LocalSubscriptions {
    * grows.
    */
   readonly #counts: readonly Map<string, number>[] = Array.from({ length: shards }, () => new Map<string, number>())
+  /** The subscribers that await QoS 0, by key. There are few. */
+  readonly #awaiting = new Map<string, number>()
 
   constructor(table: SubscriptionTable) {
     this.#table = table
   }
 
-  /** A subscription was added or removed. */
-  changed(filter: ParsedFilter, persistent: boolean, present: boolean): void {
-    const unit = 1 + (persistent ? persistentUnit : 0)
-    this.#count(filter, present ? unit : -unit)
+  /** A subscription was added or removed. @param isAwaiting see `awaitsQos0` */
+  changed(filter: ParsedFilter, persistent: boolean, present: boolean, isAwaiting = false): void {
+    const sign = present ? 1 : -1
+    this.#count(filter, sign * (1 + (persistent ? persistentUnit : 0)), isAwaiting ? sign : 0)
   }
 
   /** `persistent` of a session has changed. */
@@ -51,7 +60,7 @@ export class LocalSubscriptions {
     }
   }
 
-  #count({ filter, group }: ParsedFilter, change: number): void {
+  #count({ filter, group }: ParsedFilter, change: number, awaitingChange = 0): void {
     if (isOfNode(filter)) return
     const key = group === undefined ? filterKey(filter) : groupKey(KeyKind.group, group, filter)
     const counts = this.#counts[shardOf(key)]!
@@ -59,8 +68,12 @@ export class LocalSubscriptions {
     const now = before + change
     if (now === 0) counts.delete(key)
     else counts.set(key, now)
-    if (group === undefined) this.#update(key, bitsOf(before), bitsOf(now))
-    else {
+    if (group === undefined) {
+      const awaiting = this.#awaiting.get(key) ?? 0
+      if (awaiting + awaitingChange === 0) this.#awaiting.delete(key)
+      else this.#awaiting.set(key, awaiting + awaitingChange)
+      this.#update(key, bitsOf(before, awaiting), bitsOf(now, awaiting + awaitingChange))
+    } else {
       this.#update(key, weightOf(before % persistentUnit), weightOf(now % persistentUnit))
       const persistent = (count: number) => weightOf(Math.floor(count / persistentUnit))
       this.#update(groupKey(KeyKind.persistentGroup, group, filter), persistent(before), persistent(now))
@@ -72,9 +85,14 @@ export class LocalSubscriptions {
   }
 }
 
-function bitsOf(count: number): number {
+function bitsOf(count: number, awaiting: number): number {
   if (count === 0) return 0
-  return SubscriberKind.any | (count >= persistentUnit ? SubscriberKind.persistent : 0)
+  return (
+    SubscriberKind.any |
+    (count >= persistentUnit ? SubscriberKind.persistent : 0) |
+    (awaiting > 0 ? SubscriberKind.awaiting : 0) |
+    (awaiting === count % persistentUnit ? SubscriberKind.onlyAwaiting : 0)
+  )
 }
 
 /** Rounded, so a group that grows changes the table only when it has doubled. */
@@ -159,7 +177,7 @@ export class RemoteGroup<P> {
  *
  *   tables of the other nodes ─▶ subscription tree with nodes as subscribers ─▶ match, cached on the topic
  *
- * The QoS of a grant is 2 if the node has a persistent session for the filter, or else 1.
+ * The QoS of a grant is 2 if the node has a persistent session for the filter, or else 1. See also `hasAwaiting` and `hasOthers`.
  */
 export class RemoteSubscriptions<P extends RemoteNode> {
   readonly full: RemoteFullSubscriptions<P>
@@ -191,7 +209,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   #plain(node: P, name: string, value: number): void {
     const filter = parseFilter(name)
     if (value === 0) this.#tree.unsubscribe(node, filter)
-    else this.#tree.subscribe(node, filter, value & SubscriberKind.persistent ? persistentGrant : grant)
+    else this.#tree.subscribe(node, filter, grantOf(value))
   }
 
   #shared(node: P, name: string, kind: 'any' | 'persistent', value: number): void {
@@ -208,4 +226,23 @@ export class RemoteSubscriptions<P extends RemoteNode> {
 }
 
 const grant = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
-const persistentGrant = { ...grant, qos: 2 } as const
+
+/** The tree merges the grants of all filters that match, so their fields carry the `SubscriberKind` bits. */
+function grantOf(kinds: number): Grant {
+  return {
+    ...grant,
+    qos: kinds & SubscriberKind.persistent ? 2 : 1,
+    subscriptionId: kinds & SubscriberKind.awaiting ? 1 : 0,
+    retainAsPublished: (kinds & SubscriberKind.onlyAwaiting) === 0,
+  }
+}
+
+/** Whether the node has a subscriber for which QoS 0 messages wait. */
+export function hasAwaiting({ subscriptionIds }: Delivery<unknown>): boolean {
+  return subscriptionIds !== undefined
+}
+
+/** Whether it has any other subscriber. */
+export function hasOthers({ retainAsPublished }: Delivery<unknown>): boolean {
+  return retainAsPublished
+}
