@@ -135,6 +135,8 @@ export interface Disk {
   makeFolder(folder: string): void
   /** Opens a file for reading and writing. `create`: creates it; it must not exist yet. */
   open(name: string, create: boolean): DiskFile
+  /** Calls `read` with an existing file, also when the process has no file descriptors left. For blocking reads only. */
+  withSpareFile?<T>(name: string, read: (file: DiskFile) => T): T
   remove(name: string): void
   rename(from: string, to: string): void
   /** Makes the names in `folder` durable: files that were created, renamed or removed. '' is the folder itself. */

@@ -1,9 +1,12 @@
 import type * as jose from 'jose'
 import type { JWK, JWTPayload } from 'jose'
+import { lazyModule } from '../platform/descriptors.ts'
 import { identityOf } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from './identity.ts'
 import type { JwtKey } from './jwt-keys.ts'
 import type { JwksSource, RemoteKeys } from './remote-keys.ts'
+
+const loadJose = lazyModule(() => import('jose'))
 
 export interface JwtSettings {
   /** Empty with `source`. */
@@ -49,12 +52,7 @@ export class JwtAuthenticator implements Authenticator {
    * @param now returns the current time
    * @param remote has the keys of `settings.source`
    */
-  constructor(
-    settings: JwtSettings,
-    now: () => Date,
-    load: () => Promise<Jose> = () => import('jose'),
-    remote?: RemoteKeys,
-  ) {
+  constructor(settings: JwtSettings, now: () => Date, load: () => Promise<Jose> = loadJose, remote?: RemoteKeys) {
     this.#remote = settings.source && remote
     this.#settings = settings
     this.#now = now

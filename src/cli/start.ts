@@ -7,6 +7,7 @@ import { problemText } from '../config/problem.ts'
 import type { Log } from '../host.ts'
 import type { RunningNode } from '../node.ts'
 import type { ConfigurationSource } from '../node/reloads.ts'
+import { lazyModule } from '../platform/descriptors.ts'
 import { clock } from '../platform/host.ts'
 import { availableMemory } from '../platform/memory.ts'
 import { growYoungGeneration, useCompilers } from '../platform/process.ts'
@@ -61,6 +62,8 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)
 }
 
+const loadPart = lazyModule(() => import('../config/part.ts'))
+
 async function openNode(
   { importDamaged, ...flags }: StartFlags,
   io: Io,
@@ -95,7 +98,7 @@ async function openNode(
       return inSlices(readConfig({ ...sources, running }), clock)
     },
     readChange: async (change, running) => {
-      const { readChange } = await import('../config/part.ts')
+      const { readChange } = await loadPart()
       const digest = (text: string): string => hash('sha256', text)
       return inSlices(readChange(change, { ...sources, running, isSameFile, digest }), clock)
     },

@@ -9,9 +9,14 @@ import type { BridgeRule, BridgeSettings } from '../outputs/bridge/settings.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import type { DialTls } from '../platform/net/dial.ts'
 import { certificateFilesIn, keyPairFault } from '../platform/tls/client-files.ts'
+import { lazyModule } from '../platform/descriptors.ts'
 import { besideFile } from './files.ts'
 import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/entry.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+
+const bridgeModules = lazyModule(() =>
+  Promise.all([import('../outputs/bridge/bridge.ts'), import('../platform/net/dial.ts')]),
+)
 
 const urlRule = 'must be a URL like mqtt://host:1883, mqtts://host, ws://host/mqtt or wss://host/mqtt'
 const qos = z.literal([0, 1, 2], 'must be 0, 1 or 2')
@@ -139,10 +144,7 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
     batch: 500,
     fingerprint: entry.fingerprint,
     async loadSink() {
-      const [{ Bridge }, { dialBroker }] = await Promise.all([
-        import('../outputs/bridge/bridge.ts'),
-        import('../platform/net/dial.ts'),
-      ])
+      const [{ Bridge }, { dialBroker }] = await bridgeModules()
       return (context) => new Bridge(settings, context, (url, opened, failed) => dialBroker(url, tls, opened, failed))
     },
   }

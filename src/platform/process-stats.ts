@@ -1,4 +1,5 @@
 import { type IntervalHistogram, monitorEventLoopDelay, performance } from 'node:perf_hooks'
+import { attempt } from './attempt.ts'
 
 export interface ProcessStats {
   /** Unix time. */
@@ -15,12 +16,16 @@ export interface ProcessStats {
 /** The histogram gets the time between two ticks of this length, so the delay is what exceeds it. */
 const tickMs = 10
 
+let residentBytes = 0
+
 export function processUsage(): Omit<ProcessStats, 'delayP99Seconds' | 'delayMaxSeconds'> {
   const { user, system } = process.cpuUsage()
+  // It opens a file. Without free descriptors, the previous value remains.
+  residentBytes = attempt(() => process.memoryUsage.rss()) ?? residentBytes
   return {
     startedSeconds: performance.timeOrigin / 1000,
     cpuSeconds: (user + system) / 1e6,
-    residentBytes: process.memoryUsage.rss(),
+    residentBytes,
     activeSeconds: performance.eventLoopUtilization().active / 1000,
   }
 }

@@ -1,4 +1,5 @@
-import type { Host } from '../host.ts'
+import type { DiskError, Host } from '../host.ts'
+import { lacksDescriptors } from '../store/faults.ts'
 import type { Lsn, StoreReplica } from '../store/port.ts'
 import {
   type LogBranch,
@@ -235,6 +236,12 @@ export class Replicator implements StoreReplica {
     this.#holdsLog = true
     try {
       yield* this.#copySnapshot()
+    } catch (error) {
+      if (!lacksDescriptors(error as DiskError)) throw error
+      // The next snapshot includes what this one has not read.
+      this.#releaseLog()
+      yield* pause(this.#context.host.clock, 100)
+      this.#isDue = true
     } finally {
       this.#releaseLog()
     }

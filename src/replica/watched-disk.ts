@@ -85,6 +85,16 @@ export class WatchedDisk implements Disk {
     return watched ? this.#watch(file, watched) : file
   }
 
+  withSpareFile<T>(name: string, read: (file: DiskFile) => T): T {
+    if (this.local.withSpareFile) return this.local.withSpareFile(name, read)
+    const file = this.local.open(name, false)
+    try {
+      return read(file)
+    } finally {
+      file.close()
+    }
+  }
+
   remove(name: string): void {
     this.local.remove(name)
     if (this.files.delete(name)) this.changed()

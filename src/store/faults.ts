@@ -25,3 +25,8 @@ export function checkFilter(filter: string): void {
 export function isDiskFull({ code }: DiskError): boolean {
   return code === 'ENOSPC' || code === 'EDQUOT'
 }
+
+/** The process or the system has no file descriptors left. That passes, and says nothing about the file. */
+export function lacksDescriptors({ code }: DiskError): boolean {
+  return code === 'EMFILE' || code === 'ENFILE'
+}

@@ -2,7 +2,7 @@ import type { Clock, DiskError } from '../host.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
 import type { DiskStoreOptions, StoreStats, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
-import { isDiskFull } from './faults.ts'
+import { isDiskFull, lacksDescriptors } from './faults.ts'
 import { Checkpoint, type CheckpointContext } from './index/checkpoint.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
 import { format, type Meta } from './index/format.ts'
@@ -236,7 +236,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   checkpointRefused(error: DiskError): void {
     this.#unpin()
-    if (!isDiskFull(error)) this.fail(error)
+    if (lacksDescriptors(error))
+      this.#options.log.warn({ fault: error.message }, 'the index cannot be opened; it will be tried again')
+    else if (!isDiskFull(error)) this.fail(error)
     else this.#options.log.warn({ fault: error.message }, 'the index has no room on the disk; it will be tried again')
     this.#checkpointAt = this.next + this.#checkpointBytes / 4
     this.#reclaimAtMs = this.clock.now() + retryMs

@@ -2,6 +2,7 @@ import type { Refusals } from '../../api/stats.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { busiestTenants } from '../../broker/monitoring/tenant-stats.ts'
 import type { OutputControl } from '../../outputs/control.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
 import type { ProcessStats } from '../../platform/process-stats.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
 import type { Alarms } from '../alarms/alarms.ts'
@@ -40,11 +41,13 @@ export interface ScrapedNode {
 /** Each tenant has ten time series, and there may be thousands of tenants. */
 export const maxTenants = 100
 
+/** A broker that nobody scrapes does not need it. */
+const loadRegistry = lazyModule(() => import('./registry.ts'))
+
 /** The metrics of this node in the text format of Prometheus. */
 export async function scrape(node: ScrapedNode): Promise<string> {
   const { broker, control, refusals, measured, alarms, replica, outputs } = node
-  // Loaded here, because a broker that nobody scrapes does not need it.
-  const { MetricsText } = await import('./registry.ts')
+  const { MetricsText } = await loadRegistry()
   const answer = new MetricsText()
   const { tenants, retained, ledger, connections, connects, bans } = broker
   answer.add(nodeMetrics, {

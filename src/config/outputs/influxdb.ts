@@ -4,8 +4,11 @@ import type { Expression } from '../../outputs/expression.ts'
 import { nameOf } from '../../outputs/http/line-protocol.ts'
 import { expression } from '../expression.ts'
 import { nonEmptyText } from '../schema-parts.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
 import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
+
+const sinkModule = lazyModule(() => import('../../outputs/http/influxdb.ts'))
 
 const example = 'influxdb://HOST:8086/DATABASE'
 const expressions = z.record(z.string(), expression, 'must be a map of expressions by name').optional()
@@ -55,7 +58,7 @@ export const influxdbKind = outputKind({
       // The size that the manual of InfluxDB recommends.
       batch: 5000,
       async loadSink() {
-        const { influxdbSink } = await import('../../outputs/http/influxdb.ts')
+        const { influxdbSink } = await sinkModule()
         return () => influxdbSink(target, settings)
       },
     }

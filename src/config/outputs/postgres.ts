@@ -2,7 +2,10 @@ import { z } from 'zod'
 import { expression } from '../expression.ts'
 import { splitPassword } from '../replica.ts'
 import { fileName } from '../schema-parts.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
 import { outputKind } from './kind.ts'
+
+const sinkModule = lazyModule(() => import('../../outputs/postgres/sink.ts'))
 
 const tableRule = 'must be a name like readings or plant.readings, with up to 63 bytes in each part'
 const columnsRule = 'must be a map of expressions by the name of the column'
@@ -60,7 +63,7 @@ export const postgresKind = outputKind({
       to: access.url,
       batch: 5000,
       async loadSink() {
-        const { PostgresSink } = await import('../../outputs/postgres/sink.ts')
+        const { PostgresSink } = await sinkModule()
         return ({ host }) => new PostgresSink(settings, host.clock)
       },
     }

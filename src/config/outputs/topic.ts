@@ -3,7 +3,10 @@ import { MqttError } from '../../mqtt/reason.ts'
 import { parseTopicName } from '../../mqtt/topic.ts'
 import { expression, textExpression } from '../expression.ts'
 import { flag } from '../schema-parts.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
 import { outputKind } from './kind.ts'
+
+const sinkModule = lazyModule(() => import('../../outputs/topic-sink.ts'))
 
 /** An expression that begins with a text in quotes. The last group is what follows. */
 const leadingText = /^\s*(['"])([^'"\\]+)\1\s*(\+.*)?$/s
@@ -39,7 +42,7 @@ export const topicKind = outputKind({
       to: `topic ${topic}`,
       batch: 500,
       async loadSink() {
-        const { TopicSink } = await import('../../outputs/topic-sink.ts')
+        const { TopicSink } = await sinkModule()
         return (context) => new TopicSink(settings, context)
       },
     }

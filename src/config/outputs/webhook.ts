@@ -1,8 +1,11 @@
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
 import { mayBeSecret, shownUrl, hidden } from '../secrets.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
 import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
+
+const sinkModule = lazyModule(() => import('../../outputs/http/webhook.ts'))
 
 const example = 'https://HOST/PATH'
 
@@ -38,7 +41,7 @@ export const webhookKind = outputKind({
       to,
       batch: 1,
       async loadSink() {
-        const { webhookSink } = await import('../../outputs/http/webhook.ts')
+        const { webhookSink } = await sinkModule()
         return ({ host }) => webhookSink(target, settings, host.clock)
       },
     }

@@ -19,8 +19,11 @@ import {
 import { join } from 'node:path'
 import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import { attempt } from '../attempt.ts'
+import { reserveDescriptor, withSpareDescriptor } from '../descriptors.ts'
 import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, rename } from './file-system.ts'
 import { Volume } from './volume.ts'
+
+const retryMs = 100
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
 export class NodeDisk implements Disk {
@@ -36,6 +39,7 @@ export class NodeDisk implements Disk {
     this.#root = root
     this.#mode = mode
     this.#volume = new Volume(root)
+    reserveDescriptor()
   }
 
   list(folder: string): string[] {
@@ -57,6 +61,17 @@ export class NodeDisk implements Disk {
     }
   }
 
+  withSpareFile<T>(name: string, read: (file: DiskFile) => T): T {
+    return withSpareDescriptor(() => {
+      const descriptor = openSync(join(this.#root, name), 'r')
+      try {
+        return read(new NodeFile(descriptor, fstatSync(descriptor).size))
+      } finally {
+        closeSync(descriptor)
+      }
+    })
+  }
+
   remove(name: string): void {
     if (!isWindows()) return unlinkSync(join(this.#root, name))
     // Windows keeps the name of a deleted file, which cannot be opened or used again, until its last descriptor is closed. So the
@@ -74,6 +89,9 @@ export class NodeDisk implements Disk {
   syncFolder(folder: string, done: (error: DiskError | undefined) => void): void {
     const end = (error: NodeJS.ErrnoException | null): void => done(lacksFolderSync(error) ? undefined : faultOf(error))
     open(join(this.#root, folder), folderSyncFlags(), (error, descriptor) => {
+      // The store would take an error for a failed sync, and stop.
+      if (error?.code === 'EMFILE' || error?.code === 'ENFILE')
+        return void setTimeout(() => this.syncFolder(folder, done), retryMs)
       if (error) return end(error)
       fsync(descriptor, (error) => close(descriptor, (closing) => end(error ?? closing ?? null)))
     })

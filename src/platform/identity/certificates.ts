@@ -7,6 +7,7 @@ import {
   webcrypto,
   type X509Certificate,
 } from 'node:crypto'
+import { lazyModule } from '../descriptors.ts'
 import { authorityUri, nodeUri } from './cluster-names.ts'
 
 // The X.509 library is slow to load and rarely needed, so it is loaded on first use.
@@ -115,12 +116,12 @@ export async function revocationLists(
   })
 }
 
-async function load() {
+const load = lazyModule(async () => {
   await import('reflect-metadata')
   const x509 = await import('@peculiar/x509')
   x509.cryptoProvider.set(webcrypto)
   return x509
-}
+})
 
 function imported(key: string): Promise<webcrypto.CryptoKey> {
   const der = createPrivateKey(key).export({ type: 'pkcs8', format: 'der' })

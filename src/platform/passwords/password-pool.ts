@@ -69,10 +69,16 @@ export class PasswordPool implements PasswordHasher {
   }
 
   #next(): void {
-    if (this.#queue.length === 0) return
-    const worker = this.#idle.pop() ?? (this.#busy.size < this.#threads ? this.#start() : undefined)
-    if (!worker) return
+    if (this.#queue.length === 0 || (this.#idle.length === 0 && this.#busy.size >= this.#threads)) return
     const job = this.#queue.shift()!
+    let worker: Worker
+    try {
+      worker = this.#idle.pop() ?? this.#start()
+    } catch (error) {
+      // The system has no thread or descriptor for it.
+      job.reject(error as Error)
+      return queueMicrotask(() => this.#next())
+    }
     this.#busy.set(worker, job)
     // Only busy threads keep the process alive.
     worker.ref()

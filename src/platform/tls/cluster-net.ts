@@ -23,7 +23,7 @@ export interface TlsNetOptions {
   readonly handshakeMs?: number
 }
 
-/** Most handshakes at the same time; further connections are closed. */
+/** Most handshakes and certificate requests at the same time; further connections are closed. */
 const maxHandshakes = 256
 
 /**
@@ -111,7 +111,9 @@ export class TlsNet implements Net {
       if (++handshakes > maxHandshakes) socket.destroy()
     })
     server.on('secureConnection', (socket) => {
-      handshakes--
+      // A request needs no certificate, so strangers could take all file descriptors with them.
+      if (socket.alpnProtocol === alpn.join) socket.once('close', () => handshakes--)
+      else handshakes--
       this.#accept(guardTls(socket), accept)
     })
     server.on('tlsClientError', (error, socket) => {

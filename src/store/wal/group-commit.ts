@@ -1,6 +1,6 @@
 import type { Clock, Disk, DiskError } from '../../host.ts'
 import { DurationHistogram } from '../duration-histogram.ts'
-import { isDiskFull } from '../faults.ts'
+import { isDiskFull, lacksDescriptors } from '../faults.ts'
 import type { WalBatch } from './append-buffer.ts'
 import type { Lsn } from '../port.ts'
 import { logFolder, type Segment, type Segments } from './segments.ts'
@@ -46,7 +46,7 @@ const maxUnsyncedBytes = 16 * 1024 * 1024
 export class GroupCommit {
   written: Lsn
   durable: Lsn
-  /** The last write failed with this because the disk is full. */
+  /** The last write failed with this because the disk is full, or no file descriptors are left. */
   fullFault: DiskError | undefined
   /** Nothing will become durable any more because of this. */
   fault: DiskError | undefined
@@ -182,9 +182,9 @@ export class GroupCommit {
     this.written = to
   }
 
-  /** On a full disk, the same batch is written again to the same position. */
+  /** On a full disk or without file descriptors, the same batch is written again to the same position. */
   #onFault(error: DiskError): void {
-    if (!isDiskFull(error)) return this.#fail(error)
+    if (!isDiskFull(error) && !lacksDescriptors(error)) return this.#fail(error)
     this.#stopRetry = this.#clock.every(retryMs, () => {
       this.stopRetrying()
       this.#write(this.#batch!)

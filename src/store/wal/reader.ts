@@ -1,4 +1,5 @@
 import type { Clock, DiskError, Log } from '../../host.ts'
+import { lacksDescriptors } from '../faults.ts'
 import { bytesAt } from './damage.ts'
 import type { WalReadCache } from './read-cache.ts'
 import { type FrameKey, frameHead, frameLength, isFrame, isWhole, recordHead, segmentHead } from './frame-format.ts'
@@ -68,7 +69,10 @@ export class WalReader {
     try {
       this.#segments.use(segment)
     } catch (error) {
-      return this.#options.clock.endOfTurn(() => this.#finish(read, error as DiskError))
+      return this.#options.clock.endOfTurn(() => {
+        const isRead = lacksDescriptors(error as DiskError) && this.readNow(lsn)
+        this.#finish(read, isRead ? undefined : (error as DiskError))
+      })
     }
     this.#readStep(read)
   }
@@ -148,7 +152,8 @@ export class WalReader {
       })
     } catch (error) {
       this.#options.log.error({ fault: error, file: segment.name }, 'a segment of the log could not be read')
-      this.#reportDamage(first, end, Buffer.alloc(0))
+      if (lacksDescriptors(error as DiskError)) segment.isExamined = false
+      else this.#reportDamage(first, end, Buffer.alloc(0))
     }
   }
 

@@ -1,4 +1,5 @@
-import type { Disk, DiskFile } from '../../host.ts'
+import type { Disk, DiskError, DiskFile } from '../../host.ts'
+import { lacksDescriptors } from '../faults.ts'
 import { segmentHead } from './frame-format.ts'
 import type { Lsn } from '../port.ts'
 
@@ -159,7 +160,15 @@ export class Segments {
 
   /** Calls `read` with the open file of `segment`. May block. @throws DiskError */
   withFile<T>(segment: Segment, read: (file: DiskFile) => T): T {
-    const file = this.use(segment)
+    let file: DiskFile
+    try {
+      file = this.use(segment)
+    } catch (error) {
+      // The caller cannot wait, and would take the messages for lost.
+      if (lacksDescriptors(error as DiskError) && this.#disk.withSpareFile)
+        return this.#disk.withSpareFile(segment.name, read)
+      throw error
+    }
     try {
       return read(file)
     } finally {

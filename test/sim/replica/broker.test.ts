@@ -43,6 +43,19 @@ function backUp(site: Deployment): () => void {
   }
 }
 
+test('a lack of file descriptors only delays the copy', () => {
+  const { site, a } = loaded()
+  const open = a.disk.open.bind(a.disk)
+  let refusals = 0
+  a.disk.open = (name, create) => {
+    if (!create && ++refusals <= 3) throw Object.assign(new Error('too many open files'), { code: 'EMFILE' })
+    return open(name, create)
+  }
+  site.load(200)
+  expect(refusals).toBeGreaterThan(3)
+  expectCompleteCopy(site)
+})
+
 describe('a start', () => {
   test('copies a large existing store while it acknowledges messages', () => {
     const keeps = { segmentBytes: 1 << 20, checkpointBytes: 1 << 20, reserveBytes: 0 }
