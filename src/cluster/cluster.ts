@@ -9,6 +9,7 @@ import {
   RemoteAckCounter,
 } from '../services/cluster-port.ts'
 import { isRouted } from '../broker/session-tree.ts'
+import { awaitsQos0 } from '../destinations/address.ts'
 import type { ByteStream, StreamEvents, Host } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
@@ -302,7 +303,8 @@ export class ClusterNode implements Cluster {
   }
 
   subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
-    if (!this.handover.isHidden(session)) this.#subscriptions.changed(filter, session.persistent, present)
+    if (!this.handover.isHidden(session))
+      this.#subscriptions.changed(filter, session.persistent, present, awaitsQos0(session))
   }
 
   persistenceChanged(session: Session): void {
