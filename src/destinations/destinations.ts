@@ -547,8 +547,8 @@ function isSpent(destination: Destination): boolean {
 }
 
 /** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */
-function spaceQuota({ sessions: { quotas }, store, limits }: DestinationParts): Quota {
-  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => limits.queueBytesTotal)
+function spaceQuota({ sessions: { quotas, queueQuotas }, store, limits }: DestinationParts): Quota {
+  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => queueQuotas.totalBytes)
   const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
     Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
   )

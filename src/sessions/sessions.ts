@@ -107,10 +107,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.conditions = new StoredConditions(store)
   }
 
-  get queueQuota(): Quota {
-    return this.queueQuotas.size
-  }
-
   scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
     let expiry = this.#expiries.get(session)
     if (expiry === undefined) {

@@ -203,7 +203,7 @@ const rows: Record<string, Row> = {
       if (count === 0) user.node.subscribe(user.connect('silent', { ...persistent, acks: false }), user.name, 1)
       return user.publish(user.name, kilobyte)
     },
-    isFull: ({ parts }) => parts.sessions.queueQuota.used > 100_000,
+    isFull: ({ parts }) => parts.sessions.queueQuotas.size.used > 100_000,
     works: queuesWork,
   },
   'dead letters': deadLetterRow({}, 100),
