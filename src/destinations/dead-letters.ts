@@ -9,7 +9,7 @@ import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import type { RecoveredSession } from '../store/port.ts'
+import type { Lsn, RecoveredSession } from '../store/port.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { isDestinationKey, outputOfAddress } from './address.ts'
@@ -67,6 +67,8 @@ export interface DeadLetterContext extends StoredContext {
 /** Also applies to the dead letters of queues when no policy is configured. */
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
 
+const minBytesPerTurn = 2 ** 24
+
 const deadLetterLevel = '$dlq'
 const names = {
   reason: 'dlq-reason',
@@ -109,8 +111,14 @@ export class DeadLetters extends StoredMessages {
   readonly bytesQuota: Quota
   #largest = { owner: anonymous, calls: 0 }
   readonly #context: DeadLetterContext
+  /** Sessions have lost messages since the last `recordNew`. A field, because each PUBLISH reads it. */
+  hasNew = false
+  /** Letters of losses that have happened while the record of a message was being written. */
+  readonly #unrecorded: OwnedLetter[] = []
   /** A loss happens in the middle of a delivery, when nothing can be published. */
-  readonly #pending: OwnedLetter[] = []
+  readonly #unpublished: Message[] = []
+  #unpublishedBytes = 0
+  #lastLsn: Lsn = 0
 
   constructor(context: DeadLetterContext) {
     super(internalQueues.deadLetters.prefix, context)
@@ -144,9 +152,30 @@ export class DeadLetters extends StoredMessages {
   lost(loss: string, key: string, message: Message | undefined): void {
     if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isDestinationKey(key)) return
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
-    this.#pending.push([this.#letter(loss, clientIdOf(key), message, undefined), owner])
+    const letter = this.#letter(loss, clientIdOf(key), message, undefined)
     this.onLetter?.(loss, key, false)
-    if (this.#pending.length === 1) this.#context.clock.endOfTurn(() => this.#keep(this.#pending.splice(0), true))
+    this.hasNew = true
+    // The letter is recorded before the removal of the message, so a crash cannot lose both.
+    if ('isRecording' in this.context.store && this.context.store.isRecording) this.#unrecorded.push([letter, owner])
+    else this.#keep([letter, owner])
+    if (this.#unpublished.push(letter) === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
+    // A queue on disk can be larger than the memory. Further letters would only replace these.
+    this.#unpublishedBytes += letter.bytes
+    if (this.#unpublishedBytes > Math.max(this.bytesQuota.limit, minBytesPerTurn)) this.context.readsLost = false
+  }
+
+  /** Call it when the record of a routed message is complete. @returns the lsn of the last letter */
+  recordNew(): Lsn {
+    this.hasNew = false
+    for (const letter of this.#unrecorded.splice(0)) this.#keep(letter)
+    return this.#lastLsn
+  }
+
+  #publishNew(): void {
+    this.recordNew()
+    this.#unpublishedBytes = 0
+    this.context.readsLost = this.#policy !== undefined
+    for (const letter of this.#unpublished.splice(0)) this.publish(letter)
   }
 
   /** Whether the configuration asks for a dead letter when this message is lost. */
@@ -161,7 +190,8 @@ export class DeadLetters extends StoredMessages {
     // A queue for `$dlq/#` would get its own dead letters without end.
     const letter = this.#letter(loss, destination, message, failures, detail)
     const sender = detail === undefined ? undefined : message.sender
-    this.#keep([[letter, this.ownerOfDestination(destination), sender]], !isDeadLetter(message.topic))
+    this.#keep([letter, this.ownerOfDestination(destination), sender])
+    if (!isDeadLetter(message.topic)) this.publish(letter)
   }
 
   /** Whether letters of a destination would be stored on disk without replacing others. */
@@ -258,27 +288,25 @@ export class DeadLetters extends StoredMessages {
     }
   }
 
-  #keep(letters: readonly OwnedLetter[], publishes: boolean): void {
+  #keep([letter, owner, sender]: OwnedLetter): void {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
-    for (const [letter, owner, sender] of letters) {
-      this.#makeRoom(this.countQuota, owner, 1)
-      this.#makeRoom(this.bytesQuota, owner, letter.bytes)
-      // The limit was lowered.
-      while (this.size >= this.countQuota.limit) this.remove(this.head)
-      // An output removes the original. It may use the reserve, because it frees space when it goes on.
-      letter.persistent = store.hasDisk && (!store.full || outputOfAddress(owner) !== undefined)
-      this.#append(letter, { owner, seconds, sender })
-      if (publishes) this.publish(letter)
-    }
+    this.#makeRoom(this.countQuota, owner, 1)
+    this.#makeRoom(this.bytesQuota, owner, letter.bytes)
+    // The limit was lowered.
+    while (this.size >= this.countQuota.limit) this.remove(this.head)
+    // An output removes the original. It may use the reserve, because it frees space when it goes on.
+    letter.persistent = store.hasDisk && (!store.full || outputOfAddress(owner) !== undefined)
+    this.#append(letter, { owner, seconds, sender })
   }
 
   #append(letter: Message, { owner, seconds, sender }: LetterNote): void {
     const { store } = this.context
     const seq = this.next
     const note = seconds === undefined ? owner : ['', seconds, owner, sender ?? []].flat().join('\0')
-    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), note)) store.endMessage(letter)
+    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), note))
+      this.#lastLsn = store.endMessage(letter)
     this.#charge(seq, owner)
   }
 

@@ -1,5 +1,6 @@
 import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
-import { isDestinationKey } from '../destinations/address.ts'
+import { awaitsQos0, isDestinationKey } from '../destinations/address.ts'
+import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../mqtt/message.ts'
@@ -26,6 +27,7 @@ export interface RouterParts extends Pick<
   | 'activity'
   | 'warnings'
 > {
+  readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
   readonly senders: Senders
   readonly absentDestinations: AbsentDestinations
@@ -66,17 +68,18 @@ export class MessageRouter {
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { message, durability, plain, groups } = forwardedMessage
-    const { tree, store, ledger, packetTrace } = this.#parts
+    const { message, durability, plain, groups, awaited } = forwardedMessage
+    const { tree, store, ledger, packetTrace, deadLetters } = this.#parts
     if (packetTrace.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
-    const retains = message.retain && this.#retain(message, undefined)
+    const retains = message.retain && awaited !== true && this.#retain(message, undefined)
     const match = tree.match(message.topic)
     let recorded = plain && this.#parts.absentDestinations.keepForwarded(message)
     let enters = recorded
     for (let i = 0; plain && i < match.deliveries.length; i++) {
       const delivery = match.deliveries[i]!
+      if (awaited !== undefined && awaited !== awaitsQos0(delivery.subscriber)) continue
       if (!deliver(message, delivery)) continue
       recorded = true
       enters ||= delivery.subscriber instanceof InternalSubscriber
@@ -93,8 +96,9 @@ export class MessageRouter {
     }
     if (enters) forwardedMessage.enters()
     ledger.topics.of(message.topic).copies += ledger.copies - copiesBefore
-    if (!recorded && !(isPersistent && retains)) return 0
-    const lsn = store.message(message, isPersistent && retains, 0, 0, durability)
+    let lsn =
+      recorded || (isPersistent && retains) ? store.message(message, isPersistent && retains, 0, 0, durability) : 0
+    if (deadLetters.hasNew) lsn = Math.max(lsn, deadLetters.recordNew())
     return isPersistent ? lsn : 0
   }
 
@@ -153,7 +157,7 @@ export class MessageRouter {
     durability: Durability,
     repeatedBy: RepeatedBy,
   ): Lsn {
-    const { tree, ledger, cluster, packetTrace, activity, senders } = this.#parts
+    const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters } = this.#parts
     if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
     if (senders.areNoted) senders.note(message)
@@ -196,6 +200,8 @@ export class MessageRouter {
     else if (recorded) lsn = this.#parts.store.endMessage(message, durability)
     if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
+    // The acknowledgement also waits for the dead letters that the message has caused.
+    if (deadLetters.hasNew) lsn = Math.max(lsn, deadLetters.recordNew())
     return lsn
   }
 

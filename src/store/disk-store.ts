@@ -155,6 +155,10 @@ export class DiskStore implements Store {
     return this.maintenance.space.isLow || this.log.full || this.replica?.refuses === true
   }
 
+  get isRecording(): boolean {
+    return this.#openMessage !== 0
+  }
+
   get spareBytes(): number {
     return this.maintenance.space.spareBytes
   }
