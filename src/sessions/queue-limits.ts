@@ -39,7 +39,7 @@ export function limitsOfQueue({ queueMessages, queueBytes }: OwnLimits, isOnDisk
 type OwnLimits = Pick<OutboxLimits, 'queueMessages' | 'queueBytes'>
 
 /** The messages of a queue. */
-export interface QueueSize {
+export interface QueueContents {
   /** Of all messages, in memory or on disk. */
   readonly bytes: number
   readonly storedBytes: number
@@ -84,7 +84,7 @@ export class QueueQuotas {
   }
 
   /** Counts a queue for an owner. */
-  take(owner: string, queue: QueueSize): QueueShares {
+  take(owner: string, queue: QueueContents): QueueShares {
     let shares = this.#shares.get(owner)
     if (shares === undefined) this.#shares.set(owner, (shares = new QueueShares(this, owner)))
     shares.queues++
@@ -93,7 +93,7 @@ export class QueueQuotas {
   }
 
   /** Undoes `take`. */
-  release(shares: QueueShares, queue: QueueSize): void {
+  release(shares: QueueShares, queue: QueueContents): void {
     // Not -0, which would make V8 keep the counters as floating-point numbers.
     shares.add(0 - queue.bytes, 0 - queue.storedBytes, 0 - queue.storedMessages)
     if (--shares.queues > 0) return
@@ -120,7 +120,7 @@ export class QueueShares {
     this.#disk = quotas.disk.take(owner, 0)
   }
 
-  /** The arguments are changes of a `QueueSize`. */
+  /** The arguments are changes of a `QueueContents`. */
   add(bytes: number, storedBytes: number, storedMessages: number): void {
     this.#size.add(bytes)
     this.#memory.add(bytes - storedBytes + storedMessages * entryBytes)
@@ -128,7 +128,7 @@ export class QueueShares {
   }
 
   /** The share that has no room for another message of a queue. @param isStored the message would be on disk */
-  exhausted(queue: QueueSize, isStored: boolean): Share | undefined {
+  exhausted(queue: QueueContents, isStored: boolean): Share | undefined {
     if (this.#quotas.limits.queueBytesTotal !== automatic) {
       if (this.#size.isFull) return this.#size
     } else if (isUsedUp(this.#memory, queue.storedMessages * entryBytes)) return this.#memory
@@ -149,7 +149,7 @@ export class QueueShares {
   }
 
   /** An owner with little on the disk has not filled it, and loses nothing: a full disk refuses the publishers instead. */
-  #lacksDiskSpace(queue: QueueSize): boolean {
+  #lacksDiskSpace(queue: QueueContents): boolean {
     const disk = this.#disk
     return disk.used >= memoryLimits.queueBytes && isUsedUp(disk, queue.storedBytes) && !this.#quotas.store.full
   }

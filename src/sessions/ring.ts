@@ -2,7 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
-import type { QueueQuotas, QueueShares, QueueSize } from './queue-limits.ts'
+import type { QueueQuotas, QueueShares, QueueContents } from './queue-limits.ts'
 
 const { stateBits, gone, bytesShift, maxBytes } = Entry
 const flagMask = (1 << bytesShift) - 1
@@ -23,7 +23,7 @@ export const packetIdCount = 65_535
  *
  * "offset" counts from the head (e0 has 0); "slot" is an index into the page.
  */
-export abstract class Ring implements QueueView, QueueSize {
+export abstract class Ring implements QueueView, QueueContents {
   // Fields that each delivery reads come first, so that they share cache lines.
   protected readonly context: OutboxContext
   protected page: QueueEntryPage = noPage
