@@ -37,6 +37,7 @@ import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
 import { policySetOf } from './node/policy-set.ts'
+import { SettingsComparison } from './node/settings-comparison.ts'
 import { type OpenStore, openStore } from './node/store.ts'
 import { NodeStoredAccess } from './node/stored-access.ts'
 import type { OpenTracing } from './node/tracing.ts'
@@ -222,6 +223,7 @@ class BrokerNode implements RunningNode {
   readonly #outputs: Outputs
   readonly #stored: NodeStoredAccess
   readonly #sync: CollectionSync | undefined
+  readonly #comparison: SettingsComparison | undefined
   readonly #alarms: Alarms
   readonly #delays: LoopDelays
   #admin: OpenAdmin | undefined
@@ -278,7 +280,13 @@ class BrokerNode implements RunningNode {
     }))
     const { storeStats: store, replication: replica } = parts
     const outputs = (this.#outputs = new Outputs(broker))
-    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster: parts.cluster?.node })
+    const cluster = parts.cluster?.node
+    // A stand-in has no clients, and the configuration of the node that runs it.
+    this.#comparison =
+      cluster && parts.role === 'node' ? new SettingsComparison(cluster.channel, hooks, clock) : undefined
+    this.#comparison?.use(config)
+    const settings = this.#comparison?.exchange
+    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings })
     this.#delays = new LoopDelays(clock)
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
@@ -481,6 +489,7 @@ class BrokerNode implements RunningNode {
         memoryLimitBytes: next.memory?.limitBytes,
       })
       afterSettings?.()
+      this.#comparison?.use({ ...next, listeners: this.#clientListeners.inUse })
     } finally {
       // A failure of another setting must not leave a revoked client connected.
       const disconnect = broker.reviewLogIns(changeLogIns())
@@ -524,6 +533,7 @@ class BrokerNode implements RunningNode {
     const { cluster, access, tracing, closeStore } = this.#parts
     this.#outputs.stop()
     this.#alarms.stop()
+    this.#comparison?.stop()
     this.#delays.stop()
     this.#dashboard?.history.stop()
     this.#clientListeners.disconnectAll()

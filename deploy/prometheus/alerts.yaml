@@ -131,6 +131,16 @@ groups:
             Messages for that node wait on this one; godwit status names it. Check that it runs, and that the cluster
             port is open between both machines. If it will not return, remove it with godwit cluster evict NODE.
 
+      - alert: GodwitNodeOpen
+        expr: godwit_alarms{kind="node-open"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} and another node differ in their log-ins or permissions'
+          description: >-
+            Clients can do at one node what the other refuses; godwit status names the nodes and settings. Give all
+            nodes the same configuration and files, and reload them.
+
       - alert: GodwitQueueWithoutNode
         expr: godwit_alarms{kind="no-node"} > 0
         for: 1m
@@ -255,6 +265,16 @@ groups:
           description: >-
             Run godwit replica status for its name. Start or replace that node, or remove it with godwit cluster leave
             --node NAME.
+
+      - alert: GodwitSettingsDiffer
+        expr: godwit_alarms{kind="settings-differ"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} and another node differ in their settings'
+          description: >-
+            godwit status names the nodes and settings. Give all nodes the same configuration and files, and reload
+            them.
 
       - alert: GodwitTakeoverLoop
         expr: godwit_alarms{kind="takeover-loop"} > 0

@@ -8,6 +8,7 @@ export const alarmKinds = {
   replica: { severity: 'critical', summary: 'the replica is not current' },
   memory: { severity: 'critical', summary: 'memory is short' },
   'node-down': { severity: 'critical', summary: 'a node is not reachable' },
+  'node-open': { severity: 'critical', summary: 'a node allows what the log-ins or permissions of another one refuse' },
   'no-node': { severity: 'critical', summary: 'a configured queue, stream or output has no node' },
   dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
@@ -22,6 +23,7 @@ export const alarmKinds = {
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
   'stand-in': { severity: 'warning', summary: 'a stand-in runs for a failed node' },
+  'settings-differ': { severity: 'warning', summary: 'nodes differ in their settings' },
   'takeover-loop': { severity: 'warning', summary: 'several clients use the same client id' },
   'slow-clients': { severity: 'warning', summary: 'clients are too slow for their messages' },
 } as const satisfies Record<string, { readonly severity: Severity; readonly summary: string }>

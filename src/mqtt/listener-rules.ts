@@ -13,6 +13,8 @@ export interface ListenerRules {
   readonly requireClientId: boolean
   /** A client may connect with a will that it has no permission for. The check when the will is due remains. */
   readonly acceptDeniedWills: boolean
+  /** Undefined: no limit. */
+  readonly maxConnections?: number | undefined
   /** A reload keeps these two, because CONNACK has told them to the clients. */
   readonly maxQos: QoS
   readonly retainAvailable: boolean

@@ -26,7 +26,8 @@ export interface ClientListenersOptions {
 interface Clients {
   readonly rules: ListenerRules
   readonly streams: Set<ByteStream>
-  maxConnections: number | undefined
+  /** With the changes of reloads. */
+  listener: Listener
 }
 
 interface ClientListener {
@@ -64,6 +65,11 @@ export class ClientListeners {
     return this.#servers.map(({ url }) => url)
   }
 
+  /** The listeners of the start, with the changes of reloads. */
+  get inUse(): readonly Listener[] {
+    return this.#clients.map(({ listener }) => listener)
+  }
+
   /** What serves the sockets of each listener. */
   get engines(): { readonly url: string; readonly engine: OpenListener['engine'] }[] {
     return this.#servers.map(({ url, server }) => ({ url, engine: server.engine }))
@@ -93,7 +99,7 @@ export class ClientListeners {
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
     const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
-    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), maxConnections: listener.maxConnections }
+    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), listener }
     this.#clients.push(clients)
     const server = await openListener({
       ...listener,
@@ -111,7 +117,7 @@ export class ClientListeners {
   #accept(
     stream: ByteStream,
     { url, durability }: Listener,
-    { rules, streams, maxConnections }: Clients,
+    { rules, streams, listener: { maxConnections } }: Clients,
   ): StreamEvents {
     if (streams.size >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
@@ -167,7 +173,7 @@ export class ClientListeners {
         if (!next || !settings) continue
         const { maxQos, retainAvailable } = open.clients.rules
         Object.assign(open.clients.rules, rulesOf(next), { maxQos, retainAvailable })
-        open.clients.maxConnections = next.maxConnections
+        open.clients.listener = next
         this.#change(open, settings)
       }
     }
@@ -234,6 +240,7 @@ function rulesOf({
   userNameAsClientId = false,
   requireClientId = false,
   acceptDeniedWills = false,
+  maxConnections,
   maxQos = 2,
   retainAvailable = true,
 }: Listener): ListenerRules {
@@ -244,6 +251,7 @@ function rulesOf({
     userNameAsClientId,
     requireClientId,
     acceptDeniedWills,
+    maxConnections,
     maxQos,
     retainAvailable,
   }

@@ -41,6 +41,8 @@ export interface OutputDefinition extends BufferDefinition {
   readonly batch: number
   /** A reload restarts the output if this differs. It contains secrets. */
   readonly fingerprint: string
+  /** The values of its entry that must be the same on all nodes: without `to`, secrets and names of files. */
+  readonly settings?: object
   /** Imports the code of the kind. */
   readonly loadSink: () => Promise<CreateSink>
 }

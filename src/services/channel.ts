@@ -15,6 +15,7 @@ export const ChannelKind = {
   keptMessages: 10,
   outputStates: 15,
   outputShares: 16,
+  settings: 20,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

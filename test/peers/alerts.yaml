@@ -70,6 +70,10 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="stand-in"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="takeover-loop"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="takeover-loop"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-open"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-open"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="settings-differ"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="settings-differ"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="slow-clients"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-full"}', values: '0x90' }
@@ -115,4 +119,6 @@ tests:
           - { labels: '{instance="b", alertname="GodwitLimitReached"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitStandInRunning"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitTakeoverLoop"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitNodeOpen"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitSettingsDiffer"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClientsSlow"}', value: 1 }

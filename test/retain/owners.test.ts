@@ -72,26 +72,27 @@ test.for([
   expect(retain(cluster, 'a', 'ann', 'ann')).toBe(5)
 })
 
-test.for(['no subscriber', 'a subscriber', 'a subscriber, and is down', 'no subscriber, and is down'])(
-  'the share holds on a node that has %s, and after restarts',
-  (kind) => {
-    const cluster = new TestCluster(['a', 'b'], { logIns: true, limits })
-    if (kind.startsWith('a '))
-      cluster.subscribe(cluster.client('b', 's', { username: 's', clean: false, expirySeconds: 999 }), 't/#')
-    cluster.run(500)
-    if (kind.endsWith('down')) cluster.crash('b')
-    cluster.run(kind.endsWith('down') ? 10_000 : 0)
-    expect(retain(cluster, 'a', 'eve', 'first')).toBe(10)
-    if (kind.endsWith('down')) cluster.restart('b')
-    cluster.run(5000)
-    expect(retain(cluster, 'b', 'eve', 'second')).toBe(0)
-    // The first start replays the log, and the second one reads a checkpoint.
-    for (const runMs of [120_000, 3000]) {
-      for (const node of ['a', 'b']) cluster.crash(node)
-      for (const node of ['a', 'b']) cluster.restart(node)
-      cluster.run(runMs)
-      expect([usedBy(cluster, 'a', eve), usedBy(cluster, 'b', eve)]).toEqual([10, 10])
-    }
-    expect(retain(cluster, 'b', 'ann', 'ann')).toBe(5)
-  },
-)
+const checkpoints = { checkpointBytes: 1 }
+
+test.for([
+  ['no subscriber', {}],
+  ['a subscriber', checkpoints],
+  ['a subscriber, and is down', {}],
+  ['no subscriber, and is down', checkpoints],
+] as const)('the share holds on a node that has %s, and after a restart', ([kind, keeps]) => {
+  const cluster = new TestCluster(['a', 'b'], { logIns: true, limits, keeps })
+  if (kind.startsWith('a '))
+    cluster.subscribe(cluster.client('b', 's', { username: 's', clean: false, expirySeconds: 999 }), 't/#')
+  cluster.run(500)
+  if (kind.endsWith('down')) cluster.crash('b')
+  cluster.run(kind.endsWith('down') ? 10_000 : 0)
+  expect(retain(cluster, 'a', 'eve', 'first')).toBe(10)
+  if (kind.endsWith('down')) cluster.restart('b')
+  cluster.run(5000)
+  expect(retain(cluster, 'b', 'eve', 'second')).toBe(0)
+  for (const node of ['a', 'b']) cluster.crash(node)
+  for (const node of ['a', 'b']) cluster.restart(node)
+  cluster.run(3000)
+  expect([usedBy(cluster, 'a', eve), usedBy(cluster, 'b', eve)]).toEqual([10, 10])
+  expect(retain(cluster, 'b', 'ann', 'ann')).toBe(5)
+})

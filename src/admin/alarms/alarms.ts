@@ -15,6 +15,7 @@ import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
+import { type ComparedNodes, SettingsAlarms } from './settings.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
@@ -24,6 +25,7 @@ export interface WatchedNode {
   readonly store: (() => StoreStats) | undefined
   readonly replica: ReplicaControl | undefined
   readonly outputs: OutputControl
+  readonly settings?: ComparedNodes | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
     | undefined
@@ -55,6 +57,7 @@ export class Alarms {
       new OutputAlarms(node.outputs),
       new ClientAlarms(broker.parts),
       new LimitAlarms(broker),
+      new SettingsAlarms(node.settings),
     ]
     this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(broker.parts.clock)]))
   }

@@ -5,7 +5,7 @@ import { parseDuration } from '../../api/units.ts'
 import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
 import { isTenantName, isTenantTopic, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import type { BufferDefinition } from '../../outputs/definition.ts'
+import type { BufferDefinition, OutputDefinition } from '../../outputs/definition.ts'
 import { compileExpression } from '../../outputs/expression.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
@@ -110,7 +110,11 @@ export class Entry implements EntryContext {
   }
 
   /** @param key of the filters, which have no prefix of a tenant */
-  buffer(key: string, filters: readonly string[], stream?: string): BufferDefinition {
+  buffer(
+    key: string,
+    filters: readonly string[],
+    stream?: string,
+  ): BufferDefinition & Pick<OutputDefinition, 'settings'> {
     const { name, tenant } = this
     const { maxBytes, overflow, keep: keepSeconds, node } = this.#values
     try {
@@ -118,6 +122,14 @@ export class Entry implements EntryContext {
     } catch (error) {
       this.wrong(key, (error as Error).message)
     }
-    return { name, tenant, filters: [...new Set(filters)], stream, maxBytes, overflow, keepSeconds, node }
+    const settings = comparable(this.#values)
+    return { name, tenant, filters: [...new Set(filters)], stream, maxBytes, overflow, keepSeconds, node, settings }
   }
+}
+
+/** See `OutputDefinition.settings`. The values of a kind are in `own`, with their defaults. */
+function comparable(values: object): object {
+  const { own, tls, ...common } = values as { readonly own?: object; readonly tls?: object }
+  const entries = Object.entries({ verifyHost: true, ...common, ...own, ...tls })
+  return Object.fromEntries(entries.filter(([key]) => !/^(kind|to|url|password|ca|cert|key)$|File$/.test(key)))
 }

@@ -9,6 +9,7 @@ import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/ap
 import type { AlarmNames, BrokerStatus } from '../../../src/api/status.ts'
 import { AdminClient } from '../../../src/cli/admin/client.ts'
 import { nodeFindings } from '../../../src/cli/doctor/checks.ts'
+import type { Config } from '../../../src/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
@@ -22,6 +23,7 @@ import { alarmsAt, offline, patient, destinations, subscribed, useClock, useClus
 interface Raised {
   readonly node: AdminNode
   readonly names?: AlarmNames
+  readonly isOnBothNodes?: true
   /** Removes the cause, or lets enough time pass. */
   readonly end: () => unknown
 }
@@ -65,7 +67,22 @@ function withOutput(fault: Partial<ScriptedSink>, payloadBytes = 1, seconds = 0)
 }
 const failing = { result: { type: 'retry', why: 'status 503' } } as const
 
+/** Two nodes, of which the second has other settings until a reload. */
+function withDifference(config: Partial<Config>, usual: Partial<Config>): Cause {
+  return async () => {
+    const start = await useCluster()
+    const node = await start('node-a')
+    const other = await start('node-b', config)
+    return { node, names: { node: 'node-b' }, isOnBothNodes: true, end: () => other.broker.reload(undefined, usual) }
+  }
+}
+
 const causes: Record<AlarmKind, Cause> = {
+  'node-open': withDifference(
+    { permissions: [{ effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['a'] }] },
+    { permissions: undefined },
+  ),
+  'settings-differ': withDifference({ overflow: 'reject' }, { overflow: 'drop-newest' }),
   disk: pretending(({ store }) => vi.spyOn(store, 'full', 'get').mockReturnValue(true)),
   memory: pretending(({ memory }) => vi.spyOn(memory, 'step', 'get').mockReturnValue(1)),
   'slow-clients': pretending(({ sessions }) => vi.spyOn(sessions.backpressure, 'full', 'get').mockReturnValue(2)),
@@ -161,7 +178,7 @@ const { groups } = parse(readFileSync(join(root, 'deploy/prometheus/alerts.yaml'
 const rules = groups.flatMap((group) => group.rules)
 
 test.each(kindNames)('%s: all tools show the alarm, the log has its begin and its end', async (kind) => {
-  const { node, names, end } = await causes[kind](useClock())
+  const { node, names, end, isOnBothNodes } = await causes[kind](useClock())
   const { broker, data } = node
   const run = (...args: string[]) => godwit([...args, '--data', data], { terminal: args.length === 1 })
   const kinds = async () => (await alarmsAt(broker)).map(({ alarm }) => alarm)
@@ -181,16 +198,18 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
   // The whole command takes a second, as it measures the disk.
   const findings = await nodeFindings(await AdminClient.of({ data }, {}))
   const ofAlarms = findings.filter(({ subject }) => subject.startsWith('alarm'))
-  expect(ofAlarms).toMatchObject([
-    { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, message: text, advice: remedy },
-  ])
+  const finding = { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, advice: remedy }
+  const ofBothNodes = [{ ...finding, message: `on node node-a: ${text}` }, finding]
+  expect(ofAlarms).toMatchObject(isOnBothNodes ? ofBothNodes : [{ ...finding, message: text }])
   const inBundle = ofAlarms[0]!.redacted!
   for (const name of Object.values(names ?? {}))
     expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
 
   const { url, cookie } = await openLink(broker.node.dashboardLink()!)
   for await (const nodes of liveEvents(url, cookie)) {
-    expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject([alarm])
+    expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject(
+      isOnBothNodes ? [alarm, { alarm: kind }] : [alarm],
+    )
     break
   }
 

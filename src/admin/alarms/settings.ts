@@ -1,0 +1,36 @@
+import { SettingEffect, type SettingsDifference, type SettingsExchange } from '../../cluster/settings-exchange.ts'
+import { type AlarmCause, shortened } from './alarm.ts'
+
+export type ComparedNodes = Pick<SettingsExchange, 'self' | 'differences'>
+
+const maxKeys = 5
+const remedy = 'give all nodes the same configuration and files, and reload them; godwit config show lists the settings'
+
+/** Alarms for nodes whose settings differ from those of this one. */
+export class SettingsAlarms {
+  readonly #nodes: ComparedNodes | undefined
+
+  constructor(nodes: ComparedNodes | undefined) {
+    this.#nodes = nodes
+  }
+
+  problems(): AlarmCause[] {
+    const { self, differences } = this.#nodes ?? { self: '', differences: [] }
+    return differences.map((difference) => causeOf(self, difference))
+  }
+}
+
+function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {
+  const isOpen = settings.some(({ effect }) => effect !== SettingEffect.other)
+  const openings = settings.filter(({ effect }) => effect === SettingEffect.opens)
+  const keys = settings.map(({ key }) => shortened(key))
+  const listed = keys.slice(0, maxKeys).join(', ') + (keys.length > maxKeys ? ` and ${keys.length - maxKeys} more` : '')
+  const details =
+    openings.length > 0
+      ? openings.map(({ key, isOwn }) => `only ${isOwn ? self : node} ${shortened(key)}`).join(', and ')
+      : `${listed}${isOpen ? '; one of them allows what the other refuses' : ''}`
+  return {
+    ...{ alarm: isOpen ? 'node-open' : 'settings-differ', reason: section, names: { node }, remedy },
+    text: `nodes ${self} and ${node} differ in their settings for ${section}: ${details}`,
+  }
+}

@@ -1,0 +1,124 @@
+import { type Channel, ChannelKind, type OpenChannel } from '../services/channel.ts'
+import type { RecordReader } from '../store/records/codec.ts'
+
+/** One setting of a node, in a form that can be compared. */
+export interface ComparedSetting {
+  /** `log-in`, `permissions`, `queues` or `outputs`. */
+  readonly section: string
+  readonly key: string
+  /** A hash of its value, so it shows no secret. */
+  readonly digest: string
+  readonly effect: SettingEffect
+}
+
+/** What it means if two nodes differ in a setting. The numbers are on the wire. */
+export const SettingEffect = {
+  other: 0,
+  /** One of them allows what the other one refuses. */
+  access: 1,
+  /** As `access`, but only if both have the setting. */
+  accessIfBoth: 2,
+  /** The node that has the setting is more open. Its key says in what way. */
+  opens: 3,
+} as const
+export type SettingEffect = (typeof SettingEffect)[keyof typeof SettingEffect]
+
+/** How this node and another one differ in a section. */
+export interface SettingsDifference {
+  readonly node: string
+  readonly section: string
+  /** Each is missing on one of them, or has another value there. */
+  readonly settings: readonly (ComparedSetting & { readonly isOwn: boolean })[]
+}
+
+/** Raise it when a release computes other keys or digests for the same configuration: different versions are not compared. */
+const digestVersion = 1
+
+/**
+ * Each node sends its settings to all others, on a new link and after a change. Nodes of earlier releases send none, and are
+ * not compared.
+ *
+ *   frame   version u8 · count varint · ( section · key · digest · effect u8 )…
+ */
+export class SettingsExchange {
+  readonly #channel: Channel
+  readonly #linked = new Set<string>()
+  readonly #others = new Map<string, readonly ComparedSetting[]>()
+  readonly #differences = new Map<string, readonly SettingsDifference[]>()
+  #own: readonly ComparedSetting[] | undefined = undefined
+
+  constructor(open: OpenChannel) {
+    this.#channel = open(ChannelKind.settings, {
+      frame: (from, reader) => this.#receive(from, reader),
+      linked: (node) => {
+        this.#linked.add(node)
+        this.#send(node)
+      },
+      unlinked: (node) => {
+        for (const known of [this.#linked, this.#others, this.#differences]) known.delete(node)
+      },
+    })
+  }
+
+  get self(): string {
+    return this.#channel.self
+  }
+
+  /** To the nodes that have a link now. */
+  get differences(): readonly SettingsDifference[] {
+    return [...this.#differences.values()].flat()
+  }
+
+  /** Sets the settings of this node. */
+  publish(settings: readonly ComparedSetting[]): void {
+    this.#own = settings
+    for (const node of this.#linked) this.#send(node)
+    for (const node of this.#others.keys()) this.#compare(node)
+  }
+
+  #send(node: string): void {
+    const own = this.#own
+    if (own === undefined) return
+    this.#channel.send(node, (writer) => {
+      writer.u8(digestVersion)
+      writer.varint(own.length)
+      for (const { section, key, digest, effect } of own) {
+        for (const text of [section, key, digest]) writer.text(text)
+        writer.u8(effect)
+      }
+    })
+  }
+
+  #receive(node: string, reader: RecordReader): void {
+    if (reader.u8() !== digestVersion) return
+    const read = (): ComparedSetting => ({
+      ...{ section: reader.text(), key: reader.text(), digest: reader.text() },
+      effect: reader.u8() as SettingEffect,
+    })
+    this.#others.set(node, reader.list(read))
+    this.#compare(node)
+  }
+
+  #compare(node: string): void {
+    if (this.#own !== undefined) this.#differences.set(node, differencesOf(this.#own, node, this.#others.get(node)!))
+  }
+}
+
+function differencesOf(
+  own: readonly ComparedSetting[],
+  node: string,
+  theirs: readonly ComparedSetting[],
+): SettingsDifference[] {
+  const byKey = (settings: readonly ComparedSetting[]) => new Map(settings.map((one) => [one.key, one]))
+  const [here, there] = [byKey(own), byKey(theirs)]
+  const differing = [...new Map([...there, ...here]).values()]
+    .filter(({ key, effect }) => effect !== SettingEffect.accessIfBoth || (here.has(key) && there.has(key)))
+    .filter(({ key }) => here.get(key)?.digest !== there.get(key)?.digest)
+    .map((setting) => ({ ...setting, isOwn: here.has(setting.key) }))
+  const sections = new Set(differing.map(({ section }) => section))
+  return [...sections].map((section) => ({
+    node,
+    section,
+    settings: differing.filter((one) => one.section === section),
+  }))
+}

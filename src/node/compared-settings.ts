@@ -1,0 +1,165 @@
+import type { Hooks } from '../access/hooks.ts'
+import type { Policy, Rule } from '../access/rules.ts'
+import { verifierText } from '../access/scram.ts'
+import { itemsPerStep, type Steps } from '../access/steps.ts'
+import type { FileUser } from '../access/users-file.ts'
+import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchange.ts'
+import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
+import type { Config } from '../config/config.ts'
+import type { Listener } from '../config/listener.ts'
+import { fingerprint } from '../platform/fingerprint.ts'
+
+const { other, access, accessIfBoth, opens } = SettingEffect
+
+/** A key with its effect and value. Undefined and false: the node does not have the setting. */
+type Row = readonly [key: string, effect: SettingEffect, value: unknown]
+
+/** With more queues or outputs, they are compared as a whole, so that the frame stays small. */
+const maxNames = 1000
+
+/**
+ * What the nodes of a cluster must agree on. Addresses of listeners and names of files are left out, and so is the order of users
+ * and rules. In steps, because a users file or `acl_file` may have a million entries.
+ */
+export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedSetting[]> {
+  const { listeners, listenerAuth, destinations = [], outputs = [], overflow, limits } = config
+  const entrances = listeners.map((listener) => ({
+    listener,
+    auth: listener.authName === undefined ? config.auth : listenerAuth?.get(listener.authName),
+  }))
+  const sections: Record<string, readonly Row[]> = {
+    'log-in': yield* logInRows(config, entrances, hooks),
+    permissions: yield* permissionRows(config, entrances, hooks),
+    queues: [
+      ...named('queues and streams', [...destinations]),
+      ['overflow', other, overflow],
+      ['limits.queueMessages', other, limits.queueMessages],
+      ['limits.queueBytes', other, limits.queueBytes],
+    ],
+    outputs: named(
+      'outputs and bridges',
+      outputs.map(({ name, kind, to, settings }) => [
+        `${kind === 'bridge' ? 'bridges' : 'outputs'}.${name}`,
+        [to.replace(/[?&](ssl(rootcert|cert|key|crl)|passfile)=[^&]*/g, ''), settings],
+      ]),
+    ),
+  }
+  return Object.entries(sections).flatMap(([section, rows]) =>
+    rows
+      .filter(([, , value]) => value !== undefined && value !== false)
+      .map(([key, effect, value]) => ({ section, key, effect, digest: digestOf(value) })),
+  )
+}
+
+/** A listener, and the log-ins that apply to it. */
+interface Entrance {
+  readonly listener: Listener
+  readonly auth: AuthConfig | undefined
+}
+
+function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<Row[]> {
+  const auths = [...new Set(entrances.flatMap(({ auth }) => auth ?? []))]
+  const anonymous = entrances.filter(({ listener, auth }) => !hooks.authenticate && (!auth || listener.allowAnonymous))
+  const mutualTls = entrances.flatMap(({ listener: { tls } }) => (tls?.requestCert ? tls : []))
+  const [users, hashes]: [number[], number[]] = [[], []]
+  for (const auth of auths)
+    for (const file of [auth.users?.users, auth.mosquitto] as (ReadonlyMap<string, Partial<FileUser>> | undefined)[]) {
+      if (file === undefined) continue
+      users.push(yield* sumOf(file, ([name, { tenant, groups }]) => [name, tenant, setOf(groups ?? [])]))
+      hashes.push(
+        yield* sumOf(file, ([name, { password, scram }]) => [name, password?.text, scram && verifierText(scram)]),
+      )
+    }
+  const each = (valueOf: (auth: AuthConfig) => unknown): unknown => setOf(auths.map(valueOf))
+  return [
+    ['accepts anonymous clients', opens, anonymous.length > 0],
+    ['accepts clients without a certificate', opens, mutualTls.length < entrances.length],
+    ['listeners.trustUserNames', access, anonymous.some(({ listener, auth }) => auth && listener.trustUserNames)],
+    ['listeners.userNameAsClientId', access, entrances.some(({ listener }) => listener.userNameAsClientId)],
+    ['listeners.tls.ca', accessIfBoth, setOf(mutualTls.map(({ ca }) => ca && blocksOf([ca])))],
+    ['listeners.tls.crl', accessIfBoth, setOf(mutualTls.map(({ crl = [] }) => blocksOf(crl)))],
+    ['the methods in auth', access, setOf(auths.flatMap(logInMethodsOf))],
+    ['auth.order', other, each(({ order }) => (order.length > 1 ? order : undefined))],
+    ['auth.stored', access, auths.some(({ stored }) => stored)],
+    ['auth.scram', other, auths.some(({ scram }) => scram)],
+    ['auth.sameClientId', other, auths.some(({ sameClientId }) => sameClientId === 'separate')],
+    ['auth.certificate', access, each(({ certificate }) => certificate)],
+    ['auth.http', access, each(({ http }) => http?.url)],
+    ['auth.jwt', access, each(({ jwt }) => jwt && { ...jwt, keys: setOf(jwt.keys), source: jwt.source?.url })],
+    ['the users in files', access, setOf(users)],
+    // Two hashes of the same password differ, too.
+    ['the password hashes in files', other, setOf(hashes)],
+    ['the names in tenants', access, setOf([...tenants.named.keys(), tenants.others && '*'])],
+    ['the hook authenticate', access, hooks.authenticate !== undefined],
+    ['the hook exchange', access, hooks.exchange !== undefined],
+  ]
+}
+
+function* permissionRows({ permissions }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<Row[]> {
+  const sums = new Map<Policy, number>()
+  for (const { auth } of entrances)
+    if (auth?.acl && !sums.has(auth.acl)) sums.set(auth.acl, yield* sumOf(linesOf(auth.acl), (line) => line))
+  const hasHooks = (hooks.authorizePublish ?? hooks.authorizeSubscribe) !== undefined
+  const isUnrestricted = !permissions && !hasHooks && entrances.some(({ auth }) => !auth?.acl)
+  return [
+    ['lets clients use all topics', opens, isUnrestricted],
+    ['permissions', access, permissions && (yield* sumOf(permissions, meaningOf))],
+    ['acl_file', access, setOf([...sums.values()])],
+    ['the hook authorizePublish', access, hooks.authorizePublish !== undefined],
+    ['the hook authorizeSubscribe', access, hooks.authorizeSubscribe !== undefined],
+  ]
+}
+
+function meaningOf({ effect, who, actions, topics }: Rule): unknown {
+  const clients = Object.entries(who).flatMap(([kind, names]) => [names].flat().map((name: unknown) => [kind, name]))
+  return [effect, setOf(clients), setOf(actions), setOf(topics)]
+}
+
+function* linesOf({ stages }: Policy): Generator<unknown, void, void> {
+  for (const [priority, stage] of stages.entries())
+    for (let at = 0; at < stage.size; at++) {
+      const { allows, actions, who, patterns } = stage.statementAt(at)
+      yield [priority, allows, actions, who, patterns.map(({ text }) => text)]
+    }
+}
+
+/** The certificates or lists in PEM files, without comments and line ends. */
+function blocksOf(files: readonly { readonly pem: string }[]): readonly string[] {
+  const blocks = files.flatMap(({ pem }) => pem.match(/-----BEGIN[^-]*-----[^-]*/g) ?? [])
+  return setOf(blocks.map((block) => block.replace(/\s/g, ''))) ?? []
+}
+
+function named(whole: string, entries: readonly (readonly [name: string, value: unknown])[]): Row[] {
+  return entries.length > maxNames
+    ? [[whole, other, setOf(entries)]]
+    : entries.map(([name, value]) => [name, other, value])
+}
+
+/** The same for the same values in any order and number. Undefined: there is none. */
+function setOf(values: readonly unknown[]): readonly string[] | undefined {
+  const texts = new Set(values.filter((value) => value !== undefined).map(textOf))
+  return texts.size === 0 ? undefined : [...texts].sort()
+}
+
+/** A hash of 48 bits that does not depend on the order of the items. */
+function* sumOf<T>(items: Iterable<T>, valueOf: (item: T) => unknown): Steps<number> {
+  let [sum, count] = [0, 0]
+  for (const item of items) {
+    sum = (sum + Buffer.from(digestOf(valueOf(item)), 'base64url').readUIntBE(0, 6)) % 2 ** 48
+    if (++count % itemsPerStep === 0) yield
+  }
+  return sum
+}
+
+function digestOf(value: unknown): string {
+  return fingerprint(textOf(value))
+}
+
+/** JSON with sorted keys. */
+function textOf(value: unknown): string {
+  return JSON.stringify(value, (_, one: unknown) =>
+    typeof one === 'object' && one !== null && !Array.isArray(one)
+      ? Object.fromEntries(Object.entries(one).sort(([a], [b]) => (a < b ? -1 : 1)))
+      : one,
+  )
+}
