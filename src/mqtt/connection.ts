@@ -104,6 +104,8 @@ export class Connection<S> implements StreamEvents {
   #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
   #state: ConnectionState = 'opened'
+  /** The DUP flag of the last PUBLISH with QoS 2. */
+  isRepeated = false
   #unacked = 0
   #holds = 0
   #outputFull = false
@@ -330,6 +332,7 @@ export class Connection<S> implements StreamEvents {
       topic = undefined
       if (topicEnd > body + 2 || this.version !== 5) topic = this.#findTopic(chunk, body + 2, topicEnd)
     }
+    if (qos === 2) this.isRepeated = (first & 8) !== 0
     const retain = (first & 1) === 1
     const unsupported = qos > 0 || retain ? unsupportedBy(this.listener, qos, retain) : undefined
     if (unsupported) throw unsupported

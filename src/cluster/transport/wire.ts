@@ -52,6 +52,8 @@ export const FrameType = {
   progress: 0x57,
   invite: 0x58,
   released: 0x59,
+  heldIds: 0x5a,
+  offeredState: 0x5b,
   // requests of the admin API
   request: 0x60,
   answer: 0x61,

@@ -71,6 +71,10 @@ export const tableNumbers = {
   'stored-users': 80,
   'stored-rules': 81,
   bans: 85,
+  /** Checksums of the QoS 2 messages whose packet ids the sessions of a cluster hold. */
+  'held-packet-ids': 105,
+  /** Sessions that have ended while another node still has them. */
+  'ended-sessions': 106,
 } as const
 
 /** Each is a `LargeTable`. Their positions in this list are on the wire. */
