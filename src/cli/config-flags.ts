@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import { logLevels } from '../api/log-level.ts'
-import { anyOf, ConfigOption } from './config-option.ts'
+import { anyOf, ConfigOption, localFiles } from './config-option.ts'
 import { repeated } from './flags.ts'
 import type { Io } from './io.ts'
 
@@ -32,8 +32,17 @@ export function configFlags(command: Command): Command {
     .option('--allow-public', 'let other machines connect although clients need no log-in')
 }
 
-/** A command line with settings of its own does not get those of a file that it does not name. */
+/**
+ * A command line with settings of its own does not get those of a file that it does not name. But other addresses alone must not
+ * open a broker that has log-ins there.
+ */
 async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
+  const [local] = localFiles()
+  if (local !== undefined && !env['GODWIT_CONFIG'] && anyOf('--listen', 'GODWIT_LISTEN')(flags, env)) {
+    const { restrictsAccess } = await import('./config/local-file.ts')
+    if (restrictsAccess(local, (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)))
+      return undefined
+  }
   const { variables } = await import('../config/overrides.ts')
   const options = configFlags(new Command()).options.map(({ long }) => long!)
   return anyOf(...options, ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'))(flags, env)

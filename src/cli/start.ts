@@ -81,10 +81,6 @@ async function openNode(
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
   const config = loadConfig(sources)
-  if (flags.listen ?? io.env['GODWIT_LISTEN']) {
-    const { refuseWithoutLocalFile } = await import('./start/local-file.ts')
-    refuseWithoutLocalFile(config, flags.listen ? '--listen' : 'GODWIT_LISTEN')
-  }
   // Before the start, which may fail, and not in the log, which may be a file.
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   continueAs(config.user)
@@ -141,6 +137,7 @@ function startedOf(node: RunningNode, config: Config, { stdout, env, invocation 
     publicUrl: config.admin?.publicUrl,
     dashboard: isInteractive ? node.dashboardLink() : undefined,
     cluster: node.cluster,
+    config: config.file?.name,
     certificate: config.listeners.find(({ tls }) => tls)?.tls?.cert.file,
     logIns: config.auth !== undefined || config.listenerAuth !== undefined,
     rules:

@@ -93,16 +93,17 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
 })
 
-test('a start with other addresses is refused if it would leave out the log-ins of ./godwit.yaml', async () => {
+test('other addresses keep the log-ins of ./godwit.yaml, unless they are for another data directory', async () => {
   await initialized()
   const url = 'tcp://127.0.0.1:0'
-  for (const [line, variables] of [
-    [`start --listen ${url}`, { GODWIT_DATA: '' }],
-    [`start --listen ${url} --data state`, {}],
-    ['start', { GODWIT_LISTEN: url, GODWIT_DATA: 'state' }],
+  for (const [flags, variables, isUsed] of [
+    [`--listen ${url}`, { GODWIT_DATA: '' }, true],
+    [`--listen ${url} --data state`, {}, true],
+    ['--log-level warn', { GODWIT_LISTEN: url, GODWIT_DATA: 'state' }, true],
+    [`--listen ${url} --data second`, {}, false],
   ] as const) {
-    const { code, err } = await run(line, variables)
-    expect([code === 0, err.includes('the log-ins and permissions of ./godwit.yaml')], line).toEqual([false, true])
+    const { out, err } = await run(`config show ${flags}`, variables)
+    expect([err.startsWith(using), out.includes('auth.users')], flags).toEqual([isUsed, isUsed])
   }
 })
 

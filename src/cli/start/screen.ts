@@ -19,6 +19,8 @@ export interface StartInfo {
   /** Log-in link. */
   readonly dashboard?: string | undefined
   readonly cluster: RunningNode['cluster']
+  /** The configuration file. */
+  readonly config?: string | undefined
   /** Certificate of the first TLS listener, for clients that do not know its authority. */
   readonly certificate: string | undefined
   /** Clients must log in. */
@@ -49,7 +51,7 @@ export function startScreen(info: StartInfo): string {
     `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
   ]
   if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(addresses, info))
-  if (cluster) lines.push('', ...joinHints(cluster, invocation))
+  if (cluster) lines.push('', ...joinHints(cluster, info))
   return `${lines.join('\n')}\n\n`
 }
 
@@ -67,8 +69,13 @@ function localOnlyHint(addresses: readonly ListenAddress[], { logIns, cluster, i
 }
 
 /** Commands that start further nodes. */
-function joinHints({ address, directory }: NonNullable<StartInfo['cluster']>, invocation: string): string[] {
-  const rest = '--node NAME --cluster-listen HOST:PORT --listen URL --data DIR'
+function joinHints(
+  { address, directory }: NonNullable<StartInfo['cluster']>,
+  { invocation, config }: StartInfo,
+): string[] {
+  // Without the file, the new node would have no log-ins.
+  const file = config === undefined ? '' : ` --config ${shellWord(config)}`
+  const rest = `--node NAME --cluster-listen HOST:PORT --listen URL --data DIR${file}`
   const join = `--join ${shellWord(address)}`
   if (directory === undefined)
     return [`Another node joins with ${join}; create tokens on the machine with the cluster directory.`]
