@@ -12,6 +12,7 @@ import { Message } from '../mqtt/message.ts'
 import { parseSenderNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
+import type { OutputState } from './states.ts'
 
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
@@ -41,6 +42,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   isBusy = (): boolean => false
   mayRun = (): boolean => false
   interrupt = (): void => {}
+  /** Set when the output starts. */
+  state!: OutputState
+  /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
+  isOnlyOfThisRelease = false
   readonly #stream: BufferStream | MessageStream
   readonly #log: MessageLog
   readonly #idPrefix: string

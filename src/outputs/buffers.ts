@@ -5,8 +5,10 @@ import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { OutputClaim } from '../destinations/output/output-nodes.ts'
+import { convertBridgeTables } from './bridge/state.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
+import { OutputStates } from './states.ts'
 
 /** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
 const closeAfterMs = 2000
@@ -31,6 +33,7 @@ export class OutputBuffers {
   readonly #broker: Broker
   readonly #destinations: Destinations
   readonly #listener: BufferListener
+  readonly #states: OutputStates
   /** By name. */
   readonly #running = new Map<string, OutputBuffer>()
   #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
@@ -38,11 +41,14 @@ export class OutputBuffers {
   #riskSinceMs: number | undefined = undefined
   /** An output has left out a step because of a risk, and must be woken. */
   #isAwaited = false
+  #isConverted = false
 
   constructor(broker: Broker, listener: BufferListener) {
     this.#broker = broker
     this.#destinations = broker.destinations
     this.#listener = listener
+    this.#states = new OutputStates(broker.parts)
+    this.#states.onReplaced = (name) => this.#running.get(name)?.interrupt()
   }
 
   /** Call it before the first client connects, and after each reload. Outputs start with the next tick of the broker. */
@@ -94,6 +100,7 @@ export class OutputBuffers {
   #tick(): void {
     const { cluster } = this.#broker.parts
     if (!cluster.ready) return
+    if (!this.#isConverted) this.#convert()
     const isSafe = this.#checkRisk()
     for (const name of this.#definitions.keys()) {
       const hosted = this.#hostedOf(name)
@@ -106,6 +113,15 @@ export class OutputBuffers {
         this.#start(new OutputBuffer(name, hosted))
     }
     if (this.#destinations.buffers.length > 0) for (const buffer of this.removed()) this.#closeRemoved(buffer)
+  }
+
+  /** At the first tick, because a stand-in may give a buffer away before its output has started. */
+  #convert(): void {
+    this.#isConverted = true
+    convertBridgeTables(this.#broker.parts.store, (name) => {
+      const stream = this.#destinations.hosted.get(bufferAddress(name))?.state.id
+      return stream === undefined ? undefined : { stream, state: this.#states.begin(name, stream) }
+    })
   }
 
   #risk(): string | undefined {
@@ -161,13 +177,18 @@ export class OutputBuffers {
   }
 
   #start(buffer: OutputBuffer): void {
+    const { name } = buffer
     const { outputs } = buffer.hosted.destination
-    this.#running.set(buffer.name, buffer)
+    const { outputNodes } = this.#destinations
+    this.#running.set(name, buffer)
     buffer.mayRun = this.#mayRun
     buffer.interrupt = () => this.#stop(buffer)
     outputs.readers.add(buffer)
+    buffer.state = this.#states.begin(name, buffer.progress.stream)
+    const isNew = !outputs.names.includes(name)
+    buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
     // The row tells moves and retention that the stream has this output.
-    if (!outputs.names.includes(buffer.name)) buffer.save(buffer.progress)
+    if (isNew) buffer.save(buffer.progress)
     this.#listener.start(buffer)
   }
 

@@ -25,7 +25,7 @@ export interface SinkContext {
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: Broker | undefined
   /** Undefined for a preview. */
-  readonly buffer?: Pick<OutputBuffer, 'progress' | 'add' | 'mayRun'> | undefined
+  readonly buffer?: Pick<OutputBuffer, 'progress' | 'add' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'> | undefined
 }
 
 export type CreateSink = (context: SinkContext) => Sink

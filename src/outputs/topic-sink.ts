@@ -46,6 +46,8 @@ interface Republished {
 const maxHops = 8
 /** A batch is published in one turn. */
 const batchBytes = 1024 * 1024
+/** In the `OutputState`: how much of a refused batch is published. The output may move before the rest follows. */
+const partKey = 'published'
 const trailName = Buffer.from(republishedBy)
 
 /** By output and stream: after a partition, an output reads two streams. */
@@ -115,9 +117,10 @@ export class TopicSink implements Sink {
       },
       send: (end, done) => {
         const { host, broker } = this.#context
-        // The answer needs no sync: the progress of the output is behind the messages in the same log.
-        const publish = this.#whileOpen(() => done(this.#publishAll(broker!, entries, end)))
-        broker!.parts.store.whenDurable(this.#lsn, () => host.clock.endOfTurn(publish))
+        const { store } = broker!.parts
+        // The answer needs no sync: the progress of the output is stored atomically with the messages.
+        const publish = this.#whileOpen(() => store.atomically(() => done(this.#publishAll(broker!, entries, end))))
+        store.whenDurable(this.#lsn, () => host.clock.endOfTurn(publish))
       },
       preview: () => entries.map(({ message }) => (message ? describe(message) : 'not published: it is in a loop')),
     }
@@ -194,8 +197,11 @@ export class TopicSink implements Sink {
     if (store.full) return { type: 'retry', why: whyFull(store) }
     const positions = positionsOf(broker)
     const key = `${this.#settings.name}\0${stream}`
-    const stored = positions.get(key)
-    const last = stored?.generation === generation ? stored : undefined
+    const state = this.#context.buffer?.state
+    const copied = state?.get<Position>(partKey)
+    const [last] = [positions.get(key), copied?.stream === stream ? copied : undefined]
+      .filter((position) => position?.generation === generation)
+      .sort((a, b) => b!.atMs - a!.atMs || b!.offset - a!.offset)
     let refusal: MqttError | undefined
     // The clock may have been set back between two messages.
     let latestMs = last?.atMs ?? 0
@@ -210,6 +216,8 @@ export class TopicSink implements Sink {
       })
       if (refusal) break
     }
+    const reached = refusal && positions.get(key)
+    if (reached && reached.offset > (last?.offset ?? 0)) state?.set(partKey, { ...reached, stream })
     this.#lsn = store.sync()
     if (refusal === undefined) return { type: 'confirmed' }
     return { type: refusal.reason === Reason.quotaExceeded ? 'retry' : 'blocked', why: refusal.message }

@@ -6,7 +6,7 @@ import { queueDefaults } from '../../src/destinations/definition.ts'
 import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
-import type { CreateSink } from '../../src/outputs/definition.ts'
+import type { CreateSink, SinkContext } from '../../src/outputs/definition.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { type OutputRecord, RecordError, type SendResult, type Sink } from '../../src/outputs/sink.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -33,9 +33,9 @@ async function preview(values: object, sample: OutputRecord): Promise<string[]> 
   return batch.preview()
 }
 
-/** Sends the records on node a with a new sink. The result is filled in later. */
-function send(cluster: TestCluster, create: CreateSink, records: OutputRecord[], generation = 0) {
-  const { broker, process } = cluster.machine('a')
+/** Sends the records with a new sink. The result is filled in later. */
+function send(cluster: TestCluster, create: CreateSink, records: OutputRecord[], generation = 0, node = 'a') {
+  const { broker, process } = cluster.machine(node)
   const host = { clock: broker.parts.clock } as Host
   const attempt: { sink: Sink; result?: SendResult } = { sink: create({ host, broker }) }
   const batch = attempt.sink.batch()
@@ -123,4 +123,21 @@ test('a missing queue blocks, and a full one is tried again without a repeated m
   const consumer = cluster.persistentSubscriber('a', 's', '$queue/jobs', 1)
   cluster.run(500)
   expect([attempt(), consumer.texts]).toEqual(['confirmed', numbers])
+})
+
+test('a batch that a full queue has interrupted is continued on another node', async () => {
+  const cluster = new TestCluster(['a', 'b'])
+  const create = await load({ topic: "'$queue/jobs'" })
+  const { broker, process } = cluster.machine('a')
+  process.enter(() => broker.destinations.declare('$queue/jobs', { ...queueDefaults, maxMessages: 4 }, 'api'))
+  cluster.run(500)
+  const rows = new Map<string, unknown>()
+  const buffer = { state: rows } as unknown as SinkContext['buffer']
+  const sendOn = (node: string) => send(cluster, (context) => create({ ...context, buffer }), numbered, 0, node)
+  const first = sendOn('a')
+  const consumer = cluster.persistentSubscriber('a', 's', '$queue/jobs', 1)
+  cluster.run(500)
+  const second = sendOn('b')
+  cluster.run(500)
+  expect([first.result?.type, second.result?.type, consumer.texts]).toEqual(['retry', 'confirmed', numbers])
 })

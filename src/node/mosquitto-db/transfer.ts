@@ -3,7 +3,7 @@ import { destinationPrefix, type DestinationState, openDestinationTables } from 
 import type { Host } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { parseFilter } from '../../mqtt/topic.ts'
-import { bridgeTables, incomingChecksum } from '../../outputs/bridge/tables.ts'
+import { bridgeTables, incomingChecksum } from '../../outputs/bridge/state.ts'
 import { streamDefinition } from '../../outputs/buffers.ts'
 import type { BufferDefinition } from '../../outputs/definition.ts'
 import { packGrant } from '../../routing/delivery.ts'

@@ -12,8 +12,8 @@ import { LoopMark } from './loop-mark.ts'
 import { batchWindow, BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
 import { type BridgeSettings, type DialUrl, mayOverlap } from './settings.ts'
+import { BridgeKey } from './state.ts'
 import { BridgeSubscriptions } from './subscriptions.ts'
-import { bridgeTables } from './tables.ts'
 
 const tickMs = 50
 /** Longest time for which outgoing messages delay the subscriptions. */
@@ -49,12 +49,7 @@ export class Bridge implements Sink {
   #state: '0' | '1' | undefined = undefined
 
   constructor(settings: BridgeSettings, context: SinkContext, dial: DialUrl) {
-    // The identity of the buffer is random, and stays the same over restarts and moves to other nodes.
-    const id = Buffer.from(fingerprint(`${settings.name}/${context.buffer?.progress.stream}`), 'base64url').toString(
-      'hex',
-      0,
-      6,
-    )
+    const id = idOf(settings.name, context)
     this.#settings = settings
     this.#context = context
     this.#host = context.host
@@ -77,16 +72,14 @@ export class Bridge implements Sink {
   open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
     const { clock } = this.#host
     const outgoing = this.#outgoing
-    this.#retained ??= new RetainedCopy(this.#settings, this.#broker.parts, (message) =>
-      this.#context.buffer!.add(message),
-    )
+    this.#retained ??= new RetainedCopy(this.#settings, this.#context)
     this.#retained.step()
     this.#publishState('0')
     this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
     this.#connector.connect(
       {
         incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
-        acknowledged: (first, packetId, reason) => outgoing.flight!.acknowledged(first, packetId, reason),
+        acknowledged: (first, packetId, reason) => outgoing.acknowledged(first, packetId, reason),
         pinged: (count) => outgoing.flight!.pinged(count),
         subscribed: (reason) => {
           this.#connection!.incoming.expectRetained()
@@ -124,19 +117,18 @@ export class Bridge implements Sink {
     const { link, url, connack } = accepted
     const settings = this.#settings
     const { log, clock } = this.#host
-    const { filters } = bridgeTables(this.#broker.parts.store)
-    const hasConnected = filters.has(`${settings.name}/subscribed`)
+    const { state } = this.#context.buffer!
+    const hasConnected = state.get(BridgeKey.subscribed) !== undefined
     if (hasConnected && !connack.sessionPresent && !settings.cleanStart && settings.sessionExpirySeconds > 0) {
       if (settings.in.length > 0)
         log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
       this.#retained!.restart()
     }
-    if (!hasConnected) filters.set(`${settings.name}/subscribed`, [])
     this.#outgoing.attach(accepted)
     this.#connection = {
       link,
       incoming: new BridgeIncoming(accepted, settings, this.#mark, this.#context),
-      subscriptions: new BridgeSubscriptions(accepted, settings, filters, log),
+      subscriptions: new BridgeSubscriptions(accepted, settings, state, log),
       sinceMs: clock.now(),
       // A retained message of the remote broker must not replace a newer one that still waits in the buffer.
       maySubscribe: !settings.in.some(({ target }) => settings.out.some(({ source }) => mayOverlap(source, target))),
@@ -175,6 +167,19 @@ export class Bridge implements Sink {
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, payload, 0, 1, properties)
     if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
   }
+}
+
+/**
+ * The stored id, or else one from the id of the cluster, which all nodes know also when their disks are empty. A single broker and
+ * earlier releases take it from the random identity of the buffer.
+ */
+function idOf(name: string, { broker, buffer }: SinkContext): string {
+  const stored = buffer?.state.get<string>(BridgeKey.id)
+  if (stored !== undefined) return stored
+  const origin = (buffer?.isOnlyOfThisRelease === true && broker!.parts.cluster.id) || buffer?.progress.stream
+  const id = Buffer.from(fingerprint(`${name}/${origin}`), 'base64url').toString('hex', 0, 6)
+  buffer?.state.set(BridgeKey.id, id)
+  return id
 }
 
 /** A CONNECT takes the remote session from whoever has it, and the process may have been paused since the attempt began. */

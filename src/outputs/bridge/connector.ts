@@ -11,6 +11,7 @@ export interface AcceptedLink {
   readonly type: 'accepted'
   readonly link: BridgeLink
   readonly url: string
+  readonly clientId: string
   readonly connack: IConnackPacket
 }
 
@@ -120,7 +121,7 @@ export class BridgeConnector {
         this.#accepted.set(url, variant)
         this.#lastUrl = url
         this.#checkedMs = this.#clock.now()
-        done({ type: 'accepted', link: link!, url, connack })
+        done({ type: 'accepted', link: link!, url, clientId: this.#clientId, connack })
       },
       ended: (end) => {
         if (isAccepted) return events.ended(end)

@@ -3,20 +3,15 @@ import { Reason } from '../../mqtt/reason.ts'
 import { type OutgoingMessage, writePublish } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, First, maxMessageId } from './link.ts'
+import type { RemotePacketIds } from './packet-ids.ts'
 import type { BridgeSettings } from './settings.ts'
 
 /** Mosquitto drops QoS 2 messages above its `max_inflight_messages`, and MQTT 3.1.1 cannot tell that number. */
 const qos2WindowOf311 = 20
 const defaultWindow = 4096
+/** Most unknown packet ids that are freed in one round trip. */
+const freedAtOnce = 1024
 const maxPacketBytes = 268_435_460
-
-/** What the remote session holds for the packet ids of QoS 2 messages. It is kept from one connection to the next. */
-export class RemotePacketIds {
-  readonly held = new Map<number, { readonly offset: number; readonly atMs: number; isReleased: boolean }>()
-  /** Ids that cannot be left over from an earlier run. */
-  readonly known = new Uint8Array(maxMessageId + 1)
-  url = ''
-}
 
 /** The messages that are sent on one connection and not answered, within the limits of the remote broker. */
 export class InFlightMessages {
@@ -37,7 +32,7 @@ export class InFlightMessages {
   #producer = ''
 
   constructor(
-    { link, connack, url }: AcceptedLink,
+    { link, connack }: AcceptedLink,
     settings: BridgeSettings,
     ids: RemotePacketIds,
     answered: (message: OutgoingMessage, reason: number) => void,
@@ -53,18 +48,18 @@ export class InFlightMessages {
     this.#retains = settings.retain && remote.retainAvailable !== false
     this.#receiveMaximum = Math.min(remote.receiveMaximum ?? Infinity, window)
     this.#qos2Maximum = link.version === 5 ? this.#receiveMaximum : (settings.maxInflight ?? qos2WindowOf311)
-    if (!connack.sessionPresent || url !== ids.url) {
-      ids.held.clear()
-      ids.known.fill(connack.sessionPresent ? 0 : 1)
-      ids.url = url
-    }
   }
 
+  /** If the packet id of the message is not known to be free, this frees it for a later call. */
   hasRoomFor(message: OutgoingMessage): boolean {
     const qos = Math.min(message.qos, this.#maxQos)
     if (qos === 0) return this.count < defaultWindow
     const maximum = qos === 2 ? this.#qos2Maximum : this.#receiveMaximum
-    return this.count - this.#unconfirmed.length < maximum && this.#byId[packetIdOf(message)] === undefined
+    const packetId = packetIdOf(message)
+    if (this.count - this.#unconfirmed.length >= maximum || this.#byId[packetId] !== undefined) return false
+    if (this.#ids.isUsable(packetId, qos) || (qos === 2 && this.#ids.stepOf(message, packetId))) return true
+    this.#ids.freeFrom(packetId, qos === 2 ? Math.min(maximum, freedAtOnce) : 1)
+    return false
   }
 
   /**
@@ -76,8 +71,10 @@ export class InFlightMessages {
     const { offset, atMs, expiresAtMs } = message
     const qos = Math.min(message.qos, this.#maxQos)
     const packetId = qos === 0 ? 0 : packetIdOf(message)
-    const held = qos === 0 ? undefined : this.#heldFor(message, packetId, qos)
-    if (held?.isReleased) link.acknowledge(First.pubrel, packetId)
+    const held = qos === 2 ? this.#ids.stepOf(message, packetId) : undefined
+    // A probe does not wait for room.
+    if (qos > 0 && held === undefined && !this.#ids.isUsable(packetId, qos)) this.#ids.free(packetId)
+    if (held === 'released') this.#ids.release(message, packetId)
     else {
       const isNumbered = this.hasOffsets && qos === 1 && producer !== undefined
       const named = producer === this.#producer ? undefined : producer
@@ -89,7 +86,7 @@ export class InFlightMessages {
       }
       if (writePublish(link, message, form, this.maxPacketBytes) > this.maxPacketBytes) return false
       if (isNumbered) this.#producer = producer
-      if (qos === 2) this.#ids.held.set(packetId, { offset, atMs, isReleased: false })
+      if (qos === 2) this.#ids.published(message, packetId)
     }
     if (qos === 0) this.#unconfirmed.push({ message, ping: link.pings + 1 })
     else this.#byId[packetId] = message
@@ -104,16 +101,11 @@ export class InFlightMessages {
 
   acknowledged(first: number, packetId: number, reason: number): void {
     const message = this.#byId[packetId]
-    if (message === undefined) return
-    if (first !== First.puback) {
-      const held = this.#ids.held.get(packetId)
-      // A PUBCOMP before PUBREC answers the PUBREL of `#heldFor`.
-      if (held === undefined || (first === First.pubcomp && !held.isReleased)) return
-      if (first === First.pubrec && reason < 0x80) {
-        held.isReleased = true
-        return this.link.acknowledge(First.pubrel, packetId)
-      }
-      this.#ids.held.delete(packetId)
+    if ((first === First.pubcomp && !this.#ids.completed(packetId)) || message === undefined) return
+    if (first === First.pubrec) {
+      if (this.#ids.stepOf(message, packetId) === undefined) return
+      if (reason < 0x80) return this.#ids.release(message, packetId)
+      this.#ids.refused(packetId)
     }
     this.#byId[packetId] = undefined
     this.count--
@@ -128,17 +120,9 @@ export class InFlightMessages {
     }
   }
 
-  /** The state of an earlier attempt. If the remote broker may hold the id for another message, it would drop this one: frees the id. */
-  #heldFor({ offset, atMs }: OutgoingMessage, packetId: number, qos: number): { isReleased: boolean } | undefined {
-    const { held, known } = this.#ids
-    const state = held.size === 0 ? undefined : held.get(packetId)
-    if (qos === 2 && state?.offset === offset && state.atMs === atMs) return state
-    if (state !== undefined || (qos === 2 && known[packetId] === 0)) {
-      this.link.acknowledge(First.pubrel, packetId)
-      held.delete(packetId)
-      known[packetId] = 1
-    }
-    return undefined
+  /** Call it regularly. */
+  trim(): void {
+    this.#ids.trim((packetId) => this.#byId[packetId] !== undefined)
   }
 }
 

@@ -8,13 +8,13 @@ import { allowedReason, MqttError, publishReasons, Reason } from '../../mqtt/rea
 import { senderNote } from '../../mqtt/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
-import type { Table } from '../../store/tables/table.ts'
 import type { SinkContext } from '../definition.ts'
+import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, First } from './link.ts'
 import type { LoopMark } from './loop-mark.ts'
 import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
-import { bridgeTables, incomingChecksum } from './tables.ts'
+import { BridgeKey, incomingChecksum } from './state.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
@@ -37,7 +37,7 @@ export class BridgeIncoming {
   readonly #host: Host
   readonly #broker: Broker
   readonly #mayRun: () => boolean
-  readonly #packetIds: Table<number>
+  readonly #state: OutputState
   /** Stands for a session, which a slow subscriber can pause. */
   readonly #publisher: object
   /** Keeps the messages out of the buffer of this bridge. */
@@ -67,14 +67,14 @@ export class BridgeIncoming {
     this.#host = host
     this.#broker = broker
     this.#mayRun = context.buffer!.mayRun
-    this.#packetIds = bridgeTables(broker.parts.store).packetIds
+    this.#state = context.buffer!.state
     const release = (): void => void (--this.#holds === 0 && host.clock.endOfTurn(() => this.resume()))
     const clientId = `$bridge/${settings.name}`
     this.#sender = senderNote(settings.name, clientId, '')
     this.#publisher = { clientId, connection: { hold: () => this.#holds++, release } }
     if (!connack.sessionPresent)
-      for (const key of [...this.#packetIds.keys()])
-        if (key.startsWith(`${settings.name}/`)) this.#packetIds.delete(key)
+      for (const [packetId] of this.#state.under(BridgeKey.incoming))
+        this.#state.set(BridgeKey.incoming + packetId, undefined)
   }
 
   get warning(): string | undefined {
@@ -129,7 +129,7 @@ export class BridgeIncoming {
     const reader = this.#reader.over(chunk, body, end)
     if (first === First.pubrel) {
       const packetId = reader.u16()
-      this.#packetIds.delete(this.#keyOf(packetId))
+      this.#state.set(BridgeKey.incoming + packetId, undefined)
       return this.#acknowledge(First.pubcomp, packetId, 0)
     }
     if (this.#holds > 0 || this.#broker.parts.store.behind) return false
@@ -214,19 +214,15 @@ export class BridgeIncoming {
   }
 
   #submitOnce(message: Message, first: number, packetId: number): boolean {
-    const key = this.#keyOf(packetId)
+    const key = BridgeKey.incoming + packetId
     const sum = incomingChecksum(message)
-    // The id alone could be left over from a time before the bridge ran on another node.
-    if ((first & 8) !== 0 && this.#packetIds.get(key) === sum) return true
+    // The id alone could be left over in a copy of the state that has missed the last changes.
+    if ((first & 8) !== 0 && this.#state.get(key) === sum) return true
     return this.#broker.parts.store.atomically(() => {
       if (!this.#submit(message)) return false
-      this.#packetIds.set(key, sum)
+      this.#state.set(key, sum)
       return true
     })
-  }
-
-  #keyOf(packetId: number): string {
-    return `${this.#settings.name}/${packetId}`
   }
 
   #acknowledge(first: number, packetId: number, reason: number): true {

@@ -55,6 +55,9 @@ export class BridgeLink implements StreamEvents, FrameSink {
   #aliveMs: number
   #flushed = 0
   #used = 0
+  #delay: ((then: () => void) => void) | undefined = undefined
+  /** Output that waits, in its order. Undefined in place of bytes: the end of the stream. */
+  readonly #delayed: { readonly bytes: Uint8Array | undefined; isDue: boolean }[] = []
 
   constructor(stream: ByteStream, connect: IConnectPacket, clock: Clock, events: BridgeLinkEvents) {
     this.version = connect.protocolVersion as 4 | 5
@@ -102,6 +105,11 @@ export class BridgeLink implements StreamEvents, FrameSink {
     return this.#used - bytes
   }
 
+  /** The output of this turn is written when `wait` calls back. Later output follows it. */
+  delayOutput(wait: (then: () => void) => void): void {
+    this.#delay = wait
+  }
+
   pause(isPaused: boolean): void {
     this.#stream.pause(isPaused)
   }
@@ -126,7 +134,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
     if (saysDisconnect) this.send({ cmd: 'disconnect' })
     this.#flush()
     this.#state = 'closed'
-    this.#stream.end()
+    this.#write(undefined)
   }
 
   close(): void {
@@ -134,6 +142,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
     this.#flush()
     this.#state = 'closed'
     this.#frames.close()
+    this.#delayed.length = 0
     this.#stream.destroy()
   }
 
@@ -195,9 +204,24 @@ export class BridgeLink implements StreamEvents, FrameSink {
   }
 
   readonly #flush = (): void => {
-    if (this.#used > this.#flushed && this.#state !== 'closed')
-      this.#stream.write(this.page.subarray(this.#flushed, this.#used), () => {})
+    const bytes = this.page.subarray(this.#flushed, this.#used)
     this.#flushed = this.#used
+    if (bytes.length > 0 && this.#state !== 'closed') this.#write(bytes)
+  }
+
+  #write(bytes: Uint8Array | undefined): void {
+    const wait = this.#delay ?? ((then) => then())
+    const output = { bytes, isDue: false }
+    this.#delay = undefined
+    this.#delayed.push(output)
+    wait(() => {
+      output.isDue = true
+      while (this.#delayed[0]?.isDue === true) {
+        const { bytes: next } = this.#delayed.shift()!
+        if (next === undefined) this.#stream.end()
+        else this.#stream.write(next, () => {})
+      }
+    })
   }
 }
 

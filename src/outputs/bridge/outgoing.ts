@@ -4,8 +4,9 @@ import type { SinkContext } from '../definition.ts'
 import type { Position } from '../sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
-import { InFlightMessages, RemotePacketIds } from './in-flight.ts'
-import type { BridgeLinkEnd } from './link.ts'
+import { InFlightMessages } from './in-flight.ts'
+import { type BridgeLinkEnd, maxMessageId } from './link.ts'
+import { RemotePacketIds } from './packet-ids.ts'
 import type { BridgeSettings } from './settings.ts'
 
 /** Reason codes that concern the content of a message. */
@@ -41,7 +42,8 @@ export class BridgeOutgoing {
   readonly #settings: BridgeSettings
   readonly #host: Host
   readonly #context: SinkContext
-  readonly #packetIds = new RemotePacketIds()
+  /** For `RemotePacketIds`. */
+  readonly #freeIds = new Uint8Array(maxMessageId + 1)
   #flight: InFlightMessages | undefined = undefined
   #batches: BridgeBatch[] = []
   /** The next message to send is in this batch, at this index. */
@@ -93,7 +95,8 @@ export class BridgeOutgoing {
   attach(accepted: AcceptedLink): void {
     // The remote broker may have recovered since the last disconnect.
     if (this.#host.clock.now() - this.#sentMs > disconnectWithinMs) this.#needsProbe = false
-    this.#flight = new InFlightMessages(accepted, this.#settings, this.#packetIds, (message, reason) =>
+    const packetIds = new RemotePacketIds(accepted, this.#context, this.#freeIds)
+    this.#flight = new InFlightMessages(accepted, this.#settings, packetIds, (message, reason) =>
       this.#answered(message, reason),
     )
     this.#window = 1
@@ -123,8 +126,15 @@ export class BridgeOutgoing {
     this.#schedule()
   }
 
+  /** PUBACK, PUBREC or PUBCOMP. It may also free the packet id of the next message. */
+  acknowledged(first: number, packetId: number, reason: number): void {
+    this.#flight!.acknowledged(first, packetId, reason)
+    this.#schedule()
+  }
+
   tick(nowMs: number): void {
     const { timeoutSeconds } = this.#settings
+    this.#flight?.trim()
     if (this.isIdle) return
     if (nowMs - this.#progressMs > (this.#lacksProbes() ? pauseMs : timeoutSeconds * 1000))
       this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutSeconds} s`)

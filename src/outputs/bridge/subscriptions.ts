@@ -2,10 +2,11 @@ import type { Log } from '../../host.ts'
 import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { reasonName } from '../../mqtt/reason.ts'
 import type { QoS } from '../../mqtt/topic.ts'
-import type { Table } from '../../store/tables/table.ts'
+import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
 import { type BridgeSettings, covers, mayOverlap } from './settings.ts'
+import { BridgeKey } from './state.ts'
 
 /** The id before it is that of the state message. */
 const packetId = maxMessageId + 2
@@ -18,8 +19,7 @@ const retryMs = 30_000
 export class BridgeSubscriptions {
   readonly #link: BridgeLink
   readonly #log: Log
-  readonly #table: Table<readonly string[]>
-  readonly #key: string
+  readonly #state: OutputState
   readonly #wanted = new Map<string, QoS>()
   /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */
   #todo: string[]
@@ -27,20 +27,19 @@ export class BridgeSubscriptions {
   readonly #refused = new Map<string, number>()
   #retryAtMs = 0
 
-  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, table: Table<readonly string[]>, log: Log) {
+  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, state: OutputState, log: Log) {
     this.#link = link
     this.#log = log
-    this.#table = table
-    this.#key = `${settings.name}/subscribed`
+    this.#state = state
     for (const { source, group, qos } of settings.in.toReversed())
       this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
     this.#removeCovered(
       link.version === 5 && connack.properties?.userProperties?.[producerOffsetProperty] === undefined,
     )
-    const stored = table.get(this.#key) ?? []
+    const stored = state.get<string[]>(BridgeKey.subscribed)
     // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
-    this.#todo = [...new Set([...this.#wanted.keys(), ...(connack.sessionPresent ? stored : [])])]
-    if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) table.set(this.#key, [...this.#todo])
+    this.#todo = [...new Set([...this.#wanted.keys(), ...(connack.sessionPresent ? (stored ?? []) : [])])]
+    if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) state.set(BridgeKey.subscribed, [...this.#todo])
   }
 
   get isAnswered(): boolean {
@@ -68,9 +67,9 @@ export class BridgeSubscriptions {
     this.#sentMs = undefined
     this.#retryAtMs = nowMs + retryMs
     if (!this.#wanted.has(filter))
-      this.#table.set(
-        this.#key,
-        this.#table.get(this.#key)!.filter((stored) => stored !== filter),
+      this.#state.set(
+        BridgeKey.subscribed,
+        this.#state.get<string[]>(BridgeKey.subscribed)!.filter((stored) => stored !== filter),
       )
     else if (reason < 0x80) this.#refused.delete(filter)
     else {
