@@ -73,6 +73,11 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     return false
   }
 
+  /** Whether the publisher of a message has used up its share of it. */
+  isFullFor(_message: Message): boolean {
+    return false
+  }
+
   /** Records all changes. */
   flush(): void {
     for (const log of this.logs) log.flush()

@@ -1,6 +1,17 @@
 import { parseSenderNote } from '../mqtt/sender-note.ts'
 import { topicMatches } from '../mqtt/topic.ts'
+import { ownerOf, ownerText } from '../store/quotas.ts'
 import { outputOfAddress, topicOfAddress } from './address.ts'
+
+interface FullFilter {
+  readonly address: string
+  readonly filter: string
+}
+
+/** In place of a filter: the buffer is full only for this user. To earlier releases it is a filter that matches no topic. */
+export function filterOfUser(filter: string, user: string): string {
+  return `\0${JSON.stringify([filter, user])}`
+}
 
 /** The queues of all nodes that are full and reject new messages. */
 export class FullQueues {
@@ -8,26 +19,43 @@ export class FullQueues {
   any = false
   /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
   dropsAll = false
-  readonly #queues = new Map<string, { readonly address: string; readonly filter: string }>()
+  readonly #queues = new Map<string, FullFilter>()
+  /** The buffers in which a user has used up its share, by user. */
+  readonly #shares = new Map<string, Map<string, FullFilter>>()
 
-  set(node: string, address: string, filter: string, isFull: boolean): void {
-    const key = `${node}\0${address}\0${filter}`
-    if (isFull) this.#queues.set(key, { address, filter })
-    else this.#queues.delete(key)
-    this.any = this.#queues.size > 0
+  /** @param text a filter, or the result of `filterOfUser` */
+  set(node: string, address: string, text: string, isFull: boolean): void {
+    const key = `${node}\0${address}\0${text}`
+    const [filter, user] = text.startsWith('\0') ? (JSON.parse(text.slice(1)) as [string, string]) : [text]
+    const queues = user === undefined ? this.#queues : (this.#shares.get(user) ?? new Map<string, FullFilter>())
+    if (isFull) queues.set(key, { address, filter })
+    else queues.delete(key)
+    if (user !== undefined && queues.size > 0) this.#shares.set(user, queues)
+    else if (user !== undefined) this.#shares.delete(user)
+    this.any = this.#queues.size + this.#shares.size > 0
   }
 
   /**
-   * The address of a full queue that would get a message on this topic.
-   * @param sender as in `Message`. An output does not get its own messages, and must not wait for its own buffer.
+   * What is full and would get a message on this topic: the address of a queue, or a share of a buffer.
+   * @param sender as in `Message`
    */
   matching(topic: string, sender?: string): string | undefined {
-    for (const { address, filter } of this.#queues.values()) {
-      const output = outputOfAddress(address)
-      if (output === undefined && topic === topicOfAddress(address)) return address
-      if (topicMatches(filter, topic) && (output === undefined || output !== parseSenderNote(sender).output))
-        return address
-    }
-    return undefined
+    const address = addressIn(this.#queues, topic, sender)
+    if (address !== undefined || this.#shares.size === 0) return address
+    const { user } = parseSenderNote(sender)
+    const shares = this.#shares.get(user)
+    const buffer = shares && addressIn(shares, topic, sender)
+    return buffer && `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
   }
+}
+
+/** An output does not get its own messages, and must not wait for its own buffer. */
+function addressIn(queues: Map<string, FullFilter>, topic: string, sender: string | undefined): string | undefined {
+  for (const { address, filter } of queues.values()) {
+    const output = outputOfAddress(address)
+    if (output === undefined && topic === topicOfAddress(address)) return address
+    if (topicMatches(filter, topic) && (output === undefined || output !== parseSenderNote(sender).output))
+      return address
+  }
+  return undefined
 }

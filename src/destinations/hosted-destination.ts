@@ -1,7 +1,7 @@
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
-import type { FullQueues } from './full-queues.ts'
+import { filterOfUser, type FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { OpenAttachments } from './move/attachments.ts'
@@ -79,7 +79,7 @@ export class HostedDestination extends InternalSubscriber {
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? state.first ?? 0)
     if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
       this.destination.sizeChanged = () => this.checkFull()
-    if (this.destination instanceof BufferStream) this.destination.isSpaceShort = () => this.#isSpaceShort()
+    if (this.destination instanceof BufferStream) this.#connectBuffer(this.destination)
     if (this.destination instanceof MessageStream)
       this.destination.storedChanged = (key, isStored) =>
         context.knownReaders.record(key, isStored ? this.state.id : undefined)
@@ -171,7 +171,7 @@ export class HostedDestination extends InternalSubscriber {
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
     if (
-      this.#isFull
+      this.#isFull || this.destination.isFullFor(message)
         ? message.qos === 0 || fullQueues.dropsAll || this.#dropsMatch(message)
         : message.qos === 0 && store.full
     ) {
@@ -198,6 +198,15 @@ export class HostedDestination extends InternalSubscriber {
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
+  }
+
+  #connectBuffer(buffer: BufferStream): void {
+    buffer.isSpaceShort = () => this.#isSpaceShort()
+    buffer.spareBytes = () => (this.#share === undefined ? Infinity : this.#share.limit - this.#share.used)
+    buffer.shares.onFull = (user, isFull) => {
+      for (const filter of buffer.definition.filters)
+        this.#context.directory.publishFull(topicOfAddress(buffer.address), filterOfUser(filter, user), isFull)
+    }
   }
 
   /** Leaves a margin, because space is freed only at the end of a turn. */

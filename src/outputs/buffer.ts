@@ -72,6 +72,11 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     this.#update({ isPaused })
   }
 
+  /** The owners whose messages it refuses, because they have used up their share. */
+  get fullOwners(): string[] {
+    return this.#stream instanceof BufferStream ? this.#stream.shares.fullOwners : []
+  }
+
   /** Only durable messages are read, so an offset never names two messages. */
   get end(): number {
     return this.#log.durable

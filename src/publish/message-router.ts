@@ -312,6 +312,7 @@ export class MessageRouter {
     isPublished = true,
   ): string | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
+    if (fullQueues.any) this.#parts.senders.note(message, publisher)
     const queue =
       fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name, message.sender) : undefined
     if (queue !== undefined) return `${queue} is full`

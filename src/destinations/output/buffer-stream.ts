@@ -2,12 +2,15 @@ import type { Message } from '../../mqtt/message.ts'
 import { senderNote } from '../../mqtt/sender-note.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import type { RecoveredSession } from '../../store/port.ts'
+import type { Quotas } from '../../store/quotas.ts'
 import { noSuchDestination, outputOfAddress } from '../address.ts'
 import type { BufferStreamDefinition } from '../definition.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
 import { ArrivalTimes } from '../log/arrival-times.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
+import type { LogSegment } from '../log/segment.ts'
+import { BufferShares } from './buffer-shares.ts'
 
 /**
  * `$output/NAME`: the messages of one output, with their publishers. It has no consumers, and no topic.
@@ -20,10 +23,13 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   override readonly keepsSenders = true
   readonly log: MessageLog
   readonly arrivals: ArrivalTimes
+  readonly shares: BufferShares
   /** Applies the limits at the end of the turn. */
   readonly trim: () => void
   /** Whether the space for queues and streams is nearly used up. */
   isSpaceShort = (): boolean => false
+  /** What is left of its share of that space. */
+  spareBytes = (): number => Infinity
   sizeChanged = (): void => {}
   readonly #name: string
   /** How the notes of the messages begin that its own output has published. */
@@ -34,7 +40,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   constructor(
     address: string,
     definition: BufferStreamDefinition,
-    context: DestinationContext,
+    context: DestinationContext & { readonly quotas: Quotas },
     sessions: readonly RecoveredSession[],
   ) {
     super(address, definition, context)
@@ -42,17 +48,19 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.#ownNote = senderNote(this.#name, '', '').slice(0, -1)
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
+    this.shares = new BufferShares(this.log, context.quotas, () => this.#sharedBytes)
     this.trim = context.tasks.create(() => {
-      if (this.#removeOldest()) this.trim()
+      const reads = this.shares.update(this.#confirmed, this.#refuses)
+      if (this.#removeOldest() || reads) this.trim()
       this.sizeChanged()
     })
   }
 
   /** Confirmed messages give way, so only the others make it full. */
   get rejects(): boolean {
-    const { maxBytes = Infinity, overflow } = this.definition
-    const { log } = this
-    return log.bytes >= maxBytes && overflow === 'reject' && log.seek(0) >= this.#confirmed
+    const { maxBytes = Infinity } = this.definition
+    const { log, shares } = this
+    return log.bytes - shares.excessBytes >= maxBytes && this.#refuses && log.seek(0) >= this.#confirmed
   }
 
   get hasUnsent(): boolean {
@@ -64,9 +72,15 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     return sender !== undefined && sender.startsWith(this.#ownNote)
   }
 
+  override isFullFor(message: Message): boolean {
+    return this.shares.isFullFor(message)
+  }
+
   append(message: Message): boolean {
     if (this.log.bytes + sizeOf(message) >= (this.definition.maxBytes ?? Infinity)) this.trim()
-    return this.log.append(message, this.arrivals.next())
+    const isRecorded = this.log.append(message, this.arrivals.next())
+    this.shares.added(message, this.#refuses)
+    return isRecorded
   }
 
   attach(): never {
@@ -74,6 +88,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   }
 
   configure(definition: BufferStreamDefinition): void {
+    this.shares.reset()
     this.definition = definition
     this.#dueMs = 0
     this.trim()
@@ -90,10 +105,12 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
 
   tick(): void {
     this.arrivals.check()
+    this.shares.review()
     if (this.log.messages > 0) this.trim()
   }
 
   override delete(): void {
+    this.shares.reset()
     super.delete()
     this.arrivals.delete()
   }
@@ -102,19 +119,28 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     return this.outputs.of(this.#name).offset
   }
 
+  get #refuses(): boolean {
+    return this.definition.overflow === 'reject'
+  }
+
+  /** What the users divide. A copy that is still arriving has no limit. */
+  get #sharedBytes(): number {
+    const { maxBytes } = this.definition
+    return maxBytes === undefined ? Infinity : Math.min(maxBytes, this.log.bytes + Math.max(0, this.spareBytes()))
+  }
+
   /** True: there is more to do. */
   #removeOldest(): boolean {
     const { log, arrivals } = this
-    const { maxBytes = Infinity, overflow, keepSeconds = Infinity } = this.definition
-    const { offset: confirmed, rejected } = this.outputs.of(this.#name)
+    const { maxBytes = Infinity, keepSeconds = Infinity } = this.definition
+    const confirmed = this.#confirmed
     const keepMs = this.isSpaceShort() ? 0 : keepSeconds * 1000
     const { nowMs } = arrivals
     let steps = 0
-    let droppedTo = 0
     for (let offset = log.seek(0); steps < stepsPerRun && offset < log.end; offset = log.seek(offset), steps++) {
-      const isConfirmed = offset < confirmed
-      const mustGo = isConfirmed ? keepMs === 0 || log.bytes >= maxBytes : log.bytes > maxBytes && overflow !== 'reject'
-      if (!mustGo && (!isConfirmed || nowMs < this.#dueMs)) break
+      if (offset >= confirmed) return this.#dropUnsent()
+      const mustGo = keepMs === 0 || log.bytes >= maxBytes
+      if (!mustGo && nowMs < this.#dueMs) break
       const segment = log.segmentAt(offset)
       if (segment !== undefined && segment.summary.end <= confirmed) {
         if (mustGo || arrivals.lastStoreMs(segment.summary) + keepMs <= nowMs) {
@@ -126,11 +152,45 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
       if (message === undefined) break
       this.#dueMs = mustGo ? 0 : arrivals.storeMs(offset, log.atMs) + keepMs
       if (this.#dueMs > nowMs) break
-      if (!isConfirmed && !rejected.includes(offset)) this.lose('queue-full', message)
-      if (!isConfirmed) droppedTo = offset + 1
       log.remove(offset, sizeOf(message))
     }
-    if (droppedTo > 0) this.outputs.removedBefore(droppedTo)
     return steps === stepsPerRun
+  }
+
+  /** Makes room with the oldest messages of the user that has most. True: there is more to do. */
+  #dropUnsent(): boolean {
+    const { log, shares } = this
+    const { maxBytes = Infinity } = this.definition
+    if (this.#refuses || log.bytes <= maxBytes || shares.isReading) return false
+    const row = this.outputs.of(this.#name)
+    const ofLargest = shares.ofLargest()
+    const segments = new Set<LogSegment | undefined>()
+    let { dropped } = row
+    let steps = 0
+    for (const found of ofLargest ?? this.#oldest()) {
+      if (found !== undefined) {
+        const [offset, message] = found
+        if (!row.rejected.includes(offset)) {
+          this.lose('queue-full', message)
+          dropped++
+        }
+        segments.add(log.segmentAt(offset))
+        log.remove(offset, sizeOf(message))
+      }
+      if (++steps === stepsPerRun || log.bytes <= maxBytes) break
+    }
+    if (segments.size > 0) this.outputs.update(this.#name, { offset: log.seek(0), dropped })
+    // A few messages of other users would keep the space of a whole segment.
+    if (ofLargest !== undefined) for (const segment of segments) if (segment !== undefined) log.shrink(segment)
+    return steps > 0 && log.bytes > maxBytes
+  }
+
+  *#oldest(): Generator<readonly [offset: number, message: Message]> {
+    const { log } = this
+    for (let offset = log.seek(0); offset < log.end; offset = log.seek(offset)) {
+      const message = log.read(offset)
+      if (message === undefined) return
+      yield [offset, message]
+    }
   }
 }

@@ -1,0 +1,135 @@
+// @run slow
+import { describe, expect, test } from 'vitest'
+import type { BufferDefinition } from '../../../src/outputs/definition.ts'
+import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { bufferDefinition, SimulatedOutputs } from '../../sim/outputs.ts'
+import { acknowledged } from '../../store/golden/make-state.ts'
+
+const refused = 0x97
+/** With its topic, a message has 1,000 bytes. */
+const text = (name: string): string => name.padEnd(997)
+
+/** A buffer for 100 messages on node a, whose destination is down. */
+function setUp(changes: Partial<BufferDefinition> = {}, options: TestClusterOptions = {}) {
+  let definition = bufferDefinition('out', { node: 'a', maxBytes: 100_000, ...changes })
+  const outputs = new SimulatedOutputs([])
+  outputs.definitionsOf = () => [definition]
+  const table = outputs.table('out')
+  table.isUp = false
+  const shared = { joinsAll: true, withBroker: outputs.attach, logIns: true, limits: { sharePercent: 50 } }
+  const cluster = new TestCluster(['a', 'b', 'c'], { ...shared, ...options })
+  const runs = (node: string) => outputs.reader(cluster.machine(node), 'out') !== undefined
+  cluster.until(() => runs('a'))
+  cluster.run(300)
+  const client = (node: string, username: string) => cluster.client(node, username, { username })
+  return {
+    ...{ cluster, table, client, outputs },
+    figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
+    fullOwners: () => outputs.buffers(cluster.machine('a')).stored('out')!.fullOwners,
+    /** Publishes one by one until a message is refused. @returns the number of accepted ones */
+    fill(node: string, user: string, most = 120): number {
+      const publisher = client(node, user)
+      let count = 0
+      for (; count < most && acknowledged(cluster, publisher, 't/a', text(user)) !== refused; count++) cluster.run(30)
+      publisher.disconnect()
+      return count
+    },
+    burst(node: string, user: string, count: number, qos: 0 | 1 = 1): void {
+      const publisher = client(node, user)
+      for (let n = 0; n < count; n++) publisher.publish('t/a', text(`${user} ${n}`), qos)
+      cluster.run(500)
+    },
+    moveTo(node: string): void {
+      definition = { ...definition, node }
+      for (const machine of cluster.machines.values())
+        machine.process.enter(() => outputs.buffers(machine).configure([definition]))
+      cluster.until(() => runs(node))
+    },
+  }
+}
+
+type Site = ReturnType<typeof setUp>
+
+describe('a buffer that rejects', () => {
+  test.each(['a', 'b'])('gives each user on node %s a share of what the others leave', (node) => {
+    const { fill, figures, fullOwners, table, cluster } = setUp()
+    expect(['eve', 'ann', 'bob'].map((user) => fill(node, user))).toEqual([50, 25, 17])
+    expect(fullOwners()).toEqual(['eve', 'ann', 'bob'].map((user) => JSON.stringify([null, user])))
+    table.isUp = true
+    cluster.until(() => figures().lagMessages === 0, 60_000)
+    cluster.run(300)
+    expect([fullOwners(), fill(node, 'eve')]).toEqual([[], 120])
+  })
+
+  test.each<[string, (site: Site) => void]>([
+    ['a restart', ({ cluster }) => (cluster.crash('a', 'power'), cluster.restart('a'))],
+    ['a move', ({ moveTo }) => moveTo('c')],
+    ['the failure of its node', ({ cluster }) => cluster.crash('a')],
+    [
+      'a rewind',
+      ({ cluster, table, figures, outputs }) => {
+        table.isUp = true
+        cluster.until(() => figures().lagMessages === 0, 60_000)
+        table.isUp = false
+        cluster.machine('a').process.enter(() => outputs.reader(cluster.machine('a'), 'out')!.rewind('earliest'))
+      },
+    ],
+  ])('keeps the shares after %s', (_, change) => {
+    const site = setUp()
+    site.fill('b', 'eve')
+    change(site)
+    site.cluster.run(3000)
+    expect([site.fill('b', 'eve'), site.fill('b', 'ann', 20)]).toEqual([0, 20])
+  })
+
+  test('leaves the others their room when a node has accepted more than a share', () => {
+    const { cluster, burst, fill, figures } = setUp()
+    cluster.crash('a')
+    cluster.run(2000)
+    burst('b', 'eve', 150)
+    cluster.restart('a')
+    cluster.run(3000)
+    expect([figures().lagMessages, fill('c', 'eve'), fill('c', 'ann') > 20]).toEqual([150, 0, true])
+    expect(figures().dropped).toBe(0)
+  })
+
+  test.each(['a', 'b'])('drops and counts QoS 0 above the share, from node %s', (node) => {
+    const { cluster, burst, fill, figures } = setUp()
+    burst(node, 'eve', 200, 0)
+    const { lagMessages } = figures()
+    expect([lagMessages < 55, cluster.machine('a').broker.ledger.lostTotal]).toEqual([true, 200 - lagMessages])
+    expect(fill(node, 'ann', 20)).toBe(20)
+  })
+
+  test('keeps a delayed message of a user without room until there is some', () => {
+    const { cluster, client, fill, figures, table } = setUp()
+    const count = fill('a', 'eve')
+    client('b', 'eve').publish('$delayed/1/t/a', 'late')
+    cluster.run(3000)
+    expect(figures().lagMessages).toBe(count)
+    table.isUp = true
+    cluster.until(() => table.texts.includes('late'), 60_000)
+  })
+
+  test.each<TestClusterOptions>([{ logIns: false }, { limits: { sharePercent: 100 } }])(
+    'has no shares with %j',
+    (options) => expect(setUp({}, options).fill('a', 'eve')).toBe(100),
+  )
+})
+
+test.each([false, true])('drop-oldest removes the messages of the user that has most, in segments: %s', (packs) => {
+  const { cluster, burst, figures, table } = setUp({ overflow: 'drop-oldest' })
+  const { destination } = cluster.machine('a').broker.destinations.hosted.get('$output/out')!
+  if (packs) Object.assign(destination.tailLimit, { offsets: 7 })
+  for (let round = 0; round < 5; round++) {
+    burst('b', 'ann', 2)
+    burst('b', 'eve', 130)
+  }
+  expect(figures()).toMatchObject({ lagMessages: 100, dropped: 560 })
+  expect(destination.logs[0]!.storedBytes).toBeLessThan(220_000)
+  table.isUp = true
+  cluster.until(() => figures().lagMessages === 0, 60_000)
+  const ann = Array.from({ length: 10 }, (_, n) => `ann ${n % 2}`)
+  expect(table.texts).toEqual([...ann, ...Array.from({ length: 90 }, (_, n) => `eve ${40 + n}`)])
+  cluster.audit()
+})
