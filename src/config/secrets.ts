@@ -31,6 +31,16 @@ function isRandom(text: string): boolean {
   return text.split(/[^\w+-]/).some((word) => word.length >= 32 && /[a-z]/.test(word) && /[A-Z]/.test(word))
 }
 
+/** Whether the path of a URL may contain a key, as those of many webhooks do. */
+export function isSecretPath(path: string): boolean {
+  return mayBeSecret(path) || path.split('/').some((part) => /^[\w-]{20,}$/.test(part) && /\d/.test(part))
+}
+
+/** The value of any other header may be a secret. */
+export function isPlainHeader(name: string): boolean {
+  return /^(content-type|user-agent)$/i.test(name)
+}
+
 /** Whether the name of a file that cannot be read is evidently a path, and not the secret that belongs into the file. */
 export function isPath(text: string): boolean {
   return /^(\.{0,2}\/|[a-z]:\\)|\.[a-z]{2,5}$/i.test(text) && /^[\p{L}\d _./\\:-]+$/u.test(text) && !mayBeSecret(text)

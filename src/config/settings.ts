@@ -9,7 +9,7 @@ import { keysOf, type ConfigKey } from './keys.ts'
 import { flagKeys } from './overrides.ts'
 import { valueAt } from './readings.ts'
 import { splitPassword } from './replica.ts'
-import { hidden, isSecretName, mayBeSecret, shownUrl } from './secrets.ts'
+import { hidden, isPlainHeader, isSecretName, isSecretPath, mayBeSecret, shownUrl } from './secrets.ts'
 
 type GivenSources = Pick<ConfigSources, 'flags' | 'env'>
 
@@ -156,18 +156,21 @@ export function withoutSecret(setting: Setting): Setting {
 }
 
 function shownValue(key: string, value: unknown): unknown {
+  const header = /^outputs\..+?\.headers\.(.*)$/s.exec(key)?.[1]
+  if (header !== undefined && value !== undefined) return isPlainHeader(header) ? value : hidden
   if (Array.isArray(value) && key.endsWith('.url')) return value.map((one) => shownValue(key, one))
   if (typeof value !== 'string') return value
-  // The path of a webhook may be its secret.
-  if (/^outputs\..+\.to$/.test(key))
-    return shownUrl(value).replace(/(\/\/[^/?#]*\/)([^?#]*)/, (all, server: string, path: string) =>
-      mayBeSecret(path) ? server + hidden : all,
-    )
   if (key === 'replica.url') {
     const split = splitPassword(value)
     return typeof split === 'string' ? hidden : split.url
   }
-  if (/\.(url|endpoint)$/.test(key) || /^\w+:\/\//.test(value)) return shownUrl(value)
+  if (/^outputs\..+\.to$|\.(url|endpoint)$/.test(key) || /^\s*\w+:\/\//.test(value))
+    return shownUrl(value).replace(
+      /^(\s*(?:http|ws|influxdb)[^/]*\/\/[^/?#]*\/)([^?#]*)/i,
+      (all, server: string, path: string) => (isSecretPath(path) ? server + hidden : all),
+    )
+  // Some platforms take a token as the user name.
+  if (key.endsWith('.username') && mayBeSecret(value)) return hidden
   // The other keys name files. That of an admin token is created, even if the token was given in place of its name.
   return isSecretName(key) && (/(token|password)$/i.test(key) || mayBeSecret(value)) ? hidden : value
 }

@@ -6,6 +6,7 @@ import { keysOf } from '../../src/config/keys.ts'
 import { isSecretName, shownUrl } from '../../src/config/secrets.ts'
 import { operatedNode } from '../admin/operated.ts'
 import { godwit } from '../cli/godwit.ts'
+import { temporaryFolder } from '../support/broker.ts'
 import { errorText } from './given.ts'
 
 // Each secret contains "sesame" or "424242".
@@ -158,4 +159,28 @@ auth: { http: { url: 'http://127.0.0.1:1/?key=sesame${n}#sesame' } }`
   write('replica: { passwordFile: [sesame] }')
   outputs.push((await run('config', 'reload')).err, JSON.stringify(await auditLines()), command.err.text)
   expect(outputs.filter((output) => leak.test(output))).toEqual([])
+})
+
+test.each([
+  [
+    'a header',
+    { outputs: { a: { filter: 'a', to: 'https://host/', headers: { 'X-Key': 'sesame', 'x.pin': 424242 } } } },
+  ],
+  ['the path of a webhook', { outputs: { a: { filter: 'a', to: 'https://host/T1/B1/sesame0123456789abcdefgh' } } }],
+  ['the path of a service', { auth: { http: { url: 'https://host/42424242-0000-4000-8000-000000000000' } } }],
+  ['the user of a bridge', { bridges: { a: { url: 'mqtt://host', out: ['a'], username: token, password: 'sesame' } } }],
+])('config show and config diff hide %s', async (_, config) => {
+  const folder = temporaryFolder()
+  const [empty, file] = [join(folder, 'empty.yaml'), join(folder, 'godwit.yaml')]
+  writeFileSync(empty, '{}')
+  writeFileSync(file, stringify(config))
+  for (const args of [
+    ['show', file],
+    ['show', file, '--json'],
+    ['diff', empty, file],
+  ]) {
+    const { out, err } = await godwit(['config', ...args])
+    expect(out + err).toContain('(hidden)')
+    expect(out + err).not.toMatch(leak)
+  }
 })

@@ -4,7 +4,7 @@ import type { HttpTarget } from '../../outputs/http/http-sink.ts'
 import { version } from '../../version.ts'
 import { isHeader, parseHeaders } from '../http-headers.ts'
 import { fileName } from '../schema-parts.ts'
-import { minSecretLength } from '../secrets.ts'
+import { isPlainHeader, minSecretLength } from '../secrets.ts'
 import type { EntryContext } from './kind.ts'
 
 // What the kinds that use HTTP have in common.
@@ -62,7 +62,7 @@ export function targetOf(
     else if (headers.has(name)) entry.wrong(key, `the header ${name} is given twice`)
     headers.set(name, value)
   }
-  const addSecret = (key: string, name: string, value: string): void => {
+  const addSecret = (key: string | string[], name: string, value: string): void => {
     add(key, name, value)
     secrets.push(value, value.slice(value.indexOf(' ') + 1))
   }
@@ -70,7 +70,7 @@ export function targetOf(
   for (const [name, value] of Object.entries(values.headers ?? {}))
     if (/^(proxy-)?authorization$/i.test(name))
       entry.wrong('headers', `${name} is a secret: use tokenFile or headersFile`)
-    else add(['headers', name], name.toLowerCase(), String(value))
+    else (isPlainHeader(name) ? add : addSecret)(['headers', name], name.toLowerCase(), String(value))
   const text = (headersFile && entry.file('headersFile', headersFile, true)) ?? ''
   const wrongLine = (line: number, message: string): void =>
     entry.wrong('headersFile', `${headersFile}:${line}: ${message}`)

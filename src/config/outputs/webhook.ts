@@ -1,6 +1,6 @@
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
-import { mayBeSecret, shownUrl, hidden } from '../secrets.ts'
+import { isSecretPath, shownUrl, hidden } from '../secrets.ts'
 import { lazyModule } from '../../platform/descriptors.ts'
 import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
@@ -29,7 +29,7 @@ export const webhookKind = outputKind({
     const server = urlOf(values.to, example, entry)
     const url = server && (values.urlFile === undefined ? server : secretUrl(values.urlFile, server, entry))
     if (!url) return undefined
-    const isPathSecret = url !== server || mayBeSecret(url.pathname)
+    const isPathSecret = url !== server || isSecretPath(url.pathname)
     const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
     const target = targetOf(url, to, 'Bearer', values, entry)
     const settings = {
