@@ -1,4 +1,5 @@
 import { Writable, type Readable } from 'node:stream'
+import { escapeControlsInLines } from './terminal.ts'
 
 /** The parts of the process that commands use. Tests replace them. */
 export interface Io {
@@ -57,9 +58,9 @@ export class CliError extends Error {
   }
 }
 
-/** Prints a line on stderr. */
+/** Prints a line on stderr, with control characters escaped. */
 export function note(io: Io, text: string): void {
-  io.stderr.write(`${text}\n`)
+  io.stderr.write(`${escapeControlsInLines(text)}\n`)
 }
 
 /** Resolves when the reader of the stream, such as `head`, has closed it. */

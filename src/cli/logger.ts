@@ -3,7 +3,7 @@ import { LogLevels } from '../admin/log-levels.ts'
 import type { LogLevel } from '../api/log-level.ts'
 import { clock } from '../platform/host.ts'
 import type { OutputStream } from './io.ts'
-import { escapeControls } from './terminal.ts'
+import { escapeControls, escapeControlsInLines } from './terminal.ts'
 import { clockText } from './text.ts'
 
 /** Takes the JSON lines of a log. */
@@ -19,7 +19,8 @@ export function createLog(level: LogLevel, sink: LogSink): Logger {
     timestamp: pino.stdTimeFunctions.isoTime,
     formatters: { level: (label: string) => ({ level: label }) },
   }
-  return pino(settings, sink)
+  // JSON leaves C1 controls as they are, and logs are read in terminals. The escapes are valid in JSON.
+  return pino(settings, { write: (line) => sink.write(escapeControlsInLines(line)) })
 }
 
 /** Writes JSON lines, or short lines on a terminal. */

@@ -68,7 +68,7 @@ export function printRows<Row extends object>(
 
 /** Prints an answer of the admin API, which already has the version of its format. */
 export function printJson(io: Io, answer: object): void {
-  io.stdout.write(`${JSON.stringify(answer)}\n`)
+  io.stdout.write(jsonLine(answer))
 }
 
 /** Prints a line of JSON with the version of the format. */
@@ -78,7 +78,12 @@ export function printRecord(io: Io, fields: object): void {
 
 /** Items as NDJSON, each with the version of the format. */
 export function jsonLines(items: readonly object[]): string {
-  return items.map((item) => `${JSON.stringify({ schemaVersion: 1, ...item })}\n`).join('')
+  return items.map((item) => jsonLine({ schemaVersion: 1, ...item })).join('')
+}
+
+/** `JSON.stringify` leaves C1 controls as they are. The escapes are valid in JSON. */
+export function jsonLine(value: object): string {
+  return `${escapeControls(JSON.stringify(value))}\n`
 }
 
 /** A table on a terminal; in a pipe a line for each row, with tabs; or CSV. */

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { type AnswerOf, api } from '../api/index.ts'
 import { adminCommand, callAdmin, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
+import { type Column, jsonLine, numbers, rowsText, showFlags, type ShowFlags } from './output.ts'
 import { type Io, note } from './io.ts'
 import { bytesText, plural } from './text.ts'
 
@@ -16,7 +16,7 @@ export function tenantsCommand(io: Io): Command {
     const { forgotten } = answer
     if (forgotten > 0)
       note(io, `not shown: ${plural(forgotten, 'tenant')} without clients, sessions and retained messages`)
-    io.stdout.write(flags.json ? `${JSON.stringify(answer)}\n` : rowsText(answer.tenants, columns, flags, io))
+    io.stdout.write(flags.json ? jsonLine(answer) : rowsText(answer.tenants, columns, flags, io))
   })
 }
 

@@ -5,7 +5,7 @@ import type { ListPage } from '../api/pages.ts'
 import type { OfNodes } from '../api/route.ts'
 import type { BrokerStatus } from '../api/status.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
-import { type Column, numbers, rowsText, shortened } from './output.ts'
+import { type Column, jsonLine, numbers, rowsText, shortened } from './output.ts'
 import { decimal } from './flags.ts'
 import { follow } from './follow.ts'
 import { CliError, Exit, type Io } from './io.ts'
@@ -65,7 +65,7 @@ export function topCommand(io: Io): Command {
             const { nodes } = top
             const { nodes: nodeStatus, unreachable } = status
             const all = { schemaVersion: 1, status: nodeStatus, top: nodes, slow: slow.items, unreachable }
-            io.stdout.write(flags.json ? `${JSON.stringify(all)}\n` : textOf(status, top, slow, io))
+            io.stdout.write(flags.json ? jsonLine(all) : textOf(status, top, slow, io))
             return true
           },
           keys?.ended,

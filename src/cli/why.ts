@@ -8,6 +8,7 @@ import { integer, qos, topicName } from './flags.ts'
 import { CliError, Exit, type Io, usageError } from './io.ts'
 import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
 import { explainOutputs } from './outputs/why.ts'
+import { jsonLine } from './output.ts'
 import { clockText } from './text.ts'
 import { escapeControls } from './terminal.ts'
 import { table, widthOf } from './table.ts'
@@ -72,7 +73,7 @@ export function whyCommand(io: Io): Command {
       const { node, recent } = subscriber
       const verdict = verdictOf(checks)
       const answer = { schemaVersion: 1, client, ...message, node, ...verdict, checks, recent }
-      io.stdout.write(flags.json ? `${JSON.stringify(answer)}\n` : textOf({ node, checks, recent }, verdict, io))
+      io.stdout.write(flags.json ? jsonLine(answer) : textOf({ node, checks, recent }, verdict, io))
       if (node === undefined || (publisher && publisher.node === undefined)) throw new CliError(Exit.notFound, '')
     })
 }
