@@ -209,7 +209,8 @@ export class AdminApi {
       if (!route.direct) return this.#run(head, found, body, audit)
       return route.handle({ ...inputOf(found, body, head.remote), call: this.#callsFor(head), exchange })
     })
-    const answer = routeAnswer(route, value)
+    const hides = !includes(caller.scope, 'operate') && route.withoutPayloads
+    const answer = routeAnswer(route, hides ? hides(value as never) : value)
     return route.direct
       ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
       : answer

@@ -55,6 +55,8 @@ interface Handling<Request, Answer> {
   readonly merge?: (a: never, b: never) => Answer
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
+  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
+  readonly withoutPayloads?: (answer: never) => object
   /** @throws AdminProblem, ControlError */
   readonly handle: (request: Request) => Answer | Promise<Answer>
 }

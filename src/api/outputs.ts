@@ -21,7 +21,14 @@ const summary = z.object({
   filters: z.array(z.string()),
   stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),
   state: z.enum(outputStates).describe('`removed`: it is no longer configured, and still has messages.'),
-  lastError: z.string().optional().describe('Why the last attempt has failed, until one succeeds.'),
+  lastError: z
+    .string()
+    .optional()
+    .describe('Why the last attempt has failed, until one succeeds. The scope `read` gets `lastErrorSummary` here.'),
+  lastErrorSummary: z
+    .string()
+    .optional()
+    .describe('`lastError` without the words of the destination, which may quote a payload.'),
   warning: z.string().optional().describe('A fault that does not stop the sending, such as a refused subscription.'),
   failingSeconds: int.describe('Since the first of the attempts that have failed in a row.'),
   offset: int.describe('Of the oldest message that is not confirmed.'),

@@ -83,7 +83,12 @@ const deadLetterItem = z.object({
   qos: int.optional(),
   bytes: int.optional().describe('Size of the payload.'),
   count: int.optional().describe('How often this delivery has failed.'),
-  detail: z.string().optional().describe('Why the destination of an output has rejected it.'),
+  detail: z
+    .string()
+    .optional()
+    .describe(
+      'Why the destination of an output has rejected it. It may quote the payload, so it needs the scope `operate`.',
+    ),
   publisher: z
     .object({ client: z.string(), user: z.string() })
     .optional()

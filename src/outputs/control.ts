@@ -19,8 +19,10 @@ export interface OutputStats {
   /** The name of the stream that it reads instead of a buffer of its own. */
   readonly stream: string | undefined
   readonly state: (typeof outputStates)[number]
-  /** Why the last attempt has failed, until one succeeds. */
+  /** Why the last attempt has failed, until one succeeds. It contains no text of a payload. */
   readonly problem: string | undefined
+  /** `problem` with the words of the destination, which may quote a payload. */
+  readonly fullProblem?: string | undefined
   /** A fault that does not stop the sending, such as a subscription of a bridge that was refused. */
   readonly warning?: string | undefined
   /** Time since the first of the attempts that have failed in a row; 0 without a `problem`. */

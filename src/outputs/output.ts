@@ -105,11 +105,11 @@ export class LocalOutput implements HostedOutput {
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
     const state = this.#state()
-    const problem = failure?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
+    const problem = failure?.summary ?? failure?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
       ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },
-      ...{ problem, warning: target?.sink.warning, failingMs },
+      ...{ problem, fullProblem: failure?.why, warning: target?.sink.warning, failingMs },
       ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,
     }

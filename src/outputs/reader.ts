@@ -293,8 +293,8 @@ export class OutputReader {
     const recent = this.#recent
     const isMost = recent.rejected + rejections.length > 9 * (recent.accepted + accepted)
     if (isMost && this.#source.displacesLetters(rejections)) {
-      const why = `nearly all messages are rejected, and there is no room for more dead letters: ${rejections[0]!.why}`
-      this.#fail({ type: 'blocked', why })
+      const summary = 'nearly all messages are rejected, and there is no room for more dead letters'
+      this.#fail({ type: 'blocked', why: `${summary}: ${rejections[0]!.why}`, summary })
       return false
     }
     const ahead = rejections.map(({ offset }) => offset).filter((offset) => offset >= progress.offset)

@@ -31,18 +31,22 @@ export interface Position {
   readonly atMs: number
 }
 
-/** The same messages are sent again after a back-off, or after `afterMs`. The sink is closed and opened before that if `isBroken`. */
-export interface Retry {
-  readonly type: 'retry'
+export interface FailureReason {
   readonly why: string
+  /** Required if `why` may quote a payload, as any text of the destination may: the reason without that, for the scope `read`. */
+  readonly summary?: string | undefined
+}
+
+/** The same messages are sent again after a back-off, or after `afterMs`. The sink is closed and opened before that if `isBroken`. */
+export interface Retry extends FailureReason {
+  readonly type: 'retry'
   readonly afterMs?: number | undefined
   readonly isBroken?: boolean | undefined
 }
 
 /** Only an operator can remove the cause, such as a wrong password or a missing column. Nothing is lost. */
-export interface Blocked {
+export interface Blocked extends FailureReason {
   readonly type: 'blocked'
-  readonly why: string
 }
 
 export type OpenResult =

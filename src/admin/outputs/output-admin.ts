@@ -164,7 +164,8 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
   const { sent, skipped, undecided, retries, deadLetters, expired, dropped } = stats
   return {
     ...{ name, node, kind, to, filters: [...stats.filters], stream, state },
-    ...{ lastError: stats.problem, warning: stats.warning, failingSeconds: Math.floor(stats.failingMs / 1000) },
+    ...{ lastError: stats.fullProblem ?? stats.problem, lastErrorSummary: stats.problem },
+    ...{ warning: stats.warning, failingSeconds: Math.floor(stats.failingMs / 1000) },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
     ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
   }

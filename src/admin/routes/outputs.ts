@@ -1,12 +1,16 @@
-import { outputContract } from '../../api/outputs.ts'
+import { outputContract, type OutputSummary } from '../../api/outputs.ts'
+import type { ListPage } from '../../api/pages.ts'
 import type { OutputAdmin } from '../outputs/output-admin.ts'
 import { combineExplanations } from '../outputs/why.ts'
 import { bind, type Route } from '../route.ts'
 
 export function outputRoutes(admin: OutputAdmin): readonly Route[] {
   return bind(outputContract, {
-    list: ({ query }) => admin.list(query),
-    show: ({ path }) => admin.show(path.name),
+    list: {
+      handle: ({ query }) => admin.list(query),
+      withoutPayloads: (page: ListPage<OutputSummary>) => ({ ...page, items: page.items.map(summarized) }),
+    },
+    show: { handle: ({ path }) => admin.show(path.name), withoutPayloads: summarized },
     pause: ({ path }) => admin.change(path.name, (output) => output.pause()),
     resume: ({ path }) => admin.change(path.name, (output) => output.resume()),
     rewind: ({ path, body }) => admin.rewind(path.name, body.to),
@@ -21,4 +25,9 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
       combine: combineExplanations,
     },
   })
+}
+
+/** A node of an earlier release sends no summary. */
+function summarized(output: OutputSummary): OutputSummary {
+  return { ...output, lastError: output.lastError && (output.lastErrorSummary ?? 'the reason needs the scope operate') }
 }

@@ -1,4 +1,11 @@
-import { deadLetterContract, delayedContract, type Affected, type ReplayedLetters } from '../../api/stored-messages.ts'
+import {
+  deadLetterContract,
+  type DeadLetterItem,
+  delayedContract,
+  type Affected,
+  type ReplayedLetters,
+} from '../../api/stored-messages.ts'
+import type { ListPage } from '../../api/pages.ts'
 import { retainedContract } from '../../api/retained.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { timeText } from '../../platform/host.ts'
@@ -25,7 +32,13 @@ export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
 export function deadLetterRoutes(broker: Broker, node: string): readonly Route[] {
   const letters = new DeadLetterAdmin(broker, node)
   return bind(deadLetterContract, {
-    list: ({ query }) => letters.list(query),
+    list: {
+      handle: ({ query }) => letters.list(query),
+      withoutPayloads: (page: ListPage<DeadLetterItem>) => ({
+        ...page,
+        items: page.items.map(({ detail: _, ...item }) => item),
+      }),
+    },
     show: ({ path }) => letters.show(path.id),
     delete: ({ path: { id } }) => {
       letters.remove(id)

@@ -101,7 +101,8 @@ export class HttpSink<P extends Part> implements Sink {
       .replace(/[\s\p{C}]+/gu, ' ')
       .trim()
     const why = `HTTP ${status}${shown && ': '}${shown.slice(0, shownCharacters)}`
-    return type === 'retry' ? { type, why, afterMs: retryAfterMs } : { type, why }
+    if (type === 'rejected') return { type, why }
+    return { type, why, summary: `HTTP ${status}`, ...(type === 'retry' && { afterMs: retryAfterMs }) }
   }
 
   #preview({ headers, body }: OutgoingRequest): string {

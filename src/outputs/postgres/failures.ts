@@ -21,8 +21,14 @@ export function isCausedByContent(error: unknown): error is pg.DatabaseError {
 
 /** For all errors that no message has caused. */
 export function failureOf(error: Error): Retry | Blocked {
-  const why = reasonOf(error)
-  return needsOperator(error) ? { type: 'blocked', why } : { type: 'retry', why, isBroken: true }
+  const reason = { why: reasonOf(error), summary: summaryOf(error) }
+  return needsOperator(error) ? { type: 'blocked', ...reason } : { type: 'retry', ...reason, isBroken: true }
+}
+
+/** An error with a context has occurred in a row, a parameter or a function such as a trigger, and may quote a value. */
+function summaryOf(error: Error): string | undefined {
+  if (!(error instanceof pg.DatabaseError) || (error.where === undefined && !isCausedByContent(error))) return undefined
+  return `the database has refused a row (SQLSTATE ${(error as pg.DatabaseError).code})`
 }
 
 function needsOperator(error: unknown): boolean {

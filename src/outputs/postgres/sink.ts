@@ -136,7 +136,10 @@ export class PostgresSink implements Sink {
         return { type: 'retry', why: 'the position in the database has changed', isBroken: true }
       if (JSON.stringify(now.table) !== JSON.stringify(table))
         return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
-      return { type: (await this.#lacksPartition(client, table, error)) ? 'blocked' : 'rejected', why: reasonOf(error) }
+      const why = reasonOf(error)
+      if (await this.#lacksPartition(client, table, error))
+        return { type: 'blocked', why, summary: `a partition is missing (SQLSTATE ${error.code})` }
+      return { type: 'rejected', why }
     }
   }
 

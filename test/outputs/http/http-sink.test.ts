@@ -27,7 +27,12 @@ test.each([
 test('a retry has the wait of Retry-After, and the start of the answer on one line', async () => {
   const text = `slow\r\n\x1b[2Jdown ${'x'.repeat(1000)}`
   const result = await resultOf((response) => response.writeHead(429, { 'retry-after': '7' }).end(text))
-  expect(result).toEqual({ type: 'retry', afterMs: 7000, why: `HTTP 429: slow [2Jdown ${'x'.repeat(287)}` })
+  expect(result).toEqual({
+    type: 'retry',
+    afterMs: 7000,
+    summary: 'HTTP 429',
+    why: `HTTP 429: slow [2Jdown ${'x'.repeat(287)}`,
+  })
 })
 
 test.each<[string, (response: ServerResponse) => unknown]>([
@@ -87,6 +92,7 @@ test('secrets are sent, and are in neither the preview nor an error that repeats
   )
   expect(await send(sink, recordOf(''))).toEqual({
     type: 'blocked',
+    summary: 'HTTP 401',
     why: 'HTTP 401: (hidden)?(hidden) (hidden) (hidden)',
   })
   expect(requests[0]).toMatchObject({
