@@ -21,6 +21,8 @@ export const alone: Cluster = {
   locateSession: (_request, then) => then({ epoch: 0 }),
   sessionBegan() {},
   sessionEnded() {},
+  receivedQos2() {},
+  releasedQos2() {},
   subscriptionChanged() {},
   persistenceChanged() {},
   sessionBarrier: () => undefined,

@@ -8,7 +8,6 @@ import {
   type SessionRequest,
   RemoteAckCounter,
 } from '../services/cluster-port.ts'
-import { isRouted } from '../broker/session-tree.ts'
 import { awaitsQos0 } from '../destinations/address.ts'
 import type { ByteStream, StreamEvents, Host } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
@@ -30,6 +29,7 @@ import { LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscripti
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
 import { clientAddressKey, isSubscriptionKey, KeyKind, keyName, NodeState, nodeStateKey } from './gossip/keys.ts'
 import { SessionClaims } from './handover/claims.ts'
+import { EndedSessions } from './handover/ended-sessions.ts'
 import { Epochs } from './handover/epochs.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
@@ -145,6 +145,7 @@ export class ClusterNode implements Cluster {
       apply: (...change) => this.#tableChanged(...change),
     })
     this.handover = this.#createHandover()
+    this.onDrain(this.handover.relays)
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
     const { links, membership, nodes, persistedTables } = this
@@ -328,6 +329,14 @@ export class ClusterNode implements Cluster {
     this.handover.ended(session)
   }
 
+  receivedQos2(session: Session, packetId: number, message: Message, dup: boolean): void {
+    this.handover.heldIds.received(session, packetId, message, dup)
+  }
+
+  releasedQos2(session: Session, packetId: number): void {
+    this.handover.heldIds.released(session, packetId)
+  }
+
   /** Until a failover, a node that has not heard of a session would give its client an empty one. */
   sessionBarrier(): RemoteAckCounter | undefined {
     const { store } = this.#options
@@ -415,9 +424,7 @@ export class ClusterNode implements Cluster {
       gossip,
       forwarding,
       missedMoves: this.#missedMoves,
-      changeSubscription: (session, filter, present) => {
-        if (isRouted(filter.filter, filter.group)) this.#subscriptions.changed(filter, session.persistent, present)
-      },
+      endedSessions: new EndedSessions(this.#storedTables.ended, gossip.own, nodes),
     })
   }
 
@@ -446,6 +453,7 @@ export class ClusterNode implements Cluster {
     this.persistedTables.persist(node, key, value)
     if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
     else if (key.startsWith(KeyKind.relay)) this.handover.relayChanged(key, value)
+    else if (key.startsWith(KeyKind.ended)) this.handover.endChanged(node, key, value)
     else if (key.startsWith(KeyKind.clientAddress)) this.nodes.clientAddressChanged(node, keyName(key), value > 0)
     else this.#subscriptionChanged(node, key, value, before)
   }

@@ -11,6 +11,7 @@ export type ReceivedNote =
   | { readonly kind: 'serials'; readonly node: NodeId; readonly serials: readonly number[] }
   | { readonly kind: 'direct-since'; readonly node: NodeId; readonly serial: number }
   | { readonly kind: 'records-direct' }
+  | { readonly kind: 'subscriptions-merged' }
 
 /** All of a session was sent to a node, which may own it now. See `SessionExporter`. */
 export interface ExportNote {
@@ -38,6 +39,10 @@ export interface ClusterTables {
   /** By session number and index, see `SessionNotes`. */
   readonly received: Table<ReceivedNote>
   readonly exports: Table<ExportNote>
+  /** By session number and packet id, see `HeldPacketIds`. */
+  readonly heldIds: Table<number>
+  /** By key in this node's gossip table, see `EndedSessions`. */
+  readonly ended: Table<number>
 }
 
 export function clusterTables(store: Store): ClusterTables {
@@ -51,6 +56,8 @@ export function clusterTables(store: Store): ClusterTables {
     peerVersions: store.table('peer-versions', jsonCodec()),
     received: store.table('session-notes', jsonCodec()),
     exports: store.table('session-exports', jsonCodec()),
+    heldIds: store.table('held-packet-ids', numberCodec),
+    ended: store.table('ended-sessions', numberCodec),
   }
 }
 

@@ -107,6 +107,7 @@ export class PublishHandler {
   /** A client has sent PUBLISH. */
   publish(from: Client, sent: Message, packetId: number): void {
     if (from.producer !== undefined && !this.#once.readOffset(from, sent, packetId, this.#again)) return
+    if (sent.qos === 2) this.#parts.cluster.receivedQos2(from.session!, packetId, sent, from.isRepeated)
     // A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10].
     const before = sent.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
     const isWithinRate = from.allowance === undefined || from.allowance.admits(sent)
@@ -181,6 +182,7 @@ export class PublishHandler {
     // Recorded even if the id is free already: that may not be on disk yet, and after a crash a new message with this id would be
     // taken for a duplicate.
     const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
+    this.#parts.cluster.releasedQos2(session, packetId)
     if (gate.open(from, lsn)) from.pubcomp(packetId, reason)
     else gate.hold(from, lsn, pubcomp, packetId, reason)
   }

@@ -167,6 +167,9 @@ export interface Cluster {
   /** A session has begun on this node, or was restored. */
   sessionBegan(session: Session): void
   sessionEnded(session: Session): void
+  /** A client has sent a PUBLISH with QoS 2. Releases the packet id if the session holds it for another message. */
+  receivedQos2(session: Session, packetId: number, message: Message, dup: boolean): void
+  releasedQos2(session: Session, packetId: number): void
 
   /** `session.persistent` has changed. */
   persistenceChanged(session: Session): void

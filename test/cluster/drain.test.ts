@@ -130,7 +130,8 @@ describe('sessions', () => {
     cluster.run(150)
     cluster.crash('c')
     cluster.until(() => result.told !== undefined, 60_000)
-    expect(result.told).toMatchObject({ done: true, remaining: 0 })
+    // The crashed node may have stored messages for them.
+    expect(result.told).toMatchObject({ done: false, remaining: 0, unmoved: [expect.stringMatching(/wait on c,/)] })
     cluster.restart('c')
     cluster.run(5000)
     for (const id of numbers(100)) expect([id, owners(cluster, id).length]).toEqual([id, 1])

@@ -8,6 +8,7 @@
 //   p<group>/<filter>   the same, of members with a persistent session
 //   c<hash>             the node has the session of the client id with this hash: 2 × epoch, plus 1 if it is persistent
 //   m<hash>             the node relays late messages of a session that has moved: 1 + its epoch there, or 1 if that is not known
+//   e<hash>/<birth>     the session with this birth has ended up to this epoch, although another node claims it
 //   q<kind><key>        a value of a feature of the broker, see `Channels`
 //
 // Nodes of all releases read these keys, and `PersistedTables` stores them: do not change them.
@@ -19,6 +20,7 @@ export const KeyKind = {
   persistentGroup: 'p',
   claim: 'c',
   relay: 'm',
+  ended: 'e',
   channel: 'q',
 } as const
 
@@ -44,6 +46,10 @@ export function claimKey(hash: string): string {
 
 export function relayKey(hash: string): string {
   return KeyKind.relay + hash
+}
+
+export function endedKey(hash: string, birth: number): string {
+  return `${KeyKind.ended}${hash}/${birth.toString(36)}`
 }
 
 /** What follows the kind: an address, a filter, a group with its filter, or a hash. */

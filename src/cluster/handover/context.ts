@@ -2,7 +2,7 @@ import type { BrokerSide, SessionDecision, SessionRequest } from '../../services
 import type { Clock, Log } from '../../host.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
-import { type ParsedFilter, parseFilter, type TopicTable } from '../../mqtt/topic.ts'
+import type { TopicTable } from '../../mqtt/topic.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
@@ -20,6 +20,8 @@ import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
 import type { Gossip } from '../gossip/gossip.ts'
 import type { Forwarding } from '../forwarding/forwarding.ts'
+import type { EndedSessions } from './ended-sessions.ts'
+import { HeldPacketIds } from './held-packet-ids.ts'
 import { ExportWindow } from './export-window.ts'
 
 export interface HandoverParts {
@@ -39,13 +41,14 @@ export interface HandoverParts {
   readonly broker: () => BrokerSide
   /** False while this node is drained: then it refuses invitations. */
   readonly accepts: () => boolean
-  /** Adds a subscription to this node's table, or removes it. */
-  readonly changeSubscription: (session: Session, filter: ParsedFilter, present: boolean) => void
+  readonly endedSessions: EndedSessions
 }
 
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
 export const progressTimeoutMs = 8000
 export const confirmTimeoutMs = 5000
+/** From this wire version on, nodes merge more than the queue, and announce the sessions that a clean start has ended. */
+export const mergeVersion = 3
 /** With a replica, a node that is missing at our start has returned or was taken over after this time. */
 const failoverMs = 90_000
 
@@ -84,6 +87,9 @@ export class HandoverContext {
   readonly counts = { arrived: 0, left: 0, merged: 0, mergedMessages: 0 }
   readonly notes: NoteTable<ReceivedNote>
   readonly duplicates: DuplicateFilter
+  readonly heldIds: HeldPacketIds
+  /** Imported sessions that no client has used here. */
+  readonly unused = new WeakSet<Session>()
   readonly exportWindow = new ExportWindow()
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
@@ -96,6 +102,7 @@ export class HandoverContext {
     const { store, nodes } = parts
     this.#startedMs = this.now
     this.notes = new NoteTable(parts.storedTables.received)
+    this.heldIds = new HeldPacketIds(parts.storedTables.heldIds, store, parts.topics)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,
@@ -143,16 +150,28 @@ export class HandoverContext {
     this.send(to, FrameType.committed, id, (writer) => writer.u8(isKnown ? 1 : 0))
   }
 
-  /** The highest claim of another node for a client id; undefined if there is none. */
-  bestClaim(clientId: string): SessionClaim | undefined {
+  /** The claims of other nodes for a client id, also those of sessions that have ended. */
+  claimsOf(clientId: string): SessionClaim[] {
     const { claims, nodes } = this.parts
+    const all: SessionClaim[] = []
+    for (const [node, value] of nodes.valuesOf(claims.keyOf(clientId)))
+      if (value > 0) all.push({ node, epoch: claimedEpoch(value), persistent: value % 2 === 1 })
+    return all
+  }
+
+  /** The highest claim of another node for a session that has not ended; undefined if there is none. */
+  bestClaim(clientId: string): SessionClaim | undefined {
     let best: SessionClaim | undefined
-    for (const [node, value] of nodes.valuesOf(claims.keyOf(clientId))) {
-      const epoch = claimedEpoch(value)
-      if (value > 0 && (best === undefined || beats(epoch, node, best.epoch, best.node)))
-        best = { node, epoch, persistent: value % 2 === 1 }
+    for (const claim of this.claimsOf(clientId)) {
+      const isHigher = best === undefined || beats(claim.epoch, claim.node, best.epoch, best.node)
+      if (isHigher && !this.isEnded(clientId, claim.epoch)) best = claim
     }
     return best
+  }
+
+  /** See `EndedSessions`. */
+  isEnded(clientId: string, epoch: number): boolean {
+    return this.parts.endedSessions.has(this.parts.claims.keyOf(clientId), epoch)
   }
 
   /** Does another node relay late messages for the session of this claim key? */
@@ -179,7 +198,8 @@ export class HandoverContext {
 
   /** A node relays messages for the session that it had with `epoch`. */
   filterRelayed(session: Session, epoch: number): void {
-    if (isLater(session.epoch, epoch)) this.directSince.set(session, this.directSinceOf(session))
+    if (!isLater(session.epoch, epoch)) return this.duplicates.beginForMerge(session)
+    this.directSince.set(session, this.directSinceOf(session))
     this.duplicates.begin(session)
   }
 
@@ -189,10 +209,9 @@ export class HandoverContext {
    */
   isDirect(session: Session, message: Message, epoch: number): boolean {
     const { origin = this.parts.peers.self, qos, serial } = message
-    if (qos === 0 || serial === 0) return false
+    // Another session of the client had other subscriptions.
+    if (qos === 0 || serial === 0 || !isLater(session.epoch, epoch)) return false
     const since = this.directSince.get(session)?.get(origin) ?? Infinity
-    // "From the beginning" does not include messages for another session of the client.
-    if (since === 0 && !isLater(session.epoch, epoch)) return false
     return serial > since || this.duplicates.hadBeforeImport(session, message)
   }
 
@@ -220,22 +239,9 @@ export class HandoverContext {
       })
   }
 
-  /** Removes the session's subscriptions from this node's table. Messages that other nodes send all the same are still delivered. */
-  hideSubscriptions(session: Session): void {
-    if (this.#hidden.has(session)) return
-    for (const filter of session.subscriptions.keys())
-      this.parts.changeSubscription(session, parseFilter(filter), false)
-    this.#hidden.add(session)
-  }
-
-  /** The same for a session whose subscriptions were never in the table. */
+  /** The session's subscriptions are left out of this node's table. Messages that other nodes send all the same are delivered. */
   keepHidden(session: Session): void {
     this.#hidden.add(session)
-  }
-
-  showSubscriptions(session: Session): void {
-    if (!this.#hidden.delete(session)) return
-    for (const filter of session.subscriptions.keys()) this.parts.changeSubscription(session, parseFilter(filter), true)
   }
 
   isHidden(session: LocalSubscriber): boolean {
@@ -245,6 +251,7 @@ export class HandoverContext {
   ended(session: Session): void {
     this.#hidden.delete(session)
     this.duplicates.end(session)
+    this.heldIds.ended(session)
     this.directSince.delete(session)
   }
 }

@@ -77,12 +77,32 @@ export class DuplicateFilter {
     if (this.#parts.directSince.has(session)) this.#recordQueue(session)
   }
 
+  /**
+   * The session has got subscriptions of another one. It is not known from which message on other nodes send directly for them.
+   * @param serial of the last message that was published here
+   */
+  subscriptionsMerged(session: Session, serial: number): void {
+    const { self, directSince } = this.#parts
+    this.beginForMerge(session)
+    const { received } = this.#sessions.get(session)!
+    received.subscriptionsMerged()
+    received.noteDirectSince(self, serial)
+    directSince.set(session, new Map([[self, serial]]))
+    this.queryAgain(session)
+  }
+
+  /** The filter lasts until all messages have arrived that the nodes have sent so far. */
+  queryAgain(session: Session): void {
+    const filtered = this.#sessions.get(session)
+    if (filtered) this.#sessions.set(session, { ...filtered, pendingNodes: new Set(this.#parts.members()) })
+  }
+
   #add(session: Session, received: ReceivedMessages): void {
     this.#sessions.set(session, { received, pendingNodes: new Set(this.#parts.members()) })
     this.#recordQueue(session)
-    // Shared subscriptions have one copy only.
-    session.deliveryFilter = (message, { group }) =>
-      group !== undefined || (!this.hadBeforeImport(session, message) && this.accept(session, message))
+    // Shared subscriptions have one copy only. A copy with QoS 0 may be lost, so it does not replace another one.
+    session.deliveryFilter = (message, { group, qos }) =>
+      group !== undefined || (!this.hadBeforeImport(session, message) && (qos === 0 || this.accept(session, message)))
   }
 
   /** Did the session receive the message on another node, by a subscription that is not shared? */
@@ -141,10 +161,12 @@ export class DuplicateFilter {
     }
   }
 
-  #confirmed(session: Session, { received, pendingNodes }: FilteredSession, node: NodeId, serial: number): void {
+  #confirmed(session: Session, filtered: FilteredSession, node: NodeId, serial: number): void {
+    if (this.#sessions.get(session) !== filtered) return
+    const { received, pendingNodes } = filtered
     pendingNodes.delete(node)
     const directSince = this.#parts.directSince.get(session)
-    if (directSince === undefined || directSince.has(node) || serial === 0 || !this.#sessions.has(session)) return
+    if (directSince === undefined || directSince.has(node) || serial === 0) return
     this.#parts.directSince.set(session, new Map([...directSince, [node, serial]]))
     received.noteDirectSince(node, serial)
   }

@@ -14,16 +14,17 @@ import type { NodeId } from '../transport/peers.ts'
 //   birth after a clean start   1 · takeovers at that time (12 bits) · slot (11 bits)
 //   any other birth             0 · slot (11 bits) · random (12 bits)
 //
-// A clean start ends every session of the client with fewer takeovers. A session with as many or more began or moved where the
-// clean start could not see it: its queue is merged, not dropped.
+// A clean start can end only sessions of the client with fewer takeovers. Which ones it has ended is announced (`EndedSessions`).
 //
 // Each slot belongs to one node, so sessions that begin on the two sides of a partition never have the same birth. The owner of a
 // slot is the node with the highest hash of (node, slot) (rendezvous hashing). Two nodes that know each other compare the same two
-// hashes, so they agree on every slot, whatever else each of them knows. Releases without slots draw all 23 or 11 bits at random.
+// hashes, so they agree on every slot, whatever else each of them knows. Other nodes can draw the same birth, so a node drops a
+// session for a later epoch only if it has exported it.
 
 const birthValues = 2 ** 24
 const cleanBit = 2 ** 23
 const takeoverValues = 2 ** 12
+const resumedTakeovers = 16
 const slots = 2 ** 11
 const otherRandom = cleanBit / slots
 
@@ -94,17 +95,31 @@ export function movedEpoch(epoch: number): number {
  * exported copy, unless that has moved on more than 14 times.
  */
 export function resumedEpoch(epoch: number): number {
-  return epoch + 16 * birthValues
+  return epoch + resumedTakeovers * birthValues
+}
+
+/** May the session of `epoch` have been resumed after its export to the node that has `copy`? */
+export function mayBeResumed(epoch: number, copy: number): boolean {
+  return isLater(epoch, copy) && movedEpoch(epoch) >= resumedEpoch(copy)
+}
+
+/** Stands for a session that was merged into the one of `epoch`: it is lower, has another birth, and is ended by the same clean starts. */
+export function mergedEpoch(epoch: number): number {
+  return epoch - 1
+}
+
+export function birthOf(epoch: number): number {
+  return epoch % birthValues
 }
 
 /** Does the session of `epoch` contain all that the one of `earlier` had? */
 export function isLater(epoch: number, earlier: number): boolean {
-  return epoch % birthValues === earlier % birthValues && epoch > earlier
+  return birthOf(epoch) === birthOf(earlier) && epoch > earlier
 }
 
-/** Did the clean start with which the session of `epoch` began end the one of `earlier`? */
+/** Did the session of `epoch` begin with a clean start that can have ended the one of `earlier`? */
 export function hasEnded(epoch: number, earlier: number): boolean {
-  const birth = epoch % birthValues
+  const birth = birthOf(epoch)
   if (birth < cleanBit) return false
   const count = takeovers(epoch)
   const floor = Math.floor((birth - cleanBit) / slots)

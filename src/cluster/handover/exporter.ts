@@ -1,9 +1,10 @@
 import { assert } from '../../mqtt/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting } from '../../store/port.ts'
-import { resumedEpoch } from './epochs.ts'
+import { writeHeldIds } from './held-packet-ids.ts'
+import { mergedEpoch, resumedEpoch } from './epochs.ts'
 import { NoteTable, SessionNotes } from './session-notes.ts'
-import { type FenceExtent, writeSessionSnapshot } from './snapshot-frame.ts'
+import { writeSessionSnapshot } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { ExportedSession, type ExportProgress } from './exported-session.ts'
 import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
@@ -38,6 +39,8 @@ export interface ExportResult {
   readonly completedTo: number
   /** Later messages of these nodes may arrive here only. */
   readonly missingNodes: readonly NodeId[]
+  /** For their relay, if the session was merged into another one. */
+  readonly epoch?: number
 }
 
 /** Two nodes can import at their full rate. `ExportWindow` limits the memory. */
@@ -97,13 +100,18 @@ export class SessionExporter {
   }
 
   /**
-   * Was the whole session sent to a node whose claims are not known? With a replica it is soon taken over, so the
-   * session waits for it: `resume` would repeat messages.
+   * Was the whole session sent to a node whose claims are not known? The client may have continued there, so the session
+   * waits for that node: `resume` would repeat messages, and discard what the session has got there.
    */
   awaitsReceiver(session: Session): boolean {
-    const { store, nodes } = this.#context.parts
-    if (!store.replica || !this.#mayHaveMoved.has(session)) return false
+    const { nodes } = this.#context.parts
+    if (!this.#mayHaveMoved.has(session)) return false
     return [...nodes.all()].some((node) => this.#results.get(session)?.has(node) && !nodes.isCurrent(node))
+  }
+
+  /** Can another node have a later version of the session? */
+  wasExported(session: Session): boolean {
+    return this.#mayHaveMoved.has(session) || this.#bySession.get(session)?.isOffer === false
   }
 
   /** Must this node publish the session's will first? Not during an export, which stops the timers. */
@@ -168,8 +176,11 @@ export class SessionExporter {
     // The client has connected to yet another node.
     if (current) this.preempt(current)
     const session = this.#context.sessions.startHandover(clientId, clean, from)
-    if (session === undefined) return void this.#context.send(from, FrameType.complete, id)
-    this.#export(session, from, id)
+    if (session) return this.#export(session, from, id)
+    // After a crash, a session whose end is not durable would be merged into the new one.
+    const { store } = this.#context.parts
+    const lsn = known.persistent && !skipsWaiting(store) ? store.sync() : 0
+    store.whenDurable(lsn, () => this.#context.send(from, FrameType.complete, id))
   }
 
   #export(session: Session, to: NodeId, id: number): void {
@@ -187,6 +198,8 @@ export class SessionExporter {
         now,
       ),
     )
+    const heldIds = this.#context.heldIds.of(session)
+    if (heldIds.length > 0) this.#context.send(to, FrameType.heldIds, id, (writer) => writeHeldIds(writer, heldIds))
     const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#context, this.#storeResult)
     exported.receivedUpTo = receivedUpTo
     this.add(exported)
@@ -217,17 +230,17 @@ export class SessionExporter {
     this.progressMs = this.#context.now
     exported.progress(entries, bytes)
     this.#context.exportWindow.resume()
-    if (confirmed && !exported.isOffer && exported.state.is('sending')) this.fence(exported, 'sent', uninformed)
+    if (confirmed && exported.state.is('sending')) this.fence(exported, uninformed)
   }
 
   /**
    * Other nodes send new messages to the receiver: waits for those that they have sent to this node before.
    * @param uninformed nodes that may not do so yet
    */
-  fence(exported: ExportedSession, extent: FenceExtent, uninformed: readonly NodeId[]): void {
+  fence(exported: ExportedSession, uninformed: readonly NodeId[]): void {
     exported.state.advance('fence')
     const unreachable = this.#context.unreachable()
-    this.#context.fenceAll(extent, (fenced) => {
+    this.#context.fenceAll('sent', (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return
       if (fenced) exported.fenced(unreachable, uninformed)
       else this.cancel(exported)
@@ -246,9 +259,11 @@ export class SessionExporter {
     return { completedTo: session.outbox?.recoveredTo ?? Infinity, missingNodes: [...this.#context.parts.nodes.all()] }
   }
 
-  /** The receiver owns the session, and all nodes know its claim. */
+  /** The receiver owns the session and all nodes know its claim, or it has merged the session. */
   onCommitted(exported: ExportedSession): void {
-    this.#handOver(exported.session, resultOf(exported), exported.to)
+    const { session, to, isOffer } = exported
+    const winner = isOffer ? this.#context.claimsOf(session.clientId).find(({ node }) => node === to) : undefined
+    this.#handOver(session, { ...resultOf(exported), ...(winner && { epoch: mergedEpoch(winner.epoch) }) }, to)
   }
 
   /** Deletes the session, and sends `released` when that is durable. */
@@ -277,7 +292,7 @@ export class SessionExporter {
   resume(session: Session): void {
     const receivedUpTo = this.#mayHaveMoved.get(session)
     if (receivedUpTo === undefined) return
-    this.#mayHaveMoved.delete(session)
+    this.#forgetExports(session)
     const { directSince } = this.#context
     directSince.set(session, new Map([...receivedUpTo, ...(directSince.get(session) ?? [])]))
     session.epoch = resumedEpoch(session.epoch)
@@ -315,7 +330,7 @@ export class SessionExporter {
     this.#context.parts.claims.release(key)
   }
 
-  /** A clean start on another node has ended the session. */
+  /** The session has ended on another node, or by a clean start there. */
   end(session: Session, node: NodeId): void {
     const { sessions } = this.#context
     sessions.closeFor(node, session)
@@ -345,12 +360,16 @@ export class SessionExporter {
     this.#bySession.delete(exported.session)
   }
 
-  ended(session: Session): void {
-    this.#invitations.delete(session)
+  #forgetExports(session: Session): void {
     this.#results.delete(session)
     this.#mayHaveMoved.delete(session)
     this.#notes.get(session)?.end()
     this.#notes.delete(session)
+  }
+
+  ended(session: Session): void {
+    this.#invitations.delete(session)
+    this.#forgetExports(session)
     const exported = this.#bySession.get(session)
     if (exported === undefined) return
     this.#context.refuse(exported.to, exported.id, HandoverRefusal.notNow)

@@ -1,4 +1,4 @@
-import type { SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
+import type { Drainable, SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -20,6 +20,9 @@ import {
   type WaitingClient,
 } from './context.ts'
 import type { ExportProgress } from './exported-session.ts'
+import { endedClaimKey } from './ended-sessions.ts'
+import { type HeldPacketIds, readHeldIds } from './held-packet-ids.ts'
+import { readOfferedState } from './offered-state.ts'
 import { SessionMerger } from './merger.ts'
 import { readOwner } from './owner-field.ts'
 import { LateMessageRelay } from './late-messages.ts'
@@ -33,20 +36,21 @@ import { FrameType } from '../transport/wire.ts'
 //   1. The owner of a client id is the node with the highest claim: epoch, then node name (`claims.ts`, `epochs.ts`).
 //   2. The exporting node keeps the session until the importing node has it on disk (`committed`).
 //   3. The client gets CONNACK when the exporting node has deleted the session on disk (`released`). If that node does not answer,
-//      the client gets it all the same. The exporting node may then use the session again, with an epoch that is higher by more than
-//      a move (`resumedEpoch`), and the other version is dropped when the nodes meet. With a replica it waits instead.
+//      the client gets it all the same. The exporting node uses the session again only when it knows that the other one has no claim,
+//      and then with an epoch that is higher by more than a move (`resumedEpoch`).
 //   4. `complete` is sent when all live nodes send new messages to the importing node and their earlier ones have arrived (fence).
 //      Messages that arrive later are relayed (`LateMessageRelay`), and second copies are dropped (`DuplicateFilter`).
 //   5. A session has a filter as long as it may lack messages. For one without a filter, all relayed messages are second copies.
 //   6. A node that has missed a move sends to the old owner, and refuses the client, until it knows the new claim (`MissedMoves`).
 //   7. A session whose will is due is neither moved nor merged before its node has published the will.
+//   8. A session is discarded only if it was exported, or its end is announced (`EndedSessions`). Otherwise it is merged.
 //
 // Frames. `states.ts` has the states and transitions of both sides.
 //
 //   importing node (`SessionImporter`)              exporting node (`SessionExporter`)
 //                                   ◀── invite ──   only in a drain
 //   CONNECT ─────────────── sessionRequest ─────▶   disconnects the client; a clean start ends the session and gets `complete`
-//   informs all nodes          ◀── snapshot, entry …
+//   informs all nodes          ◀── snapshot, heldIds, entry …
 //   all nodes informed ──────────── progress ───▶   fences all live nodes
 //   fences all live nodes      ◀── entry …, complete
 //   session durable, claim known ── committed ──▶   deletes the session, relays late messages
@@ -55,13 +59,13 @@ import { FrameType } from '../transport/wire.ts'
 // Either node can send `refused`: the exporting one also for another user, for a busy session, and when the client connects again.
 //
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
-// lower claim exports only its queue. It sends `offer` instead of `snapshot`, and continues as in sending. The other node appends each
-// `entry` to the queue of its own session, and answers `complete` with `committed`. Late messages are relayed in the same way.
+// lower claim sends `offer` and `offeredState` instead of `snapshot`, and continues as in sending. The other node adds the subscriptions
+// and each `entry` to its own session, and answers `complete` with `committed`. Late messages are relayed with `offer` alone.
 
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
 
-/** The progress of a merge has no list of nodes. */
+/** From earlier releases, the progress of a merge has no list of nodes. */
 function readProgress(reader: RecordReader): ExportProgress {
   return {
     entries: reader.varint(),
@@ -113,7 +117,10 @@ export class Handover implements ClusterModule {
       isBusy: (session) => this.#isBusy(session),
       handedOver: (session, result) => this.#relay.begin(session, result),
     })
-    this.#merger = new SessionMerger(this.#context, this.#exporter, (clientId) => this.#relay.has(clientId))
+    this.#merger = new SessionMerger(this.#context, this.#exporter, {
+      isRelaying: (clientId) => this.#relay.has(clientId),
+      isBusy: (session) => this.#isBusy(session),
+    })
     this.#relay = new LateMessageRelay(this.#context, this.#exporter, (session, from, seq, isFor) =>
       this.#merger.copyEntry(session, from, seq, isFor),
     )
@@ -123,6 +130,15 @@ export class Handover implements ClusterModule {
   get counts(): HandoverContext['counts'] & { readonly leaving: number; readonly leftMs: number } {
     const { size: leaving, progressMs: leftMs } = this.#exporter
     return { ...this.#context.counts, leaving, leftMs }
+  }
+
+  get heldIds(): HeldPacketIds {
+    return this.#context.heldIds
+  }
+
+  /** The relays of late messages. */
+  get relays(): Drainable {
+    return this.#relay
   }
 
   /** See `SessionExporter.exportedAt`. */
@@ -145,7 +161,11 @@ export class Handover implements ClusterModule {
   /** See `Cluster.locateSession`. */
   locateSession(request: SessionRequest, decide: (decision: SessionDecision) => void): void {
     const { clientId, connectNumber } = request
-    const waiting: WaitingClient = { request, decide, deadlineMs: this.#context.now + progressTimeoutMs }
+    const decided = (decision: SessionDecision): void => {
+      if (request.clean && 'epoch' in decision) this.#endOthers(clientId)
+      decide(decision)
+    }
+    const waiting: WaitingClient = { request, decide: decided, deadlineMs: this.#context.now + progressTimeoutMs }
     const earlier = this.#importer.waitingClient(clientId) ?? this.#waiting.get(clientId)
     if (earlier && earlier.request.connectNumber > connectNumber) return decide(refusedTakenOver)
     if (earlier?.request.claimant && earlier.request.claimant.user !== request.claimant?.user)
@@ -155,7 +175,23 @@ export class Handover implements ClusterModule {
     earlier?.decide(refusedTakenOver)
   }
 
+  /** A clean start ends the sessions that other nodes still claim. */
+  #endOthers(clientId: string): void {
+    const { claims, endedSessions } = this.#parts
+    for (const { epoch, persistent } of this.#context.claimsOf(clientId))
+      if (persistent) endedSessions.add(claims.keyOf(clientId), epoch)
+  }
+
+  /** A session that has not moved on ends together with its older copies. */
+  #endOlderCopies({ clientId, epoch }: Session): void {
+    const { claims, endedSessions } = this.#parts
+    const others = this.#context.claimsOf(clientId)
+    if (others.some((other) => isLater(epoch, other.epoch)) && others.every((other) => other.epoch < epoch))
+      endedSessions.add(claims.keyOf(clientId), epoch)
+  }
+
   began(session: Session): void {
+    this.#context.heldIds.sessionRestored(session)
     this.#exporter.sessionRestored(session)
     this.#context.duplicates.sessionRestored(session)
     if (this.#replacing.delete(session.clientId)) {
@@ -167,6 +203,7 @@ export class Handover implements ClusterModule {
   }
 
   ended(session: Session): void {
+    this.#endOlderCopies(session)
     this.#merger.ended(session)
     this.#importer.ended(session)
     this.#exporter.ended(session)
@@ -200,9 +237,11 @@ export class Handover implements ClusterModule {
     }
     const best = this.#context.bestClaim(request.clientId)
     if (session) {
-      if (best && !beats(session.epoch, peers.self, best.epoch, best.node)) return this.#retryLater(waiting)
+      const isBeaten = best && !beats(session.epoch, peers.self, best.epoch, best.node)
+      if (isBeaten || this.#context.isEnded(session.clientId, session.epoch)) return this.#retryLater(waiting)
       if (!request.clean && this.#mayBeOutdated(session)) return this.#retryLater(waiting)
       this.#exporter.resume(session)
+      this.#context.unused.delete(session)
       return decide({ epoch: epochs.clean(session.epoch) })
     }
     if (best === undefined) return this.#decideWithoutClaim(waiting)
@@ -212,11 +251,15 @@ export class Handover implements ClusterModule {
   }
 
   #decideWithoutClaim(waiting: WaitingClient): void {
-    const { absentOwner, claims, epochs, missedMoves } = this.#parts
+    const { absentOwner, claims, endedSessions, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting
     const epoch = missedMoves.epochOf(claims.keyOf(request.clientId))
-    if (request.clean) return decide({ epoch: epoch > 0 ? epochs.clean(movedEpoch(epoch)) : epochs.first() })
-    if (absentOwner !== 'wait' || (epoch === 0 && !this.#context.awaitsTables)) return decide({ epoch: epochs.first() })
+    // The claims that are left are of sessions that have ended.
+    const ended = Math.max(0, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
+    const begin = (after: number) => decide({ epoch: after > 0 ? epochs.clean(after) : epochs.first() })
+    if (request.clean && epoch > 0) endedSessions.add(claims.keyOf(request.clientId), movedEpoch(epoch))
+    if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
+    if (absentOwner !== 'wait' || (epoch === 0 && !this.#context.awaitsTables)) return begin(ended)
     const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)
     if (waitedMs < tableWaitMs) this.#retryLater(waiting)
     else decide(refusedUnknownOwner)
@@ -224,8 +267,7 @@ export class Handover implements ClusterModule {
 
   /** May a node whose claim is not known have a later version of the session? */
   #mayBeOutdated(session: Session): boolean {
-    const { absentOwner, claims, missedMoves } = this.#parts
-    if (absentOwner !== 'wait') return false
+    const { claims, missedMoves } = this.#parts
     return (
       this.#exporter.awaitsReceiver(session) ||
       isLater(missedMoves.epochOf(claims.keyOf(session.clientId)), session.epoch)
@@ -264,6 +306,11 @@ export class Handover implements ClusterModule {
     this.#merger.onClaim(node, key, value)
   }
 
+  /** Another node has announced the end of a session, or withdrawn that. */
+  endChanged(node: NodeId, key: string, value: number): void {
+    if (value > 0) this.#merger.onEnded(node, endedClaimKey(key))
+  }
+
   /** Another node has begun to relay late messages for a session, or ended it. */
   relayChanged(key: string, value: number): void {
     const session = value > 0 ? this.#parts.claims.relayedSession(key) : undefined
@@ -271,7 +318,7 @@ export class Handover implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
-    if (type > FrameType.released) return
+    if (type > FrameType.offeredState) return
     const id = reader.varint()
     switch (type) {
       case FrameType.invite:
@@ -283,6 +330,14 @@ export class Handover implements ClusterModule {
       case FrameType.snapshot: {
         const pending = this.#importer.find(from, id)
         return pending && this.#importer.onSnapshot(pending, readSessionSnapshot(reader))
+      }
+      case FrameType.heldIds: {
+        const pending = this.#importer.find(from, id)
+        return pending && void (pending.heldIds = readHeldIds(reader))
+      }
+      case FrameType.offeredState: {
+        const offer = this.#merger.find(from, id)
+        return offer && this.#merger.onState(offer, readOfferedState(reader))
       }
       case FrameType.entry:
         return this.#onEntry(from, id, reader)
@@ -338,7 +393,7 @@ export class Handover implements ClusterModule {
     if (exported === undefined) return isKnown ? this.#exporter.onClaimKnown(from, id) : undefined
     exported.state.receive('committed')
     const { session, completedTo } = exported
-    if (isKnown) this.#exporter.onCommitted(exported)
+    if (isKnown || exported.isOffer) this.#exporter.onCommitted(exported)
     else this.#exporter.onClaimed(session, from)
     this.#relay.onCommitted(session, completedTo)
   }
@@ -373,6 +428,8 @@ export class Handover implements ClusterModule {
     this.#waiting.expire(this.#context.now)
     while (this.#dequeue());
     this.#context.notes.deleteUnused()
+    this.#context.heldIds.tick()
+    this.#parts.endedSessions.tick()
     this.#merger.tick()
     this.#relay.tick()
   }

@@ -17,6 +17,7 @@ import {
   transferKey,
   type WaitingClient,
 } from './context.ts'
+import type { HeldId } from './held-packet-ids.ts'
 import { writeOwner } from './owner-field.ts'
 import { ImportStatus } from './states.ts'
 import { TransferProgress } from './transfer-progress.ts'
@@ -40,6 +41,7 @@ interface PendingImport {
   imported: ImportedSession | undefined
   /** Set from the state `adopted` on. */
   session: Session | undefined
+  heldIds: readonly HeldId[]
   /** The client waits for `released`. Earlier releases do not send it. */
   awaitsRelease: boolean
   /** The nodes that were asked to confirm the new subscriptions. */
@@ -142,6 +144,7 @@ export class SessionImporter {
       state: new ImportStatus(),
       imported: undefined,
       session: undefined,
+      heldIds: [],
       awaitsRelease: false,
       informedNodes: [],
       directSince: new Map<NodeId, number>(),
@@ -229,6 +232,8 @@ export class SessionImporter {
     pending.progress.changedMs = this.#context.now
     this.#context.parts.broker().stored.remove(imported.partial)
     this.#undurable.add(session)
+    this.#context.unused.add(session)
+    this.#context.heldIds.imported(session, pending.heldIds)
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
     this.#filterDuplicates(pending, imported, session, unreachable, unfenced)

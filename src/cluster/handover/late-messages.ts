@@ -9,6 +9,8 @@ import type { SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type RecoveredSession } from '../../store/port.ts'
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
+import { isLater } from './epochs.ts'
+import type { Drainable } from '../../services/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { ReceivedSummary } from './snapshot-frame.ts'
@@ -74,7 +76,7 @@ const discoveryMs = 10_000
  *
  * The relay ends when all these nodes have sent everything.
  */
-export class LateMessageRelay {
+export class LateMessageRelay implements Drainable {
   readonly #context: HandoverContext
   readonly #exporter: SessionExporter
   readonly #copyEntry: CopyEntry
@@ -88,6 +90,24 @@ export class LateMessageRelay {
 
   has(clientId: string): boolean {
     return this.#sessions.has(clientId)
+  }
+
+  /** Other nodes discard their queues for a node that has left, so a drain waits for all relays. */
+  left(): number {
+    return this.#sessions.size
+  }
+
+  /** Relays end by themselves. */
+  handOver(): void {}
+
+  describe(): string[] {
+    const nodes = new Set([...this.#sessions.values()].flatMap(({ pendingNodes }) => [...pendingNodes]))
+    const sessions = this.#sessions.size === 1 ? '1 moved session' : `${this.#sessions.size} moved sessions`
+    return [
+      nodes.size > 0
+        ? `messages for ${sessions} may wait on ${[...nodes].sort().join(', ')}, which must be reachable or evicted`
+        : `messages for ${sessions} wait for the node that has the session`,
+    ]
   }
 
   restore(sessions: readonly RecoveredSession[]): void {
@@ -111,7 +131,7 @@ export class LateMessageRelay {
   }
 
   /** A session has moved to another node, which has the part `result` of it. Relays the rest of its queue, and later messages. */
-  begin(moved: Session, { completedTo, missingNodes }: ExportResult): void {
+  begin(moved: Session, { completedTo, missingNodes, epoch = moved.epoch }: ExportResult): void {
     const { clientId } = moved
     const known = this.#sessions.get(clientId)
     const pendingNodes = [...new Set([...this.#context.unreachable(), ...missingNodes, ...(known?.pendingNodes ?? [])])]
@@ -119,6 +139,7 @@ export class LateMessageRelay {
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
     const relayed = new RelayedSession(clientId, this.#context.sessions, { pendingNodes, floors })
+    relayed.epoch = epoch
     this.#store(relayed, moved)
     this.#add(relayed)
     const isFor = ({ origin, serial }: Message) =>
@@ -128,10 +149,9 @@ export class LateMessageRelay {
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
-  #store(relayed: RelayedSession, { username, epoch, subscriptions, propertyFilters }: Session): void {
+  #store(relayed: RelayedSession, { username, subscriptions, propertyFilters }: Session): void {
     const { store } = this.#context.parts
     relayed.username = username
-    relayed.epoch = epoch
     relayed.number = store.newSessionNumber()
     if (relayed.number !== 0) store.session(relayed)
     for (const [filter, grant] of subscriptions) {
@@ -166,6 +186,7 @@ export class LateMessageRelay {
     const exported = this.#exporter.bySession(relayed)
     if (exported) this.#exporter.preempt(exported)
     this.#context.duplicates.begin(session, undefined, received)
+    if (!isLater(session.epoch, relayed.epoch)) this.#context.duplicates.beginForMerge(session)
     this.#unsubscribe(relayed)
     const { outbox } = relayed
     for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)

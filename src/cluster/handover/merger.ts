@@ -1,14 +1,23 @@
 import type { Message } from '../../mqtt/message.ts'
-import { MergedDelivery, packGrant } from '../../routing/delivery.ts'
+import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
-import { Entry } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
-import { noOptions, readEntry, type TransferredEntry } from './entry-frame.ts'
-import { hasEnded, isLater } from './epochs.ts'
-import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
+import { readEntry } from './entry-frame.ts'
+import { hasEnded, isLater, mayBeResumed } from './epochs.ts'
+import {
+  confirmTimeoutMs,
+  type HandoverContext,
+  HandoverRefusal,
+  mergeVersion,
+  progressTimeoutMs,
+  transferKey,
+} from './context.ts'
+import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { mayStillGet } from '../forwarding/subscriptions.ts'
+import { copyOf, mergeEntry } from './merged-entries.ts'
+import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -18,28 +27,37 @@ import { FrameType } from '../transport/wire.ts'
 interface OfferedSession {
   readonly from: NodeId
   readonly id: number
-  readonly clientId: string
+  /** The session here. */
+  readonly session: Session
   /** The messages are for the session itself: it was on the other node before, and they arrived there late. */
   readonly isRelayed: boolean
   /** The epoch that the session had on the other node; 0 if it is not known, or another session. */
   readonly epoch: number
   readonly progress: TransferProgress
+  /** Set when the live nodes know the merged subscriptions: the other nodes. */
+  uninformed?: readonly NodeId[]
 }
 
-/** Resolves two claims of one client id: the queue of the lower one is merged into the session of the higher one. */
+interface MergerEffects {
+  /** Does this node relay late messages for the client's session? */
+  isRelaying(clientId: string): boolean
+  /** The session is arriving, or may be replaced by another version. */
+  isBusy(session: Session): boolean
+}
+
+/** Resolves two claims of one client id: the session of the lower one is merged into that of the higher one. */
 export class SessionMerger {
   readonly #context: HandoverContext
   readonly #exporter: SessionExporter
-  readonly #isRelaying: (clientId: string) => boolean
+  readonly #effects: MergerEffects
   readonly #offers = new Map<string, OfferedSession>()
-  /** Sessions here for which another node has a higher claim. */
-  readonly #superseded = new Set<Session>()
+  /** Sessions here for which another node has a higher claim or has announced the end, with the time since when. */
+  readonly #superseded = new Map<Session, number>()
 
-  /** @param isRelaying does this node relay late messages for the client's session? */
-  constructor(context: HandoverContext, exporter: SessionExporter, isRelaying: (clientId: string) => boolean) {
+  constructor(context: HandoverContext, exporter: SessionExporter, effects: MergerEffects) {
     this.#context = context
     this.#exporter = exporter
-    this.#isRelaying = isRelaying
+    this.#effects = effects
     context.parts.store.onProgress(() => {
       for (const { progress } of this.#offers.values()) progress.reportIfDue()
     })
@@ -58,6 +76,8 @@ export class SessionMerger {
     const { claims, nodes } = this.#context.parts
     claims.claim(session)
     const key = claims.keyOf(session.clientId)
+    for (const [, value] of nodes.valuesOf(relayKeyOf(key)))
+      if (value > 0 && !isLater(session.epoch, value - 1)) this.#context.duplicates.beginForMerge(session)
     for (const [node, value] of [...nodes.valuesOf(key)]) if (value > 0) this.onClaim(node, key, value)
   }
 
@@ -68,40 +88,60 @@ export class SessionMerger {
     if (value === 0) return this.#exporter.onClaimWithdrawn(node, key)
     if (session === undefined) return
     const epoch = claimedEpoch(value)
-    if (!beats(epoch, node, session.epoch, peers.self)) {
-      // The other session may have received the same messages, and its queue will be merged.
-      if (!isLater(session.epoch, epoch) && !hasEnded(session.epoch, epoch))
-        this.#context.duplicates.beginForMerge(session)
-      return
-    }
-    if (isLater(epoch, session.epoch)) return this.#exporter.onClaimed(session, node)
-    this.#supersede(session, node, epoch)
+    if (this.#context.isEnded(session.clientId, epoch)) return
+    if (beats(epoch, node, session.epoch, peers.self)) this.#supersede(session, node, epoch)
+    // The other session may have received the same messages, and its queue will be merged.
+    else if (!isLater(session.epoch, epoch)) this.#context.duplicates.beginForMerge(session)
   }
 
-  /** Ends the session, or offers its queue to the other session of the client. */
+  /** A node has announced the end of a session with this claim key. */
+  onEnded(node: NodeId, key: string): void {
+    const session = this.#context.parts.claims.sessionOf(key)
+    if (session && this.#context.isEnded(session.clientId, session.epoch)) this.#supersede(session, node, 0)
+  }
+
+  /** Deletes an older copy, ends the session, or offers it to the other session of the client. */
   #supersede(session: Session, node: NodeId, epoch: number): void {
-    this.#superseded.add(session)
+    const { now, parts, sessions } = this.#context
+    if (this.#isOlderCopy(session, node, epoch)) return this.#exporter.onClaimed(session, node)
+    const sinceMs = this.#superseded.get(session) ?? now
+    this.#superseded.set(session, sinceMs)
     if (this.#exporter.awaitsWill(session)) return
-    if (hasEnded(epoch, session.epoch)) return this.#exporter.end(session, node)
-    this.#context.sessions.closeFor(node, session)
-    if (this.#superseded.has(session)) this.#offer(session, node)
+    if (this.#context.isEnded(session.clientId, session.epoch)) return this.#exporter.end(session, node)
+    sessions.closeFor(node, session)
+    if (!this.#superseded.has(session)) return
+    if (hasEnded(epoch, session.epoch)) {
+      if (this.#isEarlierRelease(node)) return this.#exporter.end(session, node)
+      // The announcement of the end may be in a table that has not arrived yet.
+      if (now - sinceMs < delayMs || !parts.nodes.isCurrent(node)) return
+    }
+    this.#offer(session, node)
   }
 
-  /** Sends the queue to the newer session. */
+  /** The same birth is not enough: nodes that do not know each other can give it to different sessions. */
+  #isOlderCopy(session: Session, node: NodeId, epoch: number): boolean {
+    if (!isLater(epoch, session.epoch)) return false
+    if (this.#exporter.wasExported(session)) return true
+    return mayBeResumed(epoch, session.epoch) && (this.#context.unused.has(session) || this.#isEarlierRelease(node))
+  }
+
+  #isEarlierRelease(node: NodeId): boolean {
+    const version = this.#context.parts.peers.version(node)
+    return version > 0 && version < mergeVersion
+  }
+
+  /** The session keeps its subscriptions until the other one has them, and all its messages. */
   #offer(session: Session, node: NodeId): void {
     if (this.#exporter.bySession(session)) return
     const exported = this.#exporter.sendOffer(session, node, session.clientId, false)
     if (exported === undefined) return
-    // New messages go to the newer session only. Those that other nodes have stored for this one still arrive here.
-    this.#context.hideSubscriptions(session)
+    this.#context.send(node, FrameType.offeredState, exported.id, (writer) =>
+      writeOfferedState(writer, session, this.#context),
+    )
     this.#context.sessions.pauseTimers(session)
     this.#exporter.add(exported)
-    const { gossip, nodes } = this.#context.parts
-    gossip.whenConfirmed(nodes.reachable(), confirmTimeoutMs, (confirmed) => {
-      if (this.#exporter.bySession(session) !== exported) return
-      if (confirmed) this.#exporter.fence(exported, 'withdrawn', [])
-      else this.#exporter.cancel(exported)
-    })
+    // It ignores the state, and so does not confirm it.
+    if (this.#isEarlierRelease(node) && exported.state.is('sending')) this.#exporter.fence(exported, [])
   }
 
   // ── node with the newer session ────────────────────────────────────────────────────────────────────────────────
@@ -112,7 +152,7 @@ export class SessionMerger {
 
   onOffer(from: NodeId, id: number, clientId: string, isRelayed: boolean, owner: RequiredOwner): void {
     const session = this.#context.sessions.get(clientId)
-    if (session === undefined || this.#exporter.bySession(session) || this.#superseded.has(session))
+    if (session === undefined || !this.#isOpen({ session }))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isForeign(session, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
@@ -121,7 +161,7 @@ export class SessionMerger {
     if (isRelayed) this.#context.filterRelayed(session, epoch)
     else this.#context.duplicates.beginForMerge(session)
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
-    const offer: OfferedSession = { from, id, clientId, isRelayed, epoch, progress }
+    const offer: OfferedSession = { from, id, session, isRelayed, epoch, progress }
     this.#offers.set(transferKey(from, id), offer)
   }
 
@@ -133,77 +173,83 @@ export class SessionMerger {
     return undefined
   }
 
-  onEntry(offer: OfferedSession, reader: RecordReader): void {
-    const { peers, topics } = this.#context.parts
-    const entry = readEntry(reader, peers.self, topics, this.#context.now)
-    this.#merge(offer, entry)
-    offer.progress.received(entry.message)
+  onState(offer: OfferedSession, state: OfferedState): void {
+    const { session, from } = offer
+    const { claims, gossip, nodes, store } = this.#context.parts
+    if (!this.#isOpen(offer)) return this.#refuse(offer)
+    if (!session.persistent) {
+      // It would end with all that it has got. Its client connects again, and then finds the other session.
+      this.#refuse(offer)
+      return this.#context.sessions.closeFor(from, session)
+    }
+    const lsn = mergeOfferedState(session, state, this.#context)
+    this.#context.unused.delete(session)
+    store.whenDurable(lsn, () => {
+      if (this.#context.sessions.get(session.clientId) === session) claims.claim(session)
+      const live = [...nodes.reachable()]
+      gossip.whenConfirmed(live, confirmTimeoutMs, (confirmed) => {
+        if (this.find(from, offer.id) !== offer) return
+        if (!confirmed) return this.#refuse(offer)
+        offer.uninformed = [...nodes.all()].filter((node) => !live.includes(node))
+        offer.progress.report()
+      })
+    })
   }
 
-  #merge({ clientId, isRelayed, epoch }: OfferedSession, entry: TransferredEntry): void {
-    const session = this.#context.sessions.get(clientId)
-    const { message } = entry
-    if (session === undefined || (isRelayed && this.#context.isDirect(session, message, epoch))) return
-    if (mayStillGet(session, message.topic, epoch)) this.#append(session, entry)
+  /** Does the session stay here? Otherwise it may have left without what is added. */
+  #isOpen({ session }: Pick<OfferedSession, 'session'>): boolean {
+    const isHere = this.#context.sessions.get(session.clientId) === session
+    return isHere && !this.#exporter.bySession(session) && !this.#effects.isBusy(session)
+  }
+
+  onEntry(offer: OfferedSession, reader: RecordReader): void {
+    const { peers, topics } = this.#context.parts
+    const { session, isRelayed, epoch } = offer
+    const entry = readEntry(reader, peers.self, topics, this.#context.now)
+    if (!this.#isOpen(offer)) return this.#refuse(offer)
+    if (!isRelayed) mergeEntry(session, entry, packetIdOf(entry.seq), this.#context)
+    else if (this.#isMissing(session, entry.message, epoch)) mergeEntry(session, entry, 0, this.#context)
+    offer.progress.received(entry.message)
   }
 
   /** Copies entry `seq` of the queue of another session on this node. @param isFor only messages that it accepts */
   copyEntry(session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean): void {
-    const { store } = this.#context.parts
-    const outbox = from.outbox!
-    const entry = outbox.entryOf(seq)
-    const lsn = outbox.lsnOf(seq)
-    const copy = lsn === 0 ? outbox.messageAt(seq) : store.readNow(lsn, from.number, seq)
-    if ((entry & Entry.stateBits) === Entry.gone || copy === undefined) return
-    const { message } = copy
-    if (isFor?.(message) === false || this.#context.isDirect(session, message, from.epoch)) return
-    if (!mayStillGet(session, message.topic, from.epoch)) return
-    this.#append(session, { entry, message: message.keep(this.#context.sessions.slab), options: noOptions })
+    const copy = copyOf(from, seq, this.#context)
+    if (copy && isFor?.(copy.message) !== false && this.#isMissing(session, copy.message, from.epoch))
+      mergeEntry(session, copy, 0, this.#context)
   }
 
-  /** If a crash left the note of the duplicate filter without the message, the repeated message would be dropped. */
-  #append(session: Session, entry: Pick<TransferredEntry, 'message' | 'entry' | 'options'>): void {
-    this.#context.parts.store.atomically(() => this.#appendIfNew(session, entry))
+  /** Does the session need a late message for the one that had `epoch`? */
+  #isMissing(session: Session, message: Message, epoch: number): boolean {
+    return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)
   }
 
-  #appendIfNew(
-    session: Session,
-    { message, entry, options }: Pick<TransferredEntry, 'message' | 'entry' | 'options'>,
-  ): void {
-    const { store } = this.#context.parts
-    // The client has received the message, and only PUBCOMP is missing.
-    if ((entry & Entry.stateBits) === Entry.released) return
-    if (!this.#context.duplicates.accept(session, message, options.shared)) return
-    const qos = entry & Entry.qos2 ? 2 : 1
-    message.persistent = store.hasDisk
-    const delivery = new MergedDelivery(session).add(
-      packGrant({ qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }),
-    )
-    delivery.subscriptionIds = options.subscriptionIds as number[] | undefined
-    this.#context.counts.mergedMessages++
-    const retain = (entry & Entry.retain) !== 0
-    if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message)
-  }
-
-  #sendProgress({ from, id, progress }: OfferedSession): void {
+  #sendProgress({ from, id, progress, uninformed }: OfferedSession): void {
     this.#context.send(from, FrameType.progress, id, (writer) => {
       writer.varint(progress.entries)
       writer.varint(progress.bytes)
-      writer.u8(0)
+      writer.u8(uninformed ? 1 : 0)
+      writer.varint(uninformed?.length ?? 0)
+      for (const node of uninformed ?? []) writer.text(node)
     })
   }
 
   onComplete(offer: OfferedSession): void {
-    const { from, id, clientId } = offer
-    const { sessions, counts, parts } = this.#context
+    const { from, id, session, isRelayed } = offer
+    const { sessions, counts, duplicates, parts } = this.#context
+    if (!this.#isOpen(offer)) return this.#refuse(offer)
     this.remove(offer)
-    const session = sessions.get(clientId)
-    if (session === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     counts.merged++
+    if (!isRelayed) duplicates.queryAgain(session)
     parts.store.whenDurable(sessions.record(session), () => {
-      if (sessions.get(clientId) === session) parts.claims.claim(session)
-      this.#context.sendCommitted(from, id, true)
+      if (sessions.get(session.clientId) === session) parts.claims.claim(session)
+      this.#context.send(from, FrameType.committed, id, (writer) => writer.u8(1))
     })
+  }
+
+  #refuse(offer: OfferedSession): void {
+    this.remove(offer)
+    this.#context.refuse(offer.from, offer.id, HandoverRefusal.notNow)
   }
 
   remove(offer: OfferedSession): void {
@@ -215,12 +261,9 @@ export class SessionMerger {
   }
 
   tick(): void {
-    for (const offer of [...this.#offers.values()]) {
-      if (offer.progress.changedMs >= this.#context.now - progressTimeoutMs) continue
-      this.remove(offer)
-      this.#context.refuse(offer.from, offer.id, HandoverRefusal.notNow)
-    }
-    for (const session of [...this.#superseded]) this.#retry(session)
+    for (const offer of [...this.#offers.values()])
+      if (offer.progress.changedMs < this.#context.now - progressTimeoutMs) this.#refuse(offer)
+    for (const session of [...this.#superseded.keys()]) this.#retry(session)
     this.#endFilters()
   }
 
@@ -235,7 +278,7 @@ export class SessionMerger {
     )
     if (!parts.nodes.hasAllTables()) return
     for (const session of [...duplicates.sessions()]) {
-      if (duplicates.isPending(session) || this.#isRelaying(session.clientId)) continue
+      if (duplicates.isPending(session) || this.#effects.isRelaying(session.clientId)) continue
       if (!this.#isElsewhere(parts.claims.keyOf(session.clientId))) duplicates.end(session)
     }
   }
@@ -251,9 +294,8 @@ export class SessionMerger {
     if (this.#exporter.bySession(session)) return
     const { peers } = this.#context.parts
     const best = this.#context.bestClaim(session.clientId)
-    if (best === undefined || beats(session.epoch, peers.self, best.epoch, best.node)) {
-      this.#superseded.delete(session)
-      this.#context.showSubscriptions(session)
-    } else this.#supersede(session, best.node, best.epoch)
+    if (best && beats(best.epoch, best.node, session.epoch, peers.self)) this.#supersede(session, best.node, best.epoch)
+    else if (this.#context.isEnded(session.clientId, session.epoch)) this.#supersede(session, peers.self, 0)
+    else this.#superseded.delete(session)
   }
 }

@@ -40,7 +40,10 @@ export class ReceivedMessages {
     const directSince = new Map<NodeId, number>()
     for (const [index, note] of notes) {
       if (note.kind === 'records-direct') received.recordsDirect = true
-      else if (note.kind === 'direct-since') directSince.set(note.node, note.serial)
+      else if (note.kind === 'subscriptions-merged') {
+        received.#clearRanges()
+        directSince.clear()
+      } else if (note.kind === 'direct-since') directSince.set(note.node, note.serial)
       else if (note.kind === 'serials') received.#restoreSerials(index, note.node, note.serials)
       else {
         for (const [node, serial] of note.floors) received.floors.set(node, serial)
@@ -96,6 +99,17 @@ export class ReceivedMessages {
   recordDirect(): void {
     this.recordsDirect = true
     this.#notes?.add({ kind: 'records-direct' })
+  }
+
+  /** The ranges do not hold for subscriptions that the session did not have. */
+  subscriptionsMerged(): void {
+    this.#clearRanges()
+    this.#notes?.add({ kind: 'subscriptions-merged' })
+  }
+
+  #clearRanges(): void {
+    this.floors.clear()
+    this.#ranges.length = 0
   }
 
   /** After this message, everything of the node comes directly. */

@@ -245,6 +245,8 @@ export class Node implements Peers {
       locateSession: (_request, then) => then({ epoch: 0 }),
       sessionBegan: () => undefined,
       sessionEnded: () => undefined,
+      receivedQos2: () => undefined,
+      releasedQos2: () => undefined,
       subscriptionChanged: (session, filter, present) => own.changed(filter, session.persistent, present),
       persistenceChanged: (session) => own.persistence(session),
       sessionBarrier: () => undefined,

@@ -119,14 +119,14 @@ export class TestClient {
     topic: string,
     payload: string,
     qos: 0 | 1 | 2 = 1,
-    more: { retain?: boolean; expiry?: number; userProperties?: UserProperties } = {},
+    more: { retain?: boolean; dup?: boolean; expiry?: number; userProperties?: UserProperties } = {},
   ): number {
     const messageId = qos === 0 ? 0 : this.#nextId++
     const properties = {
       ...(more.expiry !== undefined && { messageExpiryInterval: more.expiry }),
       ...(more.userProperties && { userProperties: more.userProperties }),
     }
-    const { retain = false } = more
+    const { retain = false, dup = false } = more
     this.#send({
       cmd: 'publish',
       messageId,
@@ -134,7 +134,7 @@ export class TestClient {
       payload,
       qos,
       retain,
-      dup: false,
+      dup,
       properties,
     })
     return messageId

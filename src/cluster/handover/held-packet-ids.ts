@@ -1,0 +1,134 @@
+import type { Message } from '../../mqtt/message.ts'
+import type { TopicTable } from '../../mqtt/topic.ts'
+import { checksum } from '../../platform/files/checksum.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Store } from '../../store/port.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { parseRowKey, rowKey } from '../tables.ts'
+import { WireError } from '../transport/wire.ts'
+import { emptyMessage } from './entry-frame.ts'
+
+/** A packet id with the checksum of its message (0: not known), plus `mergedBit`. */
+export type HeldId = readonly [packetId: number, mark: number]
+
+/** The session was merged since the message came. */
+const mergedBit = 1
+/** Limits the memory for a client that ignores the receive maximum and sends no PUBREL. */
+const maxMarks = 1024
+
+/**
+ * Knows for which message a session holds a QoS 2 packet id. A client with two sessions releases an id in one of them only. Its next
+ * message with that id must not be taken for a duplicate in the other one.
+ *
+ *   other topic or payload                    a new message
+ *   the same, without DUP, after a merge      a new message
+ *   otherwise                                 a duplicate: some clients repeat a PUBLISH without DUP
+ */
+export class HeldPacketIds {
+  readonly #rows: Table<number>
+  readonly #store: Store
+  readonly #topics: TopicTable
+  readonly #marks = new Map<Session, Map<number, number>>()
+  /** Packet ids with a row, by the number of a session that was not restored yet, or has ended. */
+  readonly #unused = new Map<number, number[]>()
+
+  constructor(rows: Table<number>, store: Store, topics: TopicTable) {
+    this.#rows = rows
+    this.#store = store
+    this.#topics = topics
+    for (const key of rows.keys()) {
+      const [number = 0, packetId = 0] = parseRowKey(key).map(Number)
+      const ids = this.#unused.get(number) ?? []
+      this.#unused.set(number, ids)
+      ids.push(packetId)
+    }
+  }
+
+  sessionRestored(session: Session): void {
+    const { number } = session
+    const ids = this.#unused.get(number)
+    this.#unused.delete(number)
+    if (ids) this.#marks.set(session, new Map(ids.map((id) => [id, this.#rows.get(rowKey(number, id))!])))
+  }
+
+  /** See `Cluster.receivedQos2`. */
+  received(session: Session, packetId: number, message: Message, dup: boolean): void {
+    if (!session.persistent) return
+    const mark = markOf(message)
+    if (session.incomingLsn(packetId) !== undefined) {
+      const held = this.#marks.get(session)?.get(packetId) ?? 0
+      const isSame = held <= mergedBit || (held & ~mergedBit) === mark
+      if (isSame && (dup || (held & mergedBit) === 0)) return
+      // Before the new mark: after a crash in between, the message would be taken for a duplicate.
+      session.releaseIncoming(packetId)
+      this.#store.pubrel(session.number, packetId)
+    }
+    this.#set(session, packetId, mark)
+  }
+
+  released(session: Session, packetId: number): void {
+    const marks = this.#marks.get(session)
+    if (marks?.delete(packetId) === true) this.#rows.delete(rowKey(session.number, packetId))
+  }
+
+  /** The packet ids that the session holds. */
+  of(session: Session): HeldId[] {
+    const marks = this.#marks.get(session)
+    return Array.from(session.incoming(), (id) => [id, marks?.get(id) ?? 0])
+  }
+
+  /** The session was imported with these ids. */
+  imported(session: Session, ids: readonly HeldId[]): void {
+    for (const [id, mark] of ids) if (mark !== 0) this.#set(session, id, mark)
+  }
+
+  /** Adds the ids of another session of the client, whose messages must not be published again. */
+  merge(session: Session, others: readonly HeldId[]): void {
+    for (const [id, mark] of new Map([...others, ...this.of(session)])) {
+      this.#set(session, id, mark | mergedBit)
+      if (session.incomingLsn(id) === undefined)
+        session.addIncoming(id, this.#store.message(emptyMessage(this.#topics), false, session.number, id))
+    }
+  }
+
+  /** The rows are deleted later, after the end of the session is recorded. */
+  ended(session: Session): void {
+    const marks = this.#marks.get(session)
+    this.#marks.delete(session)
+    if (marks?.size) this.#unused.set(session.number, [...marks.keys()])
+  }
+
+  tick(): void {
+    for (const [number, ids] of this.#unused) for (const id of ids) this.#rows.delete(rowKey(number, id))
+    this.#unused.clear()
+  }
+
+  #set(session: Session, packetId: number, mark: number): void {
+    let marks = this.#marks.get(session)
+    if (marks === undefined) this.#marks.set(session, (marks = new Map<number, number>()))
+    marks.set(packetId, mark)
+    if (session.number !== 0) this.#rows.set(rowKey(session.number, packetId), mark)
+    if (marks.size > maxMarks) this.released(session, marks.keys().next().value!)
+  }
+}
+
+/** Not of the properties: a client may change the expiry when it repeats a message. */
+function markOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
+  return checksum(source, payloadStart, payloadEnd, checksum(bytes, 0, bytes.length, 0)) & 0x3fff_fffe || 2
+}
+
+export function writeHeldIds(writer: RecordWriter, ids: readonly HeldId[]): void {
+  writer.varint(ids.length)
+  for (const [packetId, mark] of ids) {
+    writer.u16(packetId)
+    writer.varint(mark)
+  }
+}
+
+/** @throws WireError, CorruptRecordError */
+export function readHeldIds(reader: RecordReader): HeldId[] {
+  const ids = reader.list(() => [reader.u16(), reader.varint()] as const)
+  if (ids.some(([packetId]) => packetId === 0)) throw new WireError('a session holds the packet id 0')
+  return ids
+}

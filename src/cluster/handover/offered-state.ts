@@ -1,0 +1,81 @@
+import { parseFilter } from '../../mqtt/topic.ts'
+import { packGrant, unpackGrant } from '../../routing/delivery.ts'
+import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Lsn } from '../../store/port.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { readGrant, writeSubscription } from '../../store/records/records.ts'
+import type { HandoverContext } from './context.ts'
+import { movedEpoch } from './epochs.ts'
+import { type HeldId, readHeldIds, writeHeldIds } from './held-packet-ids.ts'
+import type { SessionSnapshot } from './snapshot-frame.ts'
+
+/** What a session brings into a merge besides its queue. */
+export interface OfferedState extends Pick<
+  SessionSnapshot,
+  'subscriptions' | 'conditions' | 'expirySeconds' | 'endLeftMs'
+> {
+  readonly heldIds: readonly HeldId[]
+}
+
+export function writeOfferedState(writer: RecordWriter, session: Session, { heldIds, now }: HandoverContext): void {
+  const subscriptions = withPropertyEntries(session)
+  writer.varint(subscriptions.length)
+  for (const [filter, grant] of subscriptions) writeSubscription(writer, filter, grant)
+  writer.f64(session.expirySeconds)
+  writer.f64(session.endDueMs - now)
+  writeHeldIds(writer, heldIds.of(session))
+}
+
+/** @throws WireError, CorruptRecordError */
+export function readOfferedState(reader: RecordReader): OfferedState {
+  return {
+    ...splitPropertyEntries(reader.list(() => [reader.text(), readGrant(reader)] as const)),
+    expirySeconds: reader.f64(),
+    endLeftMs: reader.f64(),
+    heldIds: readHeldIds(reader),
+  }
+}
+
+/**
+ * Adds the state to a persistent session. It is not known which of the two the client has used last, so the result has the
+ * subscriptions of both, the higher QoS and the later end.
+ * @returns the lsn of the last record
+ */
+export function mergeOfferedState(session: Session, state: OfferedState, context: HandoverContext): Lsn {
+  const { sessions, heldIds, now, parts } = context
+  return parts.store.atomically(() => {
+    const added = state.subscriptions.filter(([filter, grant]) =>
+      addSubscription(session, filter, grant, state, context),
+    )
+    if (added.length > 0) context.duplicates.subscriptionsMerged(session, parts.forwarding.serial)
+    heldIds.merge(session, state.heldIds)
+    if (!session.online && now + state.endLeftMs > session.endDueMs) {
+      session.setExpiry(Math.max(session.expirySeconds, state.expirySeconds))
+      session.endDueMs = now + state.endLeftMs
+      sessions.resumeTimers(session)
+    }
+    // A node that knows the new claim knows the subscriptions, too. And an end that was announced for the old epoch does not apply.
+    session.epoch = movedEpoch(session.epoch)
+    return sessions.record(session)
+  })
+}
+
+/** False if the session has the subscription already, with at least this QoS. */
+function addSubscription(
+  session: Session,
+  filter: string,
+  offered: number,
+  { conditions }: OfferedState,
+  { sessions, parts }: HandoverContext,
+): boolean {
+  const own = session.subscriptions.get(filter)
+  const { qos } = unpackGrant(offered)
+  if (own !== undefined && unpackGrant(own).qos >= qos) return false
+  const grant = { ...unpackGrant(own ?? offered), qos }
+  const kept = own === undefined ? conditions : session.propertyFilters?.conditions
+  session.subscribe(filter, packGrant(grant), kept?.get(filter))
+  parts.broker().tree.subscribe(session, parseFilter(filter), grant)
+  sessions.recordSubscription(session, filter)
+  return true
+}
