@@ -27,8 +27,8 @@ const relayPrefix = internalQueues.moved.prefix
 const outPrefix = internalQueues.toNode.prefix
 
 /**
- * Messages that were lost with a disk or discarded with an evicted node, recorded for each copy in a queue. The checker
- * accepts only these losses.
+ * Messages that were lost with a disk (kind 3) or that the operator discarded with an evicted node (kind 1), recorded for
+ * each copy in a queue.
  */
 export class AllowedLosses {
   /** Wills of lost sessions. */

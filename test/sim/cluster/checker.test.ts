@@ -2,30 +2,31 @@ import { expect, test } from 'vitest'
 import { Checker } from './checker.ts'
 import type { ClusterSimulation } from './simulation.ts'
 
-/** A client has retained "old" and then "new". Both were acknowledged, and the node has "old". */
-function checkReplacement(qos: 1 | 2, isUncertain: boolean): void {
-  const publications = ['old', 'new'].map((id, at) => ({
-    ...{ id, topic: 't', qos, retain: true, payload: Buffer.from(id), session: { isUncertain }, must: [] },
-    ...{ sends: 1, sentMs: at * 100, sentSeq: at * 10, ackedSeq: at * 10 + 5 },
-  }))
-  const simulation = {
-    history: { sessions: [], publications },
-    losses: { retained: new Set() },
-    present: ['a'],
+/** Checks a client that had this number of sessions at once, and whose acknowledged QoS 2 message came back `copies` times. */
+function check(sessionCount: number, copies: number): void {
+  const client = { options: { id: 'c' }, simulation: {} }
+  const session = { client, sinceSeq: 0, homes: new Set(), subscriptions: [] as object[], deliveries: [] as object[] }
+  session.subscriptions.push({ session, filter: 't', maybeFrom: 0, certainTo: Infinity, overFrom: Infinity })
+  const publication = {
+    ...{ id: 'm', topic: 't', qos: 2, by: client, session, must: session.subscriptions, nodes: new Set() },
+    ...{ sends: 1, sentSeq: 1, ackedSeq: 2 },
+  }
+  for (let count = 0; count < copies; count++) session.deliveries.push({ publication, topic: 't', qos: 2, seq: 3 })
+  const simulation = (client.simulation = {
+    history: { sessions: [session], publications: [publication] },
+    sessions: { hadTwo: () => sessionCount > 1, count: () => sessionCount },
+    losses: { broughtBack: new Set(), had: () => false },
+    hasSkew: true,
     survives: () => true,
-    machine: () => ({ broker: { retained: new Map([['t', { payload: () => Buffer.from('old') }]]) } }),
     fail(rule: string) {
       throw new Error(rule)
     },
-  }
+  })
   new Checker(simulation as unknown as ClusterSimulation).check()
 }
 
-test('a retained QoS 2 message of a client with two sessions may be taken for a duplicate', () => {
-  expect(() => checkReplacement(2, true)).not.toThrow()
-})
-
-test('each other acknowledged retained message replaces the earlier one', () => {
-  expect(() => checkReplacement(2, false)).toThrow('stale retained')
-  expect(() => checkReplacement(1, true)).toThrow('stale retained')
+test.each([1, 2])('a client with %i sessions must get a QoS 2 message, and at most once from each', (sessions) => {
+  expect(() => check(sessions, 0)).toThrow('QoS 2 lost')
+  expect(() => check(sessions, sessions)).not.toThrow()
+  expect(() => check(sessions, sessions + 1)).toThrow('exactly once')
 })

@@ -8,6 +8,12 @@ const slackMs = 3000
 
 /**
  * Checks what the clients of a cluster simulation have received, after all nodes are back and all activity has ended.
+ * Each excuse for a lost or doubled message names its kind:
+ *
+ *   1  the user asked for it              3  the last copy was destroyed
+ *   2  a recipient is over its limit      4  the protocol or a partition makes it unavoidable
+ *
+ * No queue reaches its limit here, so kind 2 does not occur.
  */
 export class Checker {
   readonly #simulation: ClusterSimulation
@@ -20,7 +26,6 @@ export class Checker {
     const { sessions, publications } = this.#simulation.history
     for (const session of sessions) {
       this.#explained(session)
-      if (session.isUncertain) continue
       this.#once(session)
       this.#inOrder(session)
     }
@@ -33,6 +38,7 @@ export class Checker {
 
   /** No client may receive a message without a subscription, or a discarded will. */
   #explained(session: SessionHistory): void {
+    const hadTwo = this.#hadTwo(session, session.sinceSeq)
     for (const { publication, topic, seq, ms, dup } of session.deliveries) {
       if (publication?.isWithdrawn)
         this.#fail('MQTT-3.14.4-3', `a will that was taken back came: ${about(session, publication)}`)
@@ -49,22 +55,19 @@ export class Checker {
       // A message that was sent after UNSUBACK must not arrive [MQTT-3.10.4-2]; a will is sent at an unknown later
       // time.
       const sentSeq = publication === undefined || publication.isWill ? -1 : publication.sentSeq
-      // An older session of the client may still be subscribed; its queued messages move to the newer session.
+      // Another session of the client may still be subscribed, and a merge keeps the subscriptions of both.
       const asked = (one: SessionHistory) =>
         one.subscriptions.some(
           ({ filter, maybeFrom, overFrom }) =>
-            maybeFrom <= seq && (session.isUncertain || sentSeq < overFrom) && matches(filter, topic),
+            maybeFrom <= seq && (hadTwo || sentSeq < overFrom) && matches(filter, topic),
         )
       const others = session.client.simulation.history.sessions.filter(({ client }) => client === session.client)
-      if (!asked(session) && !(session.isUncertain && others.some(asked)) && !isLate(session.before, publication))
+      if (!asked(session) && !(hadTwo && others.some(asked)) && !isLate(session.before, publication))
         this.#fail('not subscribed', `something on ${topic} came to ${nameOf(session)}`)
     }
   }
 
-  /**
-   * QoS 2 messages arrive once. QoS 1 messages repeat only if the publisher resent them, a node crashed, or the session
-   * moved while nodes had no link.
-   */
+  /** QoS 2 messages arrive once, and QoS 1 messages once without DUP. */
   #once(session: SessionHistory): void {
     const copies = new Map<Publication, Delivery[]>()
     for (const delivery of session.deliveries) {
@@ -76,16 +79,13 @@ export class Checker {
     }
     for (const [publication, all] of copies) {
       const exact = all.filter(({ qos }) => qos === 2).length
-      const { losses } = this.#simulation
-      const isDuplicate =
-        wentToBoth(publication) || !this.#simulation.survives(publication) || losses.broughtBack.has(publication)
-      if (exact > 1 && !isDuplicate) this.#fail('exactly once', `${about(session, publication)} came ${exact} times`)
+      const most = this.#mostPublished(publication) * this.#mostDelivered(session, publication, all.at(-1)!)
+      if (exact > most) this.#fail('exactly once', `${about(session, publication)} came ${exact} times`)
       const fresh = all.filter(({ dup, qos }) => !dup && qos === 1).length
-      const isExcused =
-        isDuplicate ||
-        this.#simulation.crashes > 0 ||
-        this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
-      if (!isExcused && fresh > (publication.qos === 1 ? publication.sends : 1))
+      // Kind 4: QoS 1 is delivered at least once, and is sent again when a crash or a lost link leaves that open.
+      const isResent =
+        this.#simulation.crashes > 0 || this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
+      if (!isResent && fresh > most * (publication.qos === 1 ? publication.sends : 1))
         this.#fail('MQTT-3.3.1-1', `${about(session, publication)} came ${fresh} times without DUP`)
     }
   }
@@ -104,11 +104,34 @@ export class Checker {
       if (
         before &&
         before.number > publication.number &&
-        !this.#movedWhileApart(session, publication.sentMs, before.sentMs)
+        !this.#movedWhileApart(session, publication.sentMs, before.sentMs) &&
+        // A merged queue is appended.
+        !this.#hadTwo(session, publication.sentSeq)
       )
         this.#fail('order', `${about(session, publication)} came behind ${before.id}`)
       last.set(lane, publication)
     }
+  }
+
+  #hadTwo({ client }: SessionHistory, sinceSeq: number): boolean {
+    return this.#simulation.sessions.hadTwo(client.options.id, sinceSeq)
+  }
+
+  /** How often a message may have been published. */
+  #mostPublished(publication: Publication): number {
+    const { losses, sessions } = this.#simulation
+    // Kind 1: its durability class allows a crash to forget the packet id, or an evicted node was started with its old data.
+    if (!this.#simulation.survives(publication) || losses.broughtBack.has(publication)) return Infinity
+    // Kind 4: the publisher has sent it to sessions that did not know of each other.
+    const { by, sends, sentSeq, ackedSeq } = publication
+    return Math.max(1, Math.min(sends, sessions.count(by.options.id, sentSeq, ackedSeq)))
+  }
+
+  /** Kind 4: sessions of one client that do not know of each other each deliver the message. */
+  #mostDelivered({ client }: SessionHistory, { sentSeq }: Publication, last: Delivery): number {
+    const { sessions } = this.#simulation
+    const { id } = client.options
+    return sessions.hadTwo(id, sentSeq, last.seq) ? sessions.count(id, sentSeq, last.seq) : 1
   }
 
   /** The session moved during a partition: messages queued for its previous node arrive later than direct ones. */
@@ -120,8 +143,9 @@ export class Checker {
     if (!this.#isPromised(publication)) return
     for (const subscription of publication.must) {
       if (!holds(subscription)) continue
-      if (cameTo(subscription.session, publication) || this.#simulation.losses.had(publication, subscription.session))
-        continue
+      if (cameTo(subscription.session, publication)) continue
+      // Kind 3, or kind 1 for an eviction.
+      if (this.#simulation.losses.had(publication, subscription.session)) continue
       const what = publication.isWill ? 'will lost' : `QoS ${publication.qos} lost`
       this.#fail(what, `${about(subscription.session, publication)}, in spite of ${subscription.name}`)
     }
@@ -136,35 +160,39 @@ export class Checker {
       const isMember = ({ subscriptions }: SessionHistory) =>
         subscriptions.some((subscription) => subscription.group === group)
       const some = got.some(({ client }) => sessions.some((session) => session.client === client && isMember(session)))
+      // Kind 3, or kind 1 for an eviction.
       if (!some && !this.#simulation.losses.hadOf(publication, group!))
         this.#fail('group missed', `${publication.id} on ${publication.topic} came to nobody of ${group}`)
     }
-    if (publication.qos < 2 || wentToBoth(publication)) return
+    if (publication.qos < 2) return
     for (const group of ['g', 'h']) {
-      const members = got.filter(
-        ({ isUncertain, subscriptions }) => !isUncertain && subscriptions.every((one) => one.group === group),
-      )
-      const copies = members.flatMap(({ deliveries }) =>
-        deliveries.filter((copy) => copy.publication === publication && !copy.repeated),
-      )
-      const exact = copies.filter(({ qos }) => qos === 2).length
-      if (exact > 1 && members.every(({ alive }) => alive))
+      let exact = 0
+      let most = this.#mostPublished(publication)
+      for (const member of got.filter(({ subscriptions }) => subscriptions.some((one) => one.group === group))) {
+        const copies = member.deliveries.filter((copy) => copy.publication === publication && !copy.repeated)
+        exact += copies.filter(({ qos }) => qos === 2).length
+        if (copies.length > 0) most *= this.#mostDelivered(member, publication, copies.at(-1)!)
+      }
+      if (exact > most)
         this.#fail('group twice', `${publication.id} on ${publication.topic} came ${exact} times to ${group}`)
     }
   }
 
   #isPromised(publication: Publication): boolean {
-    if (publication.isEmpty || publication.refused || !this.#simulation.survives(publication)) return false
-    if (mayPassForDuplicate(publication)) return false
+    // An empty message cannot be recognised, and a refused one was not acknowledged.
+    if (publication.isEmpty || publication.refused) return false
+    // Kind 1: a faster durability class, or an expiry.
+    if (!this.#simulation.survives(publication)) return false
     if (publication.expirySeconds !== undefined && publication.expirySeconds < persistentSeconds) return false
-    return publication.isWill
-      ? publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
-      : publication.ackedSeq < Infinity
+    if (!publication.isWill) return publication.ackedSeq < Infinity
+    // Kind 3: the will was on a lost disk.
+    return publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
   }
 
   /** A retained message must not be one that was certainly replaced. */
   #checkRetained(): void {
     const { history, hasSkew, losses, present } = this.#simulation
+    // Kind 4: without a common clock, nodes cannot tell which of two writes is the later one.
     if (hasSkew) return
     const [node] = present
     const { retained } = this.#simulation.machine(node!).broker
@@ -181,9 +209,12 @@ export class Checker {
           !alike(publication) &&
           publication.ackedSeq < Infinity &&
           !publication.isWill &&
-          !mayPassForDuplicate(publication) &&
+          !this.#repeatsPacket(publication) &&
+          // Kind 1: a faster durability class.
           this.#simulation.survives(publication) &&
+          // Kind 3.
           !losses.retained.has(publication) &&
+          // Kind 1: an evicted node was started with its old data.
           !(publication.isEmpty && candidates.some((candidate) => losses.broughtBack.has(candidate))),
       )
       const isReplaced = (publication: Publication, by: Publication) =>
@@ -196,35 +227,36 @@ export class Checker {
     }
   }
 
+  /** Kind 4: the packet equals one whose id another session of the publisher may still hold. Only empty messages do. */
+  #repeatsPacket({ by, session, number, qos, packetId, topic, isEmpty, sentSeq }: Publication): boolean {
+    const earlier = this.#simulation.history.publications.slice(0, qos === 2 && isEmpty ? number : 0)
+    return earlier.some(
+      (one) =>
+        one.by === by &&
+        one.qos === 2 &&
+        one.isEmpty &&
+        one.packetId === packetId &&
+        one.topic === topic &&
+        one.sentSeq >= session.sinceSeq &&
+        this.#simulation.sessions.hadTwo(by.options.id, one.sentSeq, sentSeq),
+    )
+  }
+
   #fail(rule: string, what: string): never {
     return this.#simulation.fail(rule, what)
   }
 }
 
-/** With two sessions of its publisher, one of them may still hold its packet id. It is then acknowledged and not routed. */
-function mayPassForDuplicate({ qos, isWill, session }: Publication): boolean {
-  return qos === 2 && !isWill && session.isUncertain
+/** Kind 1: the client has unsubscribed or made a clean start. Kind 3: the subscription was on a lost disk. */
+function holds({ certainTo }: SubscriptionHistory): boolean {
+  return certainTo === Infinity
 }
 
-/** Two independent sessions of its publisher may each have published it. */
-function wentToBoth({ session, sends }: Publication): boolean {
-  return session.isUncertain && sends > 1
-}
-
-/** Messages for an unreachable node are only for subscribers that still exist when it returns. */
-function holds({ session, certainTo }: SubscriptionHistory): boolean {
-  if (certainTo !== Infinity || session.isUncertain) return false
-  return session.alive || session.successor !== undefined
-}
-
-/** Whether this session, or one that replaced it, received the message. */
-function cameTo(session: SessionHistory, publication: Publication): boolean {
-  for (let one: SessionHistory | undefined = session; one; one = one.successor) {
-    if (one.deliveries.some((copy) => copy.publication === publication)) return true
-    // The client has ended the session.
-    if (!one.alive && one.successor === undefined) return true
-  }
-  return false
+/** Whether the client received the message, in whichever of its sessions. */
+function cameTo({ client }: SessionHistory, publication: Publication): boolean {
+  return client.simulation.history.sessions.some(
+    (one) => one.client === client && one.deliveries.some((copy) => copy.publication === publication),
+  )
 }
 
 /** Whether it dates from a session that was lost. */

@@ -65,17 +65,15 @@ export class SimulatedClient implements WireEvents {
   #attempts = 0
   #wantsClean = false
   #leaving = false
-  /** A CONNECT with a clean start is pending; `#mayBeCleaned`: an earlier one was abandoned. */
+  /** A CONNECT with a clean start is pending. */
   #cleans = false
-  #mayBeCleaned = false
   /** A CONNECT was abandoned: it may create a session later than the next one does at another node. */
   #mayHaveBegun = false
-  /** The last clean start may not have reached an earlier session on an unreachable node. */
-  #mayBeLeft = false
   #will: Publication | undefined
   #willDelayMs = 0
   #earlier: EarlierConnection | undefined
   #enteredMs = 0
+  #enteredSeq = 0
   /** When it was last accepted. */
   #acceptedMs = -Infinity
   #reachedNodes: ReachedNodes = new Map()
@@ -118,19 +116,17 @@ export class SimulatedClient implements WireEvents {
     if (this.wire?.accepted) this.#rememberConnection(this.wire)
     this.abandon(abandons)
     this.#wantsClean ||= clean || expirySeconds === 0
-    this.#mayBeCleaned ||= this.#cleans
     this.#leaving = false
     this.#attempts++
     this.node = node
     this.#enteredMs = simulation.time.now()
+    this.#enteredSeq = simulation.time.seq
     const wire = (this.wire = new Wire(version, this))
     simulation.dial(wire, id, node)
     this.#requests.clear()
     if (this.#wantsClean || this.#passes) this.#begin()
     this.#passes = false
     this.#cleans ||= this.#wantsClean
-    // An abandoned CONNECT may arrive late and end the newer session.
-    this.session.isUncertain ||= this.#mayBeCleaned
     this.#will = will && simulation.history.publication(this, will, true)
     this.#willDelayMs = version === 5 ? (will?.delaySeconds ?? 0) * 1000 : 0
     if (this.#will) this.#addressed(this.#will)
@@ -173,6 +169,8 @@ export class SimulatedClient implements WireEvents {
       ...{ maybeFrom: simulation.time.seq, certainFrom: Infinity, certainTo: Infinity, overFrom: Infinity },
     }
     session.subscriptions.push(subscription)
+    // The client has come back to a session that its clean start has not reached yet.
+    if (simulation.sessions.isCleaned(this.options.id, node)) this.#leaves(name)
     simulation.print(`${this.options.id} asks for ${name}, QoS ${qos}`)
     const messageId = this.#request('suback', [subscription])
     const v5 = this.options.version === 5
@@ -231,16 +229,10 @@ export class SimulatedClient implements WireEvents {
       subscription.informed = new Set([...subscription.informed].filter((node) => informed.has(node)))
   }
 
-  /** A session was created at a node. If that node could not know of an existing one, there are two now. */
-  began(node: NodeId): void {
-    const { session, simulation, options } = this
-    const isElsewhere = simulation.nodes.some(
-      (name) => name !== node && simulation.machine(name).broker.sessions.get(options.id),
-    )
-    const isKnown = session.subscriptions.some(({ informed }) => informed.has(node))
-    // With `absentOwner: fresh`, it may create one even though it knows of the other.
-    const isSecond = isElsewhere && (session.subscriptions.length === 0 || simulation.mayBeginAfresh)
-    if (isSecond || (session.subscriptions.length > 0 && !isKnown)) session.isUncertain = true
+  /** These subscriptions may have ended, by a clean start or with a disk. */
+  losesSubscriptions(isLost: (subscription: SubscriptionHistory) => boolean): void {
+    for (const subscription of this.session.subscriptions.filter(isLost))
+      subscription.certainTo = Math.min(subscription.certainTo, this.simulation.time.seq)
   }
 
   /** The session was lost with its disk. */
@@ -248,8 +240,7 @@ export class SimulatedClient implements WireEvents {
     const { session } = this
     this.#begin()
     this.session.before = session
-    // There may be an older session, from concurrent connections or a partition.
-    this.session.isUncertain = session.isUncertain
+    this.session.sinceSeq = session.sinceSeq
     this.#known = false
     this.#mayHaveBegun = true
   }
@@ -328,23 +319,13 @@ export class SimulatedClient implements WireEvents {
     if (!this.#wantsClean && !present) this.#missed()
     if (present && !this.#known && this.#attempts === 1 && !this.#mayHaveBegun)
       this.fail('MQTT-3.2.2-2', 'a session is present for a new client')
-    const isNew = !present || !this.#known
-    if (present && this.#isOlder()) this.session.isUncertain = true
     this.session.homes.add(this.node)
     const informed = this.#stillReachable(this.#reachedNodes)
     // A node that was down or has just started may have an earlier session, which a clean start did not end.
     const isAlone = informed.size < this.simulation.nodes.length
-    if (!present && isAlone && (this.#known || this.#attempts > 1)) this.session.isUncertain = true
-    if (present && this.#isOutdated(informed)) this.session.isUncertain = true
-    // Messages of the earlier session move to the one that starts after the clean one.
-    if (isNew && !this.#wantsClean && this.#mayBeLeft) this.session.isUncertain = true
     const nowMs = this.simulation.time.now()
-    if (this.#wantsClean) this.#mayBeLeft = isAlone || nowMs - this.#acceptedMs < claimSpreadMs
-    if (this.#wantsClean && this.#mayBeLeft) this.#mayHaveBegun = true
+    if (this.#wantsClean && (isAlone || nowMs - this.#acceptedMs < claimSpreadMs)) this.#mayHaveBegun = true
     this.#acceptedMs = nowMs
-    if (present && this.#attempts > 1 && this.simulation.mayBeginAfresh) this.session.isUncertain = true
-    // The previous session may have expired, and an abandoned CONNECT may have created this one.
-    if (present && this.#attempts > 1 && this.#mayHaveExpired()) this.session.isUncertain = true
     if (this.#earlier && this.#attempts === 1) this.#inTime(this.#earlier, present)
     this.#earlier = undefined
     this.#passes = this.#isBrief
@@ -353,7 +334,8 @@ export class SimulatedClient implements WireEvents {
     this.#wantsClean = false
     this.#attempts = 0
     for (const subscription of this.session.subscriptions) {
-      if (subscription.home === this.node) continue
+      // It may be in another session of the client.
+      if (subscription.home === this.node || !this.simulation.has(this.node, subscription)) continue
       subscription.home = this.node
       subscription.informed = informed
     }
@@ -389,27 +371,6 @@ export class SimulatedClient implements WireEvents {
     else if (awayMs > willDelayMs + toleranceMs && session.persistent) will.isDue = true
   }
 
-  /** Whether it was offline for longer than its session expiry. Unknown if it was never accepted. */
-  #mayHaveExpired(): boolean {
-    const { expirySeconds, version } = this.options
-    if (this.isLasting || version !== 5) return false
-    const former = this.#earlier
-    return former === undefined || this.simulation.time.now() - former.wire.link.brokenMs >= expirySeconds * 1000
-  }
-
-  /** Whether the session has subscriptions that the client did not request: a clean start did not reach its node. */
-  #isOlder(): boolean {
-    const session = this.simulation.machine(this.node).broker.sessions.get(this.options.id)
-    return this.session.subscriptions.length === 0 && session !== undefined && session.subscriptions.size > 0
-  }
-
-  /** Whether an unreachable node still has the session. Then the client has two. */
-  #isOutdated(informed: ReadonlySet<NodeId>): boolean {
-    const { node, simulation, options } = this
-    const epochAt = (name: NodeId) => simulation.machine(name).broker.sessions.get(options.id)?.epoch ?? 0
-    return simulation.nodes.some((name) => !informed.has(name) && epochAt(name) > epochAt(node))
-  }
-
   /** Each epoch of a session has one owner. */
   #owned(): void {
     const { node, simulation, options } = this
@@ -421,19 +382,20 @@ export class SimulatedClient implements WireEvents {
   /** The client expected a session, but got a new one. */
   #missed(): void {
     const { session, simulation } = this
-    if (!this.#known) {
-      // An earlier CONNECT may have created one elsewhere.
-      if (this.#attempts > 1) session.isUncertain = true
-      return
-    }
+    if (!this.#known) return
     const sure =
       session.persistent &&
-      !session.isUncertain &&
-      session.subscriptions.some(({ informed }) => informed.has(this.node))
+      !simulation.sessions.hadTwo(this.options.id, session.sinceSeq, this.#enteredSeq) &&
+      session.subscriptions.some(({ informed, certainTo }) => certainTo === Infinity && informed.has(this.node))
     if (sure && !simulation.mayBeginAfresh) this.fail('session lost', `life ${session.number}`)
-    this.#begin()
-    session.successor = this.session
-    this.session.isUncertain = true
+    // The client forgets its packet ids, but the cluster keeps the subscriptions and messages.
+    const { subscriptions, homes, sinceSeq } = session
+    this.session = Object.assign(simulation.history.newSession(this, session.persistent), { homes, sinceSeq })
+    this.session.subscriptions.push(...subscriptions)
+    this.session.before = session.before
+    session.alive = false
+    this.#outbound.clear()
+    this.#unreleased.clear()
   }
 
   #delivery(wire: Wire, packet: Received): void {
@@ -515,6 +477,7 @@ export class SimulatedClient implements WireEvents {
   #send(wire: Wire, publication: Publication, packetId: number, dup: boolean): void {
     const { topic, qos, retain, payload, expirySeconds } = publication
     this.#addressed(publication)
+    publication.packetId = packetId
     publication.lastMs = this.simulation.time.now()
     if (packetId > 0) wire.expectAck(qos === 1 ? 'puback' : 'pubrec', packetId)
     wire.send({
@@ -564,8 +527,7 @@ export class SimulatedClient implements WireEvents {
 
   #over(): void {
     this.session.alive = false
-    for (const subscription of this.session.subscriptions)
-      subscription.certainTo = Math.min(subscription.certainTo, this.simulation.time.seq)
+    this.losesSubscriptions(() => true)
     this.#outbound.clear()
     this.#unreleased.clear()
   }

@@ -85,6 +85,7 @@ export class ClientFleet {
   publishToAllTopics(): void {
     const simulation = this.#simulation
     const random = this.#random
+    simulation.isSettled = true
     for (const topic of this.#profile.sharedSubscriptions ? [...topics, ...sharedTopics] : topics)
       for (const qos of [0, 1, 2] as const)
         random.pick(simulation.clients).publish({ topic, qos, retain: false, isEmpty: false })

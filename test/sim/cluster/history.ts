@@ -29,6 +29,7 @@ export interface Publication extends PublicationOptions {
   /** The nodes that it was sent to. */
   readonly nodes: Set<NodeId>
   sends: number
+  packetId: number
   ackedSeq: number
   /** The broker refused it, so no delivery is required. */
   refused: boolean
@@ -47,14 +48,13 @@ export interface SessionHistory {
   readonly persistent: boolean
   /** The client expects the session to exist. */
   alive: boolean
-  /** The client may have two sessions, so deliveries to this one are not guaranteed. */
-  isUncertain: boolean
-  /** The session that replaced this one while the cluster could not reach it; it receives the queued messages. */
-  successor: SessionHistory | undefined
+  /** The event of the last clean start, or of the first connection. */
+  sinceSeq: number
   /** The previous session, which was lost with its disk; messages still in transit arrive here. */
   before: SessionHistory | undefined
   /** The nodes that have owned it. */
   readonly homes: Set<NodeId>
+  /** With those of the previous session if the cluster could not reach it: the two are merged later. */
   readonly subscriptions: SubscriptionHistory[]
   readonly deliveries: Delivery[]
 }
@@ -69,7 +69,7 @@ export interface SubscriptionHistory {
   readonly maybeFrom: number
   /** The event at which SUBACK arrived. */
   certainFrom: number
-  /** The event at which UNSUBSCRIBE, or another SUBSCRIBE, was sent. */
+  /** The event at which the client sent UNSUBSCRIBE or another SUBSCRIBE, a clean start came, or its disk was lost. */
   certainTo: number
   /** The event at which UNSUBACK arrived. */
   overFrom: number
@@ -117,7 +117,7 @@ export class ClusterHistory {
       lastMs: this.#time.now(),
       nodes: new Set(),
       ...(expirySeconds !== undefined && { expirySeconds }),
-      ...{ sends: 0, ackedSeq: Infinity, refused: false, must: [], isWithdrawn: false, isDue: false },
+      ...{ sends: 0, packetId: 0, ackedSeq: Infinity, refused: false, must: [], isWithdrawn: false, isDue: false },
     }
     this.publications.push(publication)
     if (!isEmpty) this.#byId.set(id, publication)
@@ -151,8 +151,7 @@ export class ClusterHistory {
       number,
       persistent,
       alive: true,
-      isUncertain: false,
-      successor: undefined,
+      sinceSeq: this.#time.seq,
       before: undefined,
       homes,
       subscriptions: [],

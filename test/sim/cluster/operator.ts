@@ -39,9 +39,12 @@ export class Operator {
         )
       for (const client of simulation.clients) {
         const { id } = client.options
-        if (clients.has(id) && !others.some(({ sessions }) => sessions.get(id))) client.sessionLost()
+        if (!clients.has(id)) continue
+        if (!others.some(({ sessions }) => sessions.get(id))) client.sessionLost()
+        else client.losesSubscriptions((one) => !this.#runningNodes.some((other) => simulation.has(other, one)))
       }
     })
+    simulation.sessions.givesUp(node)
     simulation.machine(node).replaceDisk()
     this.lost.add(node)
   }
@@ -122,6 +125,7 @@ export class Operator {
       const held = isEvicted ? losses.givesUp(forwarding.findQueue(other), store) : 0
       if (isEvicted) {
         this.#givenUp.set(other, (this.#givenUp.get(other) ?? new Set()).add(node))
+        if (this.#givenUp.get(other)!.size === 1) this.#simulation.sessions.givesUp(other)
         losses.forgets(node, other, this.#simulation.time.seq)
         for (const client of clients) client.forgets(node, other)
       }

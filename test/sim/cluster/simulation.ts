@@ -1,5 +1,7 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
 import { DurabilityRules, type DurabilityRule } from '../../../src/services/durability.ts'
+import { isLater } from '../../../src/cluster/handover/epochs.ts'
+import { unpackGrant } from '../../../src/routing/delivery.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import { type ClusterTables, clusterTables, parseRowKey } from '../../../src/cluster/tables.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
@@ -13,6 +15,7 @@ import type { Wire } from '../wire.ts'
 import { Violation } from '../simulation.ts'
 import { ClusterHistory, type SubscriptionHistory, isShared, matches, type Publication } from './history.ts'
 import { AllowedLosses } from './allowed-losses.ts'
+import { SessionLog } from './session-log.ts'
 import { Operator } from './operator.ts'
 import { SimulatedClient, type SimulatedClientOptions } from './client.ts'
 
@@ -54,6 +57,7 @@ export class ClusterSimulation {
   readonly history: ClusterHistory
   readonly losses: AllowedLosses
   readonly operator: Operator
+  readonly sessions: SessionLog
   readonly clients: SimulatedClient[] = []
   readonly nodes: readonly NodeId[]
   readonly barrierMs: number
@@ -70,6 +74,8 @@ export class ClusterSimulation {
   readonly #outages: (Period & { readonly node: NodeId })[] = []
   /** In the fault-free phase no message may be lost. */
   isQuiet = false
+  /** All nodes agree, so each subscription must work on each of them. */
+  isSettled = false
   readonly hasSkew: boolean
   readonly #classes: readonly DurabilityRule[]
   readonly #print: ((line: string) => void) | undefined
@@ -108,6 +114,7 @@ export class ClusterSimulation {
     this.history = new ClusterHistory(this.time)
     this.losses = new AllowedLosses(this.history)
     this.operator = new Operator(this)
+    this.sessions = new SessionLog(this)
   }
 
   client(options: SimulatedClientOptions): SimulatedClient {
@@ -188,6 +195,7 @@ export class ClusterSimulation {
       this.cluster.restart(node)
     })
     this.operator.watch(node)
+    this.sessions.watch(node)
     for (const outage of this.#outages) if (outage.node === node) outage.toMs = Math.min(outage.toMs, this.time.now())
   }
 
@@ -320,7 +328,7 @@ export class ClusterSimulation {
     if (publication.qos === 0) return []
     const must: SubscriptionHistory[] = []
     for (const { session } of this.clients) {
-      if (!session.persistent || session.isUncertain || !session.alive) continue
+      if (!session.persistent || !session.alive) continue
       for (const subscription of session.subscriptions)
         if (
           subscription.qos > 0 &&
@@ -335,17 +343,28 @@ export class ClusterSimulation {
     return must
   }
 
-  /** Whether `node` knows of the subscription and of the session's current owner. */
-  #isInformed({ home, informed, session, filter, group }: SubscriptionHistory, node: NodeId): boolean {
+  /** Whether the client's session on this node has the subscription, and no clean start is about to end it. */
+  has(node: NodeId, { session, name, qos }: SubscriptionHistory): boolean {
     const { id } = session.client.options
-    for (const other of this.nodes) {
-      const { isUp, broker } = this.machine(other)
-      if (isUp && (broker.sessions.get(id) !== undefined) !== (other === home)) return false
+    const grant = this.machine(node).broker.sessions.get(id)?.subscriptions.get(name)
+    return grant !== undefined && unpackGrant(grant).qos >= qos && !this.sessions.isCleaned(id, node)
+  }
+
+  /** Whether `node` knows of the subscription at a node that has it. Kind 4: a partition keeps it from the other side. */
+  #isInformed(subscription: SubscriptionHistory, node: NodeId): boolean {
+    if (this.isSettled) return true
+    const { home, informed, session, filter, group } = subscription
+    const epochAt = (other: NodeId) => this.machine(other).broker.sessions.get(session.client.options.id)?.epoch ?? 0
+    const knows = (owner: NodeId): boolean => {
+      const key = group === undefined ? `f${filter}` : `p${group}/${filter}`
+      const value = this.cluster.node(node).gossip.replica(owner)?.get(key) ?? 0
+      return owner === node || (group === undefined ? (value & 2) !== 0 : value > 0)
     }
-    if (node === home || informed.has(node)) return true
-    const key = group === undefined ? `f${filter}` : `p${group}/${filter}`
-    const value = this.cluster.node(node).gossip.replica(home)?.get(key) ?? 0
-    return group === undefined ? (value & 2) !== 0 : value > 0
+    const running = this.nodes.filter((other) => this.machine(other).isUp)
+    const isAtHome = running.every((other) => epochAt(other) > 0 === (other === home))
+    if (isAtHome && (informed.has(node) || knows(home))) return true
+    const isLatest = (owner: NodeId) => !this.nodes.some((other) => isLater(epochAt(other), epochAt(owner)))
+    return running.some((owner) => this.has(owner, subscription) && isLatest(owner) && knows(owner))
   }
 
   // ── final checks ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -422,7 +441,7 @@ export class ClusterSimulation {
     for (const node of this.present) {
       const { broker, cluster } = this.machine(node)
       const { sessions, tree, pending } = broker
-      const keys = [...cluster.gossip.own.entries()].map(([key]) => key).filter((key) => 'fgpc'.includes(key[0]!))
+      const keys = [...cluster.gossip.own.entries()].map(([key]) => key).filter((key) => 'fgpce'.includes(key[0]!))
       const left = { sessions: sessions.size, pending, subscriptions: tree.size, keys: keys.length }
       for (const [what, count] of Object.entries(left))
         if (count !== 0) return `${count} ${what} are left at ${node} ${keys.join()}`
@@ -458,7 +477,8 @@ export class ClusterSimulation {
     // Each node of the cluster has one key, and the keys of its channels.
     const keys = [...tables.peerValues.keys()].filter((key) => !/^(n$|q)/.test(parseRowKey(key)[1]))
     if (keys.length > 0) this.fail('leak', `${keys.length} keys of other nodes are left at ${node}`)
-    if (tables.received.size + tables.exports.size > 0) this.fail('leak', `notes of sessions are left at ${node}`)
+    if (tables.received.size + tables.exports.size + tables.heldIds.size + tables.ended.size > 0)
+      this.fail('leak', `notes of sessions are left at ${node}`)
     for (const { clientId, subscriptions, queue } of kept) {
       if (!clientId.startsWith('\0')) this.fail('leak', `the session of ${clientId} is left at ${node}`)
       if (subscriptions.size > 0) this.fail('leak', `subscriptions are left in ${clientId} at ${node}`)
@@ -484,9 +504,6 @@ export class ClusterSimulation {
       const { err } = fields as { err?: Error }
       this.print(`${name} ${level}: ${message} ${JSON.stringify(fields)} ${err?.stack ?? ''}`)
     }
-    const { client, present } = fields as { client?: string; present?: boolean }
-    if (message === 'connected' && present === false)
-      this.clients.find(({ options }) => options.id === client)?.began(name)
     // A power failure may leave anything in place of a pending write.
     const isEvicted = message.startsWith('this node was evicted from the cluster') && this.operator.told(name)
     if (level === 'error' && !isEvicted && !(this.#torn.has(name) && this.#starting === name))
