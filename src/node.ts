@@ -33,6 +33,7 @@ import type { DiskError, Host, Log } from './host.ts'
 import { TopicTable } from './mqtt/topic.ts'
 import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
 import type { OpenCluster, StandIn } from './node/cluster.ts'
+import { FileUsers } from './node/file-users.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
@@ -222,6 +223,7 @@ class BrokerNode implements RunningNode {
   readonly #clientListeners: ClientListeners
   readonly #outputs: Outputs
   readonly #stored: NodeStoredAccess
+  readonly #fileUsers: FileUsers
   readonly #sync: CollectionSync | undefined
   readonly #comparison: SettingsComparison | undefined
   readonly #alarms: Alarms
@@ -290,6 +292,9 @@ class BrokerNode implements RunningNode {
     this.#delays = new LoopDelays(clock)
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
+    collections.isCurrent = this.#sync === undefined
+    this.#fileUsers = new FileUsers(broker.parts.accounts, clock)
+    this.#fileUsers.configure(config)
     broker.restore(parts.recovered)
     const { remoteKeys } = parts.access
     remoteKeys.onRemoved = () =>
@@ -339,7 +344,8 @@ class BrokerNode implements RunningNode {
     const { listeners, admin } = this.#config
     try {
       await this.#parts.cluster?.start()
-      await this.#catchUp()
+      const caughtUp = this.#catchUp()
+      if (this.#parts.role === 'node') await caughtUp
       await this.#clientListeners.open(listeners)
       this.listeners = this.#clientListeners.urls.map((url) => ({ url }))
       if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
@@ -373,12 +379,15 @@ class BrokerNode implements RunningNode {
     })
   }
 
-  /** Clients must not be judged by the users, rules and bans that this node had before its start. */
+  /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */
   async #catchUp(): Promise<void> {
-    const sync = this.#parts.role === 'node' && this.#sync
+    const sync = this.#sync
     if (sync && !(await new Promise<boolean>((resolve) => sync.whenCaughtUp(resolve))))
       this.#host.log.warn({}, 'a node does not send its users, rules and bans; clients are accepted without them')
     this.#stored.configure(this.#config)
+    this.#stored.settle()
+    this.#parts.collections.isCurrent = true
+    this.broker.revocation.start()
   }
 
   #adminOptions(): Omit<AdminOptions, keyof AdminConfig> {
@@ -494,6 +503,7 @@ class BrokerNode implements RunningNode {
       // A failure of another setting must not leave a revoked client connected.
       const disconnect = broker.reviewLogIns(changeLogIns())
       this.#stored.configure(next)
+      this.#fileUsers.configure(next)
       broker.replacePermissions(policySet)
       this.#accessInUse = accessInUse(next, policySet.policies, this.#stored)
       disconnect()
@@ -542,6 +552,8 @@ class BrokerNode implements RunningNode {
     this.broker.settle()
     await this.#parts.replication?.stopStandIns()
     this.#sync?.stop()
+    this.#fileUsers.stop()
+    this.broker.revocation.stop()
     await cluster?.close()
     this.broker.stop()
     await this.#clientListeners.stopThreads()

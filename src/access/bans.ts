@@ -73,7 +73,7 @@ export class BanIndex {
   }
 
   /** @param facts what is known about a client; its `address` is a single one. Bans that need another field do not match */
-  find(facts: BanTarget, wallMs: number): Ban | undefined {
+  find(facts: BanTarget, wallMs: number, counts?: (ban: Ban) => boolean): Ban | undefined {
     let network: Network | undefined
     for (const { example, bits } of this.#shapes.values()) {
       if (banFields.some((field) => example[field] !== undefined && facts[field] === undefined)) continue
@@ -81,7 +81,7 @@ export class BanIndex {
       if (example.address !== undefined && !(network ??= parseNetwork(facts.address!))) continue
       const address = example.address && networkText({ groups: network!.groups, bits })
       const ban = this.byKey.get(banKey({ client: own('client'), user: own('user'), address, tenant: own('tenant') }))
-      if (ban && isActiveBan(ban, wallMs)) return ban
+      if (ban && isActiveBan(ban, wallMs) && counts?.(ban) !== false) return ban
     }
     return undefined
   }

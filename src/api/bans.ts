@@ -77,7 +77,7 @@ export const banContract = contractOf(paths.bans, () => ({
         const field = given.literal ? undefined : fieldWithStar(given)
         if (field !== undefined) context.addIssue({ code: 'custom', path: [field], message: noWildcard })
       }),
-    answer: ban,
+    answer: ban.extend({ note: z.string().describe('What the ban withdraws, and what remains.') }),
   },
   delete: {
     scope: 'operate',

@@ -39,6 +39,7 @@ import type { Client } from '../services/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../services/cluster-port.ts'
 import { ClientBans } from './connect/client-bans.ts'
 import { ConnectHandshake } from './connect/connect.ts'
+import { Revocation } from './connect/revocation.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readStats } from './monitoring/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
@@ -89,6 +90,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly consuming: ConsumerRegistry
   readonly admission: Admission
   readonly bans: ClientBans
+  readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
@@ -147,7 +149,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#subscribing = new SubscribeHandler(parts, consuming)
     const presence = (this.#presence = new Presence(parts, admission))
     presence.configure(options.presence)
-    this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, presence, consuming })
+    const revocation = (this.revocation = new Revocation(parts, { admission, bans, wills, history: this.disconnects }))
+    this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, revocation, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
@@ -177,7 +180,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     return {
       takenOver: (connection, node) => this.parts.events.takenOver(connection, `node ${node}`),
       publishWill: (session, will) => this.#wills.publish(session, will),
-      canRouteWills: () => cluster.ready,
+      canRouteWills: () => cluster.ready && this.parts.collections.isCurrent,
       sessionEnded: (session) => this.#ended(session),
       redeliver: (message, options, filter, from) => this.#router.redeliver(message, options, filter, from),
       deliverRetained: (session, message, delivery) => this.#packetTrace.deliverRetained(session, message, delivery),

@@ -15,6 +15,7 @@ import { Sessions } from '../sessions/sessions.ts'
 import { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
 import { AckGate } from '../services/ack-gate.ts'
+import { Accounts } from '../services/access/accounts.ts'
 import { ClientAudit } from '../services/access/audit.ts'
 import type { Access } from './connect/authentication.ts'
 import { openToAll, SessionPermissions } from '../services/access/authorization.ts'
@@ -124,6 +125,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
+  const collections = options.collections ?? new Collections(store, clock)
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {
     host,
@@ -147,7 +149,8 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     retained,
     topics,
     tenants,
-    collections: options.collections ?? new Collections(store, clock),
+    collections,
+    accounts: new Accounts(collections),
     ledger,
     events,
     activity,

@@ -77,6 +77,11 @@ export class NodeStoredAccess implements StoredAccess {
     }
   }
 
+  /** Applies what has arrived in this turn at once. */
+  settle(): void {
+    this.#apply()
+  }
+
   unused(kind: 'users' | 'rules'): string | undefined {
     const { auth, permissions, listeners, listenerAuth } = this.#config
     if (kind === 'rules')

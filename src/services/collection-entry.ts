@@ -42,7 +42,7 @@ export interface CollectionEntry {
 
 export const noEntry: CollectionEntry = { incarnations: [], ended: [], notes: [] }
 
-type Fields = Readonly<Record<string, unknown>>
+type ValueFields = Readonly<Record<string, unknown>>
 
 /** The entry after its value was set. @param stamp later than all stamps of the entry */
 export function withValue(entry: CollectionEntry, value: object, stamp: string, rules: MergeRules): CollectionEntry {
@@ -109,7 +109,7 @@ function joinIncarnations(a: Incarnation, b: Incarnation, { fields, list }: Merg
   const stamps = fields.map((names, at) => {
     const order = (one: Incarnation): string => `${one.stamps[at] ?? ''} ${textOf(one.value, names)}`
     const [later, earlier] = order(a) > order(b) ? [a, b] : [b, a]
-    for (const name of names) value[name] = (later.value as Fields)[name]
+    for (const name of names) value[name] = (later.value as ValueFields)[name]
     if (list !== undefined && names.includes(list)) {
       const texts = [...new Set([...listOf(later.value, list), ...listOf(earlier.value, list)])].filter(isListed)
       value[list] = texts.length > 0 ? texts : undefined
@@ -122,11 +122,11 @@ function joinIncarnations(a: Incarnation, b: Incarnation, { fields, list }: Merg
 }
 
 function textOf(value: object, names: readonly string[]): string {
-  return JSON.stringify(names.map((name) => (value as Fields)[name]))
+  return JSON.stringify(names.map((name) => (value as ValueFields)[name]))
 }
 
 function listOf(value: object, name: string | undefined): readonly string[] {
-  return (name === undefined ? undefined : ((value as Fields)[name] as string[] | undefined)) ?? []
+  return (name === undefined ? undefined : ((value as ValueFields)[name] as string[] | undefined)) ?? []
 }
 
 function byText<T>(map: ReadonlyMap<string, T>): [string, T][] {

@@ -24,6 +24,7 @@ const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
   'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups' },
   'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
+  'removed-users': {},
 }
 
 /** What copies rows to other nodes. */
@@ -40,6 +41,8 @@ export class Collections {
   readonly all: readonly Collection<object>[]
   /** Undefined: the node has no cluster. */
   copier: CollectionCopier | undefined = undefined
+  /** False: the node has started, and has yet to get the changes that it has missed. */
+  isCurrent = true
   /** Of the last change. */
   lsn: Lsn = 0
   readonly clock: HybridClock
@@ -166,6 +169,12 @@ export class Collection<T extends object> {
   hasEnded(key: string, incarnation: string): boolean {
     const entry = this.#entry(key)
     return isEnded(entry, incarnation) || entry.incarnations.findIndex(({ id }) => id === incarnation) > 0
+  }
+
+  /** Whether the key has had an incarnation that has ended or lost. */
+  wasDeleted(key: string): boolean {
+    const { ended, incarnations } = this.#entry(key)
+    return ended.length > 0 || incarnations.length > 1
   }
 
   /** Called for each later change, also one of another node. */

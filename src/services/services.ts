@@ -12,6 +12,7 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
 import type { AckGate } from './ack-gate.ts'
+import type { Accounts } from './access/accounts.ts'
 import type { ClientAudit } from './access/audit.ts'
 import type { SessionPermissions } from './access/authorization.ts'
 import type { Client } from './client.ts'
@@ -63,6 +64,7 @@ export interface BrokerServices {
   readonly pace: Pace
   readonly gate: AckGate
   // Permissions and limits.
+  readonly accounts: Accounts
   readonly identities: ClientIdentities
   readonly permissions: SessionPermissions
   readonly audit: ClientAudit

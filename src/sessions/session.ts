@@ -36,6 +36,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   will: WillPacket | undefined = undefined
   username: string | undefined = undefined
   authName: string | undefined = undefined
+  account: string | undefined = undefined
   /** Set by `Sessions` while the session is registered there. */
   tenant: Tenant | undefined = undefined
   /** Whose quotas it uses, and its size in `limits.sessionBytes`: 0 unless it is registered in `Sessions`. */
@@ -124,6 +125,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * Restores the state that the store has read. `sent`: how many queued messages may have been sent before the restart.
    */
   restore(recovered: RecoveredSession, sent: number): void {
+    this.account = recovered.account
     this.context.conditions.restore(this)
     // The records that were read may not be durable yet, so PUBREC for a repeated message waits for them.
     for (const packetId of recovered.incoming) this.addIncoming(packetId, this.context.store.written)

@@ -79,6 +79,8 @@ export interface SessionHead {
   readonly username: string | undefined
   /** Name of the listener that the client has used last, if that has its own log-ins and rules. */
   readonly authName?: string | undefined
+  /** Tells its user from an earlier one with the same name. */
+  readonly account?: string | undefined
   readonly will: WillPacket | undefined
   /** Monotonic time at which the session ends, and at which its will is published; Infinity: never, or it is online. */
   readonly endDueMs: number

@@ -9,6 +9,8 @@ import { AdminProblem, malformed } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 
 const maxBans = 100_000
+const note =
+  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
 
 /** Each node has all bans, and its own loops. @param node the name of this one */
 export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
@@ -38,7 +40,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const item = itemOf(ban)
       host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
       await collections.confirmed()
-      return item
+      return { ...item, note }
     },
     delete: async ({ body: { exact, ...target } }) => {
       const [key, wallMs] = [keyOf(target), clock.wall()]

@@ -39,6 +39,8 @@ export class ClientBans {
   readonly stored: Collection<Ban>
   /** Since the start. */
   readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
+  /** Called before a banned client is disconnected. */
+  beforeDisconnect = (_client: Client): void => {}
   readonly #parts: BanParts
   readonly #log: LogThrottle
   /** The latest refused clients by client id, for `why`. */
@@ -80,6 +82,11 @@ export class ClientBans {
     if (this.index.byKey.size > 0 && this.#refuses(client, factsOf(client))) return true
     this.#refusals.delete(client.clientId)
     return false
+  }
+
+  /** The ban that withdraws what a client has left. One for a reconnect loop does not: nobody has asked for a loss. */
+  withdrawing(facts: BanTarget): Ban | undefined {
+    return this.index.find(facts, this.#parts.clock.wall(), (ban) => !ban.automatic)
   }
 
   /** The ban of a client that is not connected: by what is known, or by its last refused CONNECT. */
@@ -194,6 +201,7 @@ export class ClientBans {
     if (!ban) return
     this.counts.disconnected++
     this.#report(client, facts, ban, 'a banned client is disconnected')
+    this.beforeDisconnect(client)
     // 0x8A is not allowed in DISCONNECT.
     client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
   }
@@ -204,6 +212,6 @@ function factsOf(client: Client): BanTarget {
   return { client: clientId, user: username, address: hostOf(client), tenant: topicPrefix?.tenant ?? '' }
 }
 
-function hostOf({ remote }: Client): string {
+export function hostOf({ remote }: Pick<Client, 'remote'>): string {
   return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
 }

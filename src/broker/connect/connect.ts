@@ -16,6 +16,7 @@ import type { Limits } from '../../services/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { Presence } from '../presence/presence.ts'
 import type { ClientBans } from './client-bans.ts'
+import type { Revocation } from './revocation.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -34,11 +35,14 @@ interface HandshakeParts extends Pick<
   | 'permissions'
   | 'audit'
   | 'throttle'
+  | 'accounts'
+  | 'identities'
 > {
   readonly access: Access
   readonly authentication: ClientAuthentication
   readonly bans: ClientBans
   readonly wills: Wills
+  readonly revocation: Revocation
   readonly presence: Presence
   readonly consuming: ConsumerRegistry
 }
@@ -165,6 +169,7 @@ export class ConnectHandshake {
 
   #refuses(client: Client, sessionId: string): boolean {
     if (this.#parts.bans.refuses(client)) return true
+    this.#parts.revocation.review(this.#parts.sessions.get(sessionId))
     const refusal =
       userNameRefusal(client) ?? this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
     if (!refusal) return false
@@ -254,6 +259,7 @@ export class ConnectHandshake {
     const { limits, permissions, throttle, sessions, cluster } = this.#parts
     session.will = packet.will
     session.username = client.username
+    session.account = this.#accountOf(client)
     session.authName = client.listener.authName
     session.rights = permissions.of(client)
     client.session = session
@@ -263,6 +269,11 @@ export class ConnectHandshake {
     sessions.attach(session, client)
     if (!present) cluster.sessionBegan(session)
     return sessions.record(session)
+  }
+
+  #accountOf(client: Client): string | undefined {
+    const { accounts, identities } = this.#parts
+    return client.username === undefined ? undefined : accounts.of(identities.get(client)?.identity)
   }
 
   #reportConnected(client: Client, present: boolean): void {

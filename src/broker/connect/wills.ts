@@ -9,7 +9,7 @@ import type { Client } from '../../services/client.ts'
 import type { PublishSteps } from '../../publish/publish-steps.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
-type WillParts = Pick<BrokerServices, 'now' | 'observer' | 'topics' | 'audit'>
+type WillParts = Pick<BrokerServices, 'now' | 'observer' | 'topics' | 'audit' | 'sessions'>
 
 /** A will is checked when a client leaves it, and again when it is published: the permissions may have changed. */
 export class Wills {
@@ -36,16 +36,30 @@ export class Wills {
   publish(session: Session, will: WillPacket): void {
     const message = this.#messageOf(will, session).keep()
     this.#check(this.#steps.admission.publishers.offline(session), message, (result) => {
-      const refusal = result instanceof MqttError ? result : this.#submit(session, message, result)
-      if (refusal === undefined) return
-      if (session.tenant) session.tenant.refused++
-      this.#steps.refusals.refuseLater(
-        'will',
-        { client: session.clientId, username: session.username },
-        message,
-        refusal,
-      )
+      const refusal =
+        this.#withdrawal(session) ?? (result instanceof MqttError ? result : this.#submit(session, message, result))
+      if (refusal) this.#refuse(session, message, refusal)
     })
+  }
+
+  /** Removes the will of a session if its client is banned. @param remote of its connection */
+  review(session: Session, remote = ''): void {
+    const refusal = session.will && this.#withdrawal(session, remote)
+    if (!refusal) return
+    this.#refuse(session, this.#messageOf(session.will!, session), refusal)
+    session.will = undefined
+    session.willDueMs = Infinity
+    this.#parts.sessions.changed(session)
+    this.#parts.sessions.record(session)
+  }
+
+  #withdrawal({ clientId: client, username, account }: Session, remote = ''): MqttError | undefined {
+    return this.#steps.admission.withdrawal({ client, username, account, remote })
+  }
+
+  #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {
+    if (tenant) tenant.refused++
+    this.#steps.refusals.refuseLater('will', { client, username }, message, why)
   }
 
   #check(publisher: MessagePublisher, message: Message, then: (result: Address | MqttError) => void): void {

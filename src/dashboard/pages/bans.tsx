@@ -18,6 +18,9 @@ function targetText({ client, user, address, tenant }: BanTarget): string {
     .join(', ')
 }
 
+const banEffects =
+  'Their wills, delayed messages and open transactions are withdrawn. Their sessions and retained messages remain.'
+
 const durations = new Map([
   ['1 hour', 3600],
   ['5 minutes', 300],
@@ -48,7 +51,7 @@ export function Bans(): VNode {
   const add = (
     <Action
       label="Add ban"
-      question="Clients that match all filled fields are disconnected and refused on all nodes."
+      question={`Clients that match all filled fields are disconnected and refused on all nodes. ${banEffects}`}
       primary
       danger
       run={({ client, user, address, tenant, ...terms }) => ban({ client, user, address, tenant }, terms)}
@@ -84,7 +87,7 @@ export function BanClient({ client, user, address, tenant }: BanTarget): VNode {
   return (
     <Action
       label="Ban"
-      question="Matching clients are disconnected and refused on all nodes. Their sessions are kept."
+      question={`Matching clients are disconnected and refused on all nodes. ${banEffects}`}
       danger
       run={(values) => ban({ ...targets[Number(values.target)]!, literal: true }, values)}
     >

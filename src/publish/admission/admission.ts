@@ -1,4 +1,5 @@
 import { HookTimeoutError } from '../../access/hooks.ts'
+import type { Steps } from '../../access/steps.ts'
 import { addressOfTopic } from '../../destinations/address.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import { isAboutEvents } from '../../mqtt/event-topic.ts'
@@ -10,7 +11,7 @@ import { withoutUserProperties } from '../../mqtt/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
 import { withTopic, type DelayedMessages } from '../delayed/delayed.ts'
 import type { RepeatedBy } from '../../services/cluster-port.ts'
-import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import type { LeftBy, StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
 import { type Durability, whyFull } from '../../store/port.ts'
 import type { PublishRefusals } from '../publish-refusals.ts'
 import { type Address, invalidTopic, isForDestination, reservedTopic, storedAddress } from './address.ts'
@@ -20,7 +21,7 @@ import { type MessagePublisher, Publishers, type PublisherParts } from './publis
 import type { BrokerServices } from '../../services/services.ts'
 
 export interface AdmissionParts
-  extends PublisherParts, Pick<BrokerServices, 'store' | 'cluster' | 'hooks' | 'tree' | 'topics'> {
+  extends PublisherParts, Pick<BrokerServices, 'store' | 'cluster' | 'hooks' | 'tree' | 'topics' | 'collections'> {
   readonly delayed: DelayedMessages
   readonly fullQueues: FullQueues
 }
@@ -54,6 +55,10 @@ export class Admission {
   readonly publishers: Publishers
   /** Whether the cluster has a queue or stream with this address, or will have it. */
   hasDestination: (address: string) => boolean = () => false
+  /** Why nothing is published for a client any more: its user was deleted, or it is banned. */
+  withdrawal: (by: LeftBy) => MqttError | undefined = () => undefined
+  /** Each removes the stored messages of one kind for which there is a `withdrawal`. */
+  readonly sweeps: (() => Steps<void>)[] = []
   /** Presence is on, so only the broker publishes to `$events/…`. */
   reservesEvents = false
   readonly #parts: AdmissionParts
@@ -125,10 +130,12 @@ export class Admission {
     message: Message,
     then: (verdict: PublishVerdict) => void,
   ): void {
+    if (!this.#parts.collections.isCurrent) return then('unknown')
     const address = storedAddress(origin === 'delayed' ? '$delayed' : '$tx', message.topic)
     // The payload is in a buffer of the store, and a hook may answer later.
     if (this.#parts.hooks.authorizePublish) message.keep()
-    this.authorize(origin, this.publishers.stored(stored), address, message, (denied) => {
+    this.authorize(origin, this.publishers.stored(stored), address, message, (answer) => {
+      const denied = this.withdrawal(stored) ?? answer
       if (denied instanceof HookTimeoutError) return then('unknown')
       if (denied) this.#refusals.refuseLater(origin, stored, message, denied)
       then(denied ? 'refused' : 'allowed')

@@ -53,17 +53,25 @@ export class Publishers {
     const { remote, version, username } = client
     const session = client.session!
     const holder = this.#parts.identities.holderOf(client)
-    const { clientId, authName } = session
-    return { client: clientId, username, remote, version, authName, ...this.#identityOf(session, holder, topic) }
+    const { clientId, authName, account } = session
+    return {
+      client: clientId,
+      username,
+      account,
+      remote,
+      version,
+      authName,
+      ...this.#identityOf(session, holder, topic),
+    }
   }
 
   /** As `remember`, for the will of a session. */
   rememberOffline(session: Session, topic: Topic): StoredPublisher {
-    const { clientId: client, username, rights, authName } = session
+    const { clientId: client, username, rights, authName, account } = session
     const isVerified = username !== undefined && this.#parts.sessions.quotas.verifiesUsers()
     const groups = rights instanceof ClientPermissions ? rights.basis.subject.groups : []
     const holder = isVerified ? { user: username, groups } : undefined
-    return { client, username, remote: '', version: 5, authName, ...this.#identityOf(session, holder, topic) }
+    return { client, username, account, remote: '', version: 5, authName, ...this.#identityOf(session, holder, topic) }
   }
 
   #identityOf(

@@ -9,6 +9,7 @@ const messagesPerTurn = 100
 const maxRetrySeconds = 30
 /** How soon a step of the wall clock is noticed. */
 const wallCheckMs = 500
+const readyCheckMs = 100
 
 /** A delayed message as subscribers get it. */
 export interface DueMessage {
@@ -18,6 +19,8 @@ export interface DueMessage {
 
 /** Takes the messages that are due. */
 export interface DueTarget {
+  /** False: the node has started, and does not know the current permissions yet. */
+  isReady(): boolean
   authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void
   /** False: a recipient has no room for it now. */
   publish(due: DueMessage): boolean
@@ -79,7 +82,9 @@ export class DelayedSchedule implements Timed {
   }
 
   due(): void {
-    if (!this.#isRunning) this.#run()
+    const { wheel, clock, target } = this.#context
+    if (!target().isReady()) wheel.schedule(this, clock.now() + readyCheckMs)
+    else if (!this.#isRunning) this.#run()
   }
 
   get #nowSeconds(): number {

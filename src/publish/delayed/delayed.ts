@@ -1,3 +1,4 @@
+import { itemsPerStep, type Steps } from '../../access/steps.ts'
 import type { Clock } from '../../host.ts'
 import { Message } from '../../mqtt/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
@@ -133,6 +134,16 @@ export class DelayedMessages extends StoredMessages {
     super.remove(seq)
     this.#notes.delete(seq)
     return true
+  }
+
+  /** Removes those messages of clients that `isWithdrawn` selects. May wait for the disk. */
+  *removeWhere(isWithdrawn: (publisher: StoredPublisher, message: () => Message) => boolean): Steps<void> {
+    for (let seq = this.head, end = this.next; seq < end; seq++) {
+      if (seq % itemsPerStep === 0) yield
+      const copy = this.copyOf(seq, true)
+      const publisher = parsePublisher(copy?.note)
+      if (publisher && isWithdrawn(publisher, () => this.#published(copy!.message, publisher))) this.remove(seq)
+    }
   }
 
   /** All delayed messages, with the seconds in which they are due (Unix time). */

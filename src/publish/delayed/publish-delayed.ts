@@ -13,6 +13,7 @@ import type { DelayedMessages } from './delayed.ts'
 export interface PublishDelayedParts {
   readonly delayed: DelayedMessages
   readonly durabilityPolicy: DurabilityPolicy
+  readonly collections: { readonly isCurrent: boolean }
 }
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC`, and publishes their messages when they are due. */
@@ -25,7 +26,15 @@ export class PublishDelayed {
     this.#parts = parts
     this.#steps = steps
     this.#once = once
+    steps.admission.sweeps.push(() =>
+      parts.delayed.removeWhere((publisher, message) => {
+        const why = steps.admission.withdrawal(publisher)
+        if (why) steps.refusals.refuseLater('delayed', publisher, message(), why)
+        return why !== undefined
+      }),
+    )
     parts.delayed.target = {
+      isReady: () => parts.collections.isCurrent,
       authorize: (publisher, message, then) => steps.admission.authorizeStored('delayed', publisher, message, then),
       publish: (due) => this.#publishDue(due),
     }

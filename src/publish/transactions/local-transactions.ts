@@ -1,3 +1,4 @@
+import type { Steps } from '../../access/steps.ts'
 import { Message } from '../../mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
@@ -188,6 +189,21 @@ export class LocalTransactions {
     this.bytesQuota.release(current.scope, transaction.countedBytes)
     transaction.delete()
     this.#states.delete(key)
+  }
+
+  /**
+   * Ends the open transactions that `ending` selects by their first message. A commit checks all messages.
+   * @param ending `remove` leaves no outcome, so that the id is free for a new user with the same name
+   */
+  *endWhere(ending: (publisher: StoredPublisher, half: Message) => 'abort' | 'remove' | undefined): Steps<void> {
+    for (const transaction of this.byKey.values()) {
+      const copy = this.#isOpen(transaction) ? transaction.copyOf(transaction.head, true) : undefined
+      const publisher = parsePublisher(copy?.note)
+      const how = publisher && ending(publisher, copy!.message)
+      if (how === 'abort') this.#abort(transaction)
+      else if (how === 'remove') this.#context.store.atomically(() => (this.remove(transaction), 0))
+      yield
+    }
   }
 
   #adoptOutcome(outcome: RecentKey): void {

@@ -18,7 +18,7 @@ import { MovableKind } from '../transfer/movable.ts'
 import type { StateTransfer } from '../transfer/state-transfer.ts'
 import type { BrokerServices } from '../../services/services.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
-import { parsePublisher } from '../../services/stored/stored-publisher.ts'
+import { parsePublisher, userDeleted } from '../../services/stored/stored-publisher.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
@@ -115,6 +115,13 @@ export class PublishTransactional {
       sendCheck: (message) => void steps.admission.submit('tx-check', message),
       isMoving: (key) => transfer.isMoving(key),
     })
+    steps.admission.sweeps.push(() =>
+      this.#local.endWhere((publisher, half) => {
+        const why = steps.admission.withdrawal(publisher)
+        if (why) steps.refusals.refuseLater('commit', publisher, half, why)
+        return why && (why === userDeleted ? 'remove' : 'abort')
+      }),
+    )
     transfer.register(MovableKind.transactions, new MovableTransactions(parts, this.#local))
     transfer.register(MovableKind.outcomes, this.#local.movableOutcomes)
     this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })

@@ -1,3 +1,4 @@
+import { MqttError, Reason } from '../../mqtt/reason.ts'
 import { tenantOf } from '../../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../../store/quotas.ts'
 
@@ -6,6 +7,8 @@ export interface StoredPublisher {
   /** The session key. */
   readonly client: string
   readonly username: string | undefined
+  /** See `Accounts`. */
+  readonly account?: string | undefined
   readonly remote: string
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
@@ -17,6 +20,11 @@ export interface StoredPublisher {
   /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */
   readonly granted?: number | undefined
 }
+
+/** Who has left a will or a stored message. */
+export type LeftBy = Pick<StoredPublisher, 'client' | 'username' | 'account' | 'remote'>
+
+export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted')
 
 /** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'

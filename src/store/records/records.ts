@@ -49,6 +49,8 @@ export interface HeadRecord {
   username: string | undefined
   /** From format 6 on. */
   authName?: string | undefined
+  /** From format 7 on. */
+  account?: string | undefined
   will: WillPacket | undefined
   /** Infinity: never, or the session is online. */
   endDueStoreMs: number
@@ -57,17 +59,17 @@ export interface HeadRecord {
   sentTo: number | undefined
 }
 
-const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16 } as const
+const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32 } as const
 const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16 } as const
 
 export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: number): void {
-  const { username, will, authName } = head
+  const { username, will, authName, account } = head
   // While a session is online, sent messages are not recorded.
   const sentTo = head.online ? undefined : head.sentTo
   const state = (head.online ? Has.online : 0) | (sentTo === undefined ? 0 : Has.sentTo)
   writer.varint(head.number)
   const names = (username === undefined ? 0 : Has.username) | (authName === undefined ? 0 : Has.authName)
-  writer.u8(names | (will ? Has.will : 0) | state)
+  writer.u8(names | (account === undefined ? 0 : Has.account) | (will ? Has.will : 0) | state)
   writer.text(head.clientId)
   writer.varint(head.epoch)
   writer.f64(head.expirySeconds)
@@ -77,6 +79,7 @@ export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: num
   if (will) writeWill(writer, will)
   if (sentTo !== undefined) writer.varint(sentTo)
   if (authName !== undefined) writer.text(authName)
+  if (account !== undefined) writer.text(account)
 }
 
 /** @throws CorruptRecordError */
@@ -95,6 +98,7 @@ export function readHead(reader: RecordReader): HeadRecord {
     online: (has & Has.online) !== 0,
     sentTo: has & Has.sentTo ? reader.varint() : undefined,
     authName: has & Has.authName ? reader.text() : undefined,
+    account: has & Has.account ? reader.text() : undefined,
   }
 }
 

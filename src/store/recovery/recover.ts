@@ -109,6 +109,7 @@ function sessionOf(restored: SessionBuilder, stoppedMs: number, offsetMs: number
     expirySeconds,
     username,
     authName: head.authName,
+    account: head.account,
     will,
     endDueMs: online ? stoppedMs + expirySeconds * 1000 : head.endDueStoreMs - offsetMs,
     willDueMs: online

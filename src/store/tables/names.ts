@@ -71,6 +71,8 @@ export const tableNumbers = {
   'stored-users': 80,
   'stored-rules': 81,
   bans: 85,
+  /** Names that were removed from a file of users. */
+  'removed-users': 120,
   /** Checksums of the QoS 2 messages whose packet ids the sessions of a cluster hold. */
   'held-packet-ids': 105,
   /** Sessions that have ended while another node still has them. */
@@ -78,7 +80,7 @@ export const tableNumbers = {
 } as const
 
 /** Each is a `LargeTable`. Their positions in this list are on the wire. */
-export const largeTables = ['stored-users', 'stored-rules', 'bans'] as const
+export const largeTables = ['stored-users', 'stored-rules', 'bans', 'removed-users'] as const
 
 export type TableName = keyof typeof tableNumbers
 

@@ -1,0 +1,129 @@
+import { banTargetText } from '../../access/bans.ts'
+import { inSlices, itemsPerStep, type Steps } from '../../access/steps.ts'
+import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { Admission } from '../../publish/admission/admission.ts'
+import { checkClient } from '../../services/client.ts'
+import type { BrokerServices } from '../../services/services.ts'
+import { type LeftBy, userDeleted } from '../../services/stored/stored-publisher.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { DisconnectHistory } from '../monitoring/disconnects.ts'
+import { type ClientBans, hostOf } from './client-bans.ts'
+import type { Wills } from './wills.ts'
+
+type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections'>
+
+interface RevocationSteps {
+  readonly admission: Admission
+  readonly bans: ClientBans
+  readonly wills: Wills
+  readonly history: DisconnectHistory
+}
+
+/**
+ * Withdraws what deleted users and banned clients have left on this node.
+ *
+ *   deletion or ban, on any node; a start ─▶ sweep: sessions and wills ─▶ transactions ─▶ delayed messages
+ *
+ * A sweep takes time, so each of these is also checked when it is used.
+ */
+export class Revocation {
+  readonly #parts: RevocationParts
+  readonly #steps: RevocationSteps
+  #isDue = false
+  #isSweeping = false
+  #isStopped = false
+  /** The first sweep finds the users who were removed from a file while this node was stopped. */
+  #isFirst = false
+
+  constructor(parts: RevocationParts, steps: RevocationSteps) {
+    this.#parts = parts
+    this.#steps = steps
+    steps.admission.withdrawal = (by) => this.#withdrawal(by)
+    steps.bans.beforeDisconnect = ({ session, remote }) => steps.wills.review(session!, remote)
+    parts.accounts.onEnd(() => this.#sweepSoon())
+    steps.bans.stored.onChange((_key, ban) => ban && !ban.automatic && this.#sweepSoon())
+  }
+
+  /** Call it when the node has the users and bans of the other nodes. */
+  start(): void {
+    if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.index.byKey.size === 0) return
+    this.#isFirst = true
+    this.#sweepSoon()
+  }
+
+  #sweepSoon(): void {
+    this.#isDue = true
+    if (this.#isSweeping || !this.#parts.collections.isCurrent) return
+    this.#isSweeping = true
+    this.#parts.clock.endOfTurn(() => void inSlices(this.#sweep(), this.#parts.clock))
+  }
+
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  *#sweep(): Steps<void> {
+    while (this.#isDue) {
+      this.#isDue = false
+      for (const steps of [this.#sweepSessions(), ...this.#steps.admission.sweeps.map((sweep) => sweep())])
+        while (!this.#isStopped && !this.#step(steps)) yield
+    }
+    this.#isSweeping = this.#isFirst = false
+  }
+
+  /** @returns whether the steps have ended */
+  #step(steps: Steps<void>): boolean {
+    try {
+      return steps.next().done === true
+    } catch (err) {
+      this.#parts.host.log.error({ err }, 'not all that a revoked client has left was removed; it is not published')
+      return true
+    }
+  }
+
+  *#sweepSessions(): Steps<void> {
+    const { sessions, host } = this.#parts
+    let [steps, ended] = [0, 0]
+    for (const session of sessions.values()) {
+      if (this.#hasEnded(session)) {
+        this.#end(session)
+        ended++
+      } else if (session.will && !session.connection) this.#steps.wills.review(session)
+      if (++steps % itemsPerStep === 0) yield
+    }
+    if (ended > 0) host.log.info({ sessions: ended }, 'sessions of deleted users were ended')
+  }
+
+  /** Ends a session if its user was deleted. */
+  review(session: Session | undefined): void {
+    if (session && this.#parts.accounts.hasEnded(session.username, session.account)) this.#end(session)
+  }
+
+  #end(session: Session): void {
+    const { sessions } = this.#parts
+    const client = session.connection
+    if (client) checkClient(client, () => client.close(Reason.notAuthorized, 'log in again'))
+    // One that is not persistent has ended with its connection.
+    if (sessions.get(session.clientId) === session) sessions.end(session)
+  }
+
+  #hasEnded({ username, account }: Pick<LeftBy, 'username' | 'account'>): boolean {
+    const { accounts } = this.#parts
+    if (accounts.hasEnded(username, account)) return true
+    if (!this.#isFirst || !accounts.isMissing(username, account)) return false
+    accounts.remove(username)
+    return true
+  }
+
+  #withdrawal(by: LeftBy): MqttError | undefined {
+    if (this.#hasEnded(by) || this.#parts.accounts.isMissing(by.username, by.account)) return userDeleted
+    const { bans, history } = this.#steps
+    if (bans.index.byKey.size === 0) return undefined
+    // A session does not keep the address of its client.
+    const address = hostOf(by.remote ? by : (history.of(by.client)[0] ?? by))
+    const facts = { client: clientIdOf(by.client), user: by.username ?? '', tenant: tenantOf(by.client) ?? '', address }
+    const ban = bans.withdrawing(facts)
+    return ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`)
+  }
+}

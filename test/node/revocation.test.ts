@@ -1,0 +1,212 @@
+import type { IConnectPacket } from 'mqtt-packet'
+import { beforeEach, expect, test } from 'vitest'
+import { adminMethods } from '../../src/admin/methods.ts'
+import type { RunningNode } from '../../src/node.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
+
+let files: AuthFiles
+beforeEach(() => void (files = new AuthFiles()))
+
+const config = `listeners: [{ url: 'tcp://127.0.0.1:0' }]
+auth: { mosquitto: { password_file: passwd } }
+streams: { log: { filter: 'log/#' } }`
+const kept = { clientId: 'panel', clean: false, properties: { sessionExpiryInterval: 3600 } }
+const will = { topic: 'door/will', payload: Buffer.from('open'), properties: { willDelayInterval: 600 } }
+const lamp: Partial<IConnectPacket> = { ...as('lamp', 'x'), ...kept }
+const storedLamp = { password: passwordLine('', 'x').slice(1, -1) }
+
+type Site = Awaited<ReturnType<typeof nodeOf>>
+
+function writeUsers(...names: string[]): void {
+  files.write('passwd', ['ann', ...names].map((name) => passwordLine(name, 'x')).join(''))
+}
+
+function inject({ broker }: RunningNode, topic: string): void {
+  broker.inject({ topic, payload: Buffer.from(topic), qos: 1, retain: false })
+}
+
+/** Connects `lamp` with a will and subscriptions, a delayed message and an open transaction. */
+async function leaveThings({ connect }: Site, packet: Partial<IConnectPacket> = {}) {
+  const client = await connect(0, { ...lamp, will, ...packet })
+  for (const filter of ['inbox', '$stream/log']) await client.subscribe(filter, 1)
+  for (const topic of ['$delayed/600/door/delayed', '$tx/1/door/half'])
+    expect(await mayPublish(client, topic)).toBe(true)
+  return client
+}
+
+async function watch({ connect }: Site) {
+  const watcher = await connect(0, as('ann', 'x'))
+  await watcher.subscribe('door/#')
+  return watcher
+}
+
+function leftOn({ broker }: RunningNode) {
+  const { sessions, delayed } = broker.parts
+  const transactions = sessions.quotas.all.find(({ key }) => key === 'limits.transactions')!.used
+  const session = sessions.get('panel')
+  return { session: session !== undefined, will: session?.will !== undefined, delayed: delayed.size, transactions }
+}
+
+const everything = { session: true, will: true, delayed: 1, transactions: 1 }
+const nothing = { session: false, will: false, delayed: 0, transactions: 0 }
+
+async function restarted({ node }: Site, whileStopped = (): void => {}): Promise<Site> {
+  await node.close()
+  whileStopped()
+  return nodeOf(files, config)
+}
+
+const replacements: [string, 'store' | 'file', (site: Site) => Promise<Site>][] = [
+  [
+    'in one change',
+    'store',
+    async (site) => {
+      await site.node.stored.change({
+        users: [
+          ['lamp', undefined],
+          ['lamp', storedLamp],
+        ],
+      })
+      return site
+    },
+  ],
+  [
+    'before a crash has left no time for more',
+    'store',
+    async (site) => {
+      site.node.broker.revocation.stop()
+      await site.node.stored.change({
+        users: [
+          ['lamp', undefined],
+          ['lamp', storedLamp],
+        ],
+      })
+      return restarted(site)
+    },
+  ],
+  [
+    'by two reloads',
+    'file',
+    async (site) => {
+      writeUsers()
+      await site.reload()
+      writeUsers('lamp')
+      await site.reload()
+      return site
+    },
+  ],
+  [
+    'after a start without it',
+    'file',
+    async (first) => {
+      const site = await restarted(first, writeUsers)
+      await expect.poll(() => leftOn(site.node)).toEqual(nothing)
+      return restarted(site, () => writeUsers('lamp'))
+    },
+  ],
+]
+
+async function startWith(kind: 'store' | 'file'): Promise<Site> {
+  writeUsers(...(kind === 'file' ? ['lamp'] : []))
+  const site = await nodeOf(files, config)
+  if (kind === 'store') await site.node.stored.change({ users: [['lamp', storedLamp]] })
+  return site
+}
+
+test.each(replacements)('a user who replaces another %s inherits nothing', async (_how, kind, replace) => {
+  const first = await startWith(kind)
+  await (await leaveThings(first)).drop()
+  await expect.poll(() => first.node.clients).toBe(0)
+  for (const topic of ['inbox', 'log/old']) inject(first.node, topic)
+  const site = await replace(first)
+  const watcher = await watch(site)
+  await expect.poll(() => leftOn(site.node)).toEqual(nothing)
+  const client = await site.connect(0, lamp)
+  await client.subscribe('$stream/log', 1)
+  inject(site.node, 'inbox')
+  await client.expectQuiet()
+  for (const topic of ['$tx/1/door/own', '$delayed/600/door/own']) expect(await mayPublish(client, topic)).toBe(true)
+  await client.publish('$tx/1/$commit', '', { qos: 1, messageId: 2 }).expect('puback')
+  expect(await watcher.expect('publish')).toMatchObject({ topic: 'door/own' })
+  await watcher.expectQuiet()
+  const again = await restarted(site)
+  await again.connect(0, as('ann', 'x'))
+  expect(leftOn(again.node)).toEqual({ ...nothing, session: true, delayed: 1 })
+})
+
+test.each(['store', 'file'] as const)(
+  'a deletion from the %s withdraws the will of a connected client',
+  async (kind) => {
+    const site = await startWith(kind)
+    const watcher = await watch(site)
+    const client = await leaveThings(site, { will: { ...will, properties: {} } })
+    writeUsers()
+    await (kind === 'file' ? site.reload() : site.node.stored.change({ users: [['lamp', undefined]] }))
+    await client.expectDisconnect(0x87)
+    await expect.poll(() => leftOn(site.node)).toEqual(nothing)
+    await watcher.expectQuiet()
+  },
+)
+
+test('each use is checked, also before a sweep has reached it', async () => {
+  const site = await startWith('store')
+  const watcher = await watch(site)
+  await leaveThings(site)
+  site.node.broker.revocation.stop()
+  await site.node.stored.change({
+    users: [
+      ['lamp', undefined],
+      ['lamp', storedLamp],
+    ],
+  })
+  const client = await site.connect(0, lamp)
+  expect(site.node.broker.sessions.get('panel')!.subscriptions.size).toBe(0)
+  expect(await client.publish('$tx/1/$commit', '', { qos: 1, messageId: 2 }).expect('puback')).toMatchObject({
+    reasonCode: 0x87,
+  })
+  await watcher.expectQuiet()
+})
+
+test.each(['store', 'file'] as const)('a user of the %s keeps everything with a new password', async (kind) => {
+  const first = await startWith(kind)
+  await leaveThings(first)
+  if (kind === 'file') files.write('passwd', passwordLine('ann', 'x') + passwordLine('lamp', 'y'))
+  else await first.node.stored.change({ users: [['lamp', { password: passwordLine('', 'y').slice(1, -1) }]] })
+  await first.reload()
+  const site = await restarted(first)
+  await watch(site)
+  expect(leftOn(site.node)).toEqual(everything)
+})
+
+test.each([
+  [{ user: 'lamp' }, true],
+  [{ client: 'panel' }, false],
+  [{ address: '127.0.0.0/8', user: 'lamp' }, true],
+  [{ address: '127.0.0.0/8', user: 'lamp' }, false],
+])('the ban of %j withdraws all but the session, and says so (connected: %s)', async (target, isConnected) => {
+  const site = await startWith('file')
+  const watcher = await watch(site)
+  const client = await leaveThings(site, isConnected ? { will: { ...will, properties: {} } } : {})
+  if (!isConnected) await client.drop()
+  await expect.poll(() => site.node.clients).toBe(isConnected ? 2 : 1)
+  expect(await mayPublish(watcher, '$delayed/600/other')).toBe(true)
+  const { bans } = adminMethods(() => site.node.api)
+  expect(await bans.add(target)).toMatchObject({ note: expect.stringMatching(/sessions.* remain/) as string })
+  await expect.poll(() => leftOn(site.node)).toEqual({ ...nothing, session: true, delayed: 1 })
+  await bans.delete(target)
+  const again = await site.connect(0, lamp)
+  expect(await mayPublish(again, '$tx/1/door/rest')).toBe(false)
+  await watcher.expectQuiet()
+})
+
+test('a ban for a reconnect loop withdraws nothing', async () => {
+  const site = await startWith('file')
+  const client = await leaveThings(site)
+  const { bans, revocation } = site.node.broker
+  bans.stored.set('["panel",null,null,null]', { client: 'panel', reason: '', createdMs: 0, automatic: true })
+  await client.expectDisconnect(0x98)
+  revocation.start()
+  await watch(site)
+  expect(leftOn(site.node)).toEqual(everything)
+})
