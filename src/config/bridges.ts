@@ -58,7 +58,10 @@ const bridgeShape = {
   qos: qos.default(1).describe('Highest QoS on the connection. With 1 or 2, messages of QoS 0 are sent with QoS 1.'),
   localPrefix: mqttText.default('').describe('Text before each filter and topic on this broker.'),
   remotePrefix: mqttText.default('').describe('Text before each filter and topic on the remote broker.'),
-  clientId: mqttText.min(1, 'must not be empty').optional().describe('Default: `godwit-NAME-` and a stored random id.'),
+  clientId: mqttText
+    .min(1, 'must not be empty')
+    .optional()
+    .describe('Default: `godwit-NAME-` and an id of this broker or cluster.'),
   username: mqttText.optional().describe('User name for the remote broker.'),
   password: mqttText.optional().describe('Password for the remote broker. `passwordFile` keeps it out of this file.'),
   passwordFile: fileName.optional().describe('File with the password for the remote broker.'),

@@ -2,6 +2,7 @@ import type { Broker } from '../broker/broker.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
+import { ownerText } from '../store/quotas.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { OutputBuffers } from './buffers.ts'
 import type { HostedOutput, OutputStats } from './control.ts'
@@ -106,10 +107,11 @@ export class LocalOutput implements HostedOutput {
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
     const state = this.#state()
     const problem = failure?.summary ?? failure?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
+    const warning = [shareWarning(this.buffer.fullOwners), target?.sink.warning].filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
       ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },
-      ...{ problem, fullProblem: failure?.why, warning: target?.sink.warning, failingMs },
+      ...{ problem, fullProblem: failure?.why, warning, failingMs },
       ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,
     }
@@ -134,6 +136,12 @@ export class LocalOutput implements HostedOutput {
     const { buffer } = this
     return { sink: createSink({ host: this.#host, broker: this.#broker, buffer }), when, batch }
   }
+}
+
+function shareWarning([first, ...others]: readonly string[]): string | undefined {
+  if (first === undefined) return undefined
+  const more = others.length === 0 ? '' : ` and of ${others.length} more`
+  return `the share of ${ownerText(first)}${more} in its buffer is used up, so their messages are refused`
 }
 
 /** Its log lines have the name of the output. */

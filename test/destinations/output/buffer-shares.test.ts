@@ -1,6 +1,9 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
+import type { Broker } from '../../../src/broker/broker.ts'
 import type { BufferDefinition } from '../../../src/outputs/definition.ts'
+import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Sink } from '../../../src/outputs/sink.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../../sim/outputs.ts'
 import { acknowledged } from '../../store/golden/make-state.ts'
@@ -132,4 +135,27 @@ test.each([false, true])('drop-oldest removes the messages of the user that has 
   const ann = Array.from({ length: 10 }, (_, n) => `ann ${n % 2}`)
   expect(table.texts).toEqual([...ann, ...Array.from({ length: 90 }, (_, n) => `eve ${40 + n}`)])
   cluster.audit()
+})
+
+test('the output names the user whose share is used up, and the reason of a refusal does too', () => {
+  const sink = { window: 1, open() {}, close() {} } as unknown as Sink
+  const buffer = bufferDefinition('out', { maxBytes: 10_000, filters: ['$tenant/north/t/#'] })
+  let outputs!: Outputs
+  const withBroker = (broker: Broker): void => {
+    outputs = new Outputs(broker)
+    outputs.configure([
+      { ...buffer, kind: '', to: '', when: undefined, batch: 1, fingerprint: '', createSink: () => sink },
+    ])
+  }
+  const cluster = new TestCluster(['a'], { logIns: true, withBroker })
+  cluster.run(1000)
+  const eve = cluster.client('a', 'eve', { username: 'eve@north' })
+  const reasons = new Set<string | undefined>()
+  eve.onPacket = (packet) => void (packet.cmd === 'puback' && reasons.add(packet.properties?.reasonString))
+  cluster.publish(eve, 't/a', Array<string>(12).fill(text('')))
+  expect(outputs.hosted.get('out')!.stats()).toMatchObject({
+    ...{ lagMessages: 9, isFull: false },
+    warning: expect.stringContaining('the share of user "eve@north"') as unknown,
+  })
+  expect([...reasons].at(-1)).toContain('the share of user "eve@north" in $output/out is full')
 })
