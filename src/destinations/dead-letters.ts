@@ -156,7 +156,7 @@ export class DeadLetters extends StoredMessages {
     this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
-    if ('isRecording' in this.context.store && this.context.store.isRecording) this.#unrecorded.push([letter, owner])
+    if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner])
     else this.#keep([letter, owner])
     if (this.#unpublished.push(letter) === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
     // A queue on disk can be larger than the memory. Further letters would only replace these.

@@ -207,6 +207,8 @@ export interface Store {
   readonly full: boolean
   /** Free space of the disk above the reserve, at the last update. Undefined: there is no disk. */
   readonly spareBytes?: number
+  /** The record of a message has begun, and is not complete: see `recipient`. */
+  readonly isRecording?: boolean
   /** The last write failed because the disk is full. It is repeated until there is space. */
   readonly stalled: boolean
   /** Too many records wait to be written. Slow down the publishers. */

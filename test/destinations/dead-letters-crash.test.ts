@@ -27,7 +27,7 @@ describe('after a crash at any moment, an acknowledged message is in its queue o
     ['the oldest is dropped', 'drop-oldest', ['other'], false],
     ['the session ends', 'drop-newest', [], true],
   ] as const)
-    test(name, () => {
+    test(name, { tags: others.length > 0 ? ['slow'] : [] }, () => {
       for (let steps = 0; steps < 8; steps++) {
         const { cluster, publisher } = setUp(overflow, others)
         const id = endsSession ? 0 : publisher.publish('t', 'second', 1)

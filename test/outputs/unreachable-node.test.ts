@@ -35,7 +35,7 @@ describe('QoS 0 messages for an output wait, in order and once', () => {
       ],
     }
   for (const [name, [begin, end]] of Object.entries(outages))
-    test(name, () => {
+    test(name, { tags: name === 'in a partition' ? [] : ['slow'] }, () => {
       const { cluster, table, send } = setUp()
       send(numbers(3))
       begin(cluster)

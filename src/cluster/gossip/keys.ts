@@ -3,7 +3,7 @@
 //   key                 value
 //   n                   state of the node: 1 serving, 2 draining
 //   a<host:port>        1: clients of the node connect at this address
-//   f<filter>           subscriptions, as bits: 1 any session, 2 a persistent session
+//   f<filter>           subscriptions, as bits: 1 any session, 2 a persistent session, 4 an output or stream, 8 only those
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
 //   p<group>/<filter>   the same, of members with a persistent session
 //   c<hash>             the node has the session of the client id with this hash: 2 × epoch, plus 1 if it is persistent
