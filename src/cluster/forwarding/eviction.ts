@@ -6,17 +6,31 @@ import type { NodeQueue } from './node-queue.ts'
 import type { QueueLoss, StreamDeliveryOptions } from './stream.ts'
 
 /**
- * Moves the messages for the configured queues and streams of a removed node to the backlog, because those will exist again. May wait
- * for the disk.
+ * Saves what can be saved of the messages for a removed node. Those for its configured queues and streams go to the backlog, because
+ * these will exist again, and those for a shared subscription to another member. May wait for the disk.
+ * @param reroute undefined: the node has no shared subscriptions. False: there is no other member
  * @returns the other messages, which are dropped already or with the queue
  */
-export function keepForDestinations(queue: NodeQueue, backlog: DestinationBacklog, store: Store): QueueLoss {
+export function keepForOthers(
+  queue: NodeQueue,
+  backlog: DestinationBacklog,
+  store: Store,
+  reroute: ((message: Message, durabilityCode: number, group: string) => boolean) | undefined,
+): QueueLoss {
   const destinations = backlog.configuredOn(queue.node)
-  if (destinations.length === 0) return { messages: queue.pending, bytes: queue.bytes }
-  const keep = (message: Message, { plain, groups }: StreamDeliveryOptions): Lsn | undefined => {
+  if (destinations.length === 0 && reroute === undefined) return { messages: queue.pending, bytes: queue.bytes }
+  const keep = (message: Message, options: StreamDeliveryOptions, wasSent: boolean): Lsn | undefined => {
+    const { plain, groups, durabilityCode } = options
     const matching = plain ? destinations.filter((destination) => destination.takes(message.topic)) : []
     const keys = [...matching.map(({ key }) => key), ...groups.filter(isDestinationKey)]
-    return keys.map((key) => backlog.keep(key, message)).at(-1)
+    const lsns = keys.map((key) => backlog.keep(key, message))
+    // The node may have delivered it, so no other member may get it [MQTT-4.8.2-5].
+    for (const group of wasSent && message.qos === 2 ? [] : groups) {
+      const before = store.next
+      if (!isDestinationKey(group) && reroute?.(message, durabilityCode, group))
+        lsns.push(store.next > before ? before : 0)
+    }
+    return lsns.length === 0 ? undefined : Math.max(...lsns)
   }
   const lost = { messages: 0, bytes: 0 }
   for (const stream of queue.streams)

@@ -18,7 +18,7 @@ import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { hasAwaiting, hasOthers, isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
-import { keepForDestinations } from './eviction.ts'
+import { keepForOthers } from './eviction.ts'
 import { LocalFullSubscriptions, Rejects } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
@@ -194,11 +194,20 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     for (const { node, lastSerial } of this.#receivers.values()) if (lastSerial > 0) yield [node, lastSerial]
   }
 
-  /** Drops everything for a node that will not return, except the messages of configured queues and streams. Returns what was dropped. */
+  /** Drops everything for a node that will not return, except what `keepForOthers` saves. Returns what was dropped. */
   evict(node: NodeId): QueueLoss {
     this.#delayedUnsubscribes.forget(node)
     const queue = this.#queues.get(node)
-    const dropped = queue ? keepForDestinations(queue, this.broker.backlog, this.store) : { messages: 0, bytes: 0 }
+    const reroute = (message: Message, code: number, group: string): boolean =>
+      this.#reroute(message, code, group, [node], undefined)
+    const dropped = queue
+      ? keepForOthers(
+          queue,
+          this.broker.backlog,
+          this.store,
+          this.#subscriptions.hasGroups(queue) ? reroute : undefined,
+        )
+      : { messages: 0, bytes: 0 }
     queue?.evict()
     if (queue) this.#subscriptions.full.forget(queue)
     this.#receivers.get(node)?.end()

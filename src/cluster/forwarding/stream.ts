@@ -369,14 +369,16 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
    * @param keep stores a message elsewhere, and returns the lsn of that record; undefined: the message is lost
    * @returns the number and the size of the lost ones
    */
-  removeOldest(keep: (message: Message, options: StreamDeliveryOptions) => Lsn | undefined): QueueLoss {
+  removeOldest(
+    keep: (message: Message, options: StreamDeliveryOptions, wasSent: boolean) => Lsn | undefined,
+  ): QueueLoss {
     const { outbox } = this
     const lost = { messages: 0, bytes: 0 }
     const endBytes = outbox.bytes - removedBytes
     while (!this.empty && outbox.bytes > endBytes) {
       const { head, bytes } = outbox
       const found = this.find(head)
-      const lsn = found && keep(found.message, found.options)
+      const lsn = found && keep(found.message, found.options, (outbox.entryOf(head) & Entry.stateBits) === Entry.sent)
       if (lsn === undefined) {
         outbox.drop(head, 'session-ended')
         lost.messages++
