@@ -6,6 +6,7 @@ import type { Session } from '../sessions/session.ts'
 import { withoutZeros } from './accounting.ts'
 import type { OtherNodes } from './across-nodes.ts'
 import { type ClusterControl, ControlError } from './control.ts'
+import { givenUp } from './given-up.ts'
 
 export interface ClusterControlParts {
   readonly cluster: ClusterNode
@@ -65,6 +66,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       ...(cluster.draining && { unmoved: cluster.unmoved() }),
     }),
     leftBehind: () => leftBehind(sessions.values(), cluster.status()),
+    inventory: (node = cluster.node) => cluster.inventory.of(statusOf(cluster, node).node).map(givenUp),
     leave,
     drain,
     otherServers: () => cluster.nodes.drainTargets().map((node) => cluster.nodes.clientAddress(node)),
@@ -101,10 +103,14 @@ function leftBehind(sessions: Iterable<Session>, nodes: readonly NodeStatus[]): 
   return { sessions: count, messages, waiting }
 }
 
-function evict(cluster: ClusterNode, node: string): Evicted {
+function statusOf(cluster: ClusterNode, node: string): NodeStatus {
   const found = cluster.status().find((other) => other.node === node)
   if (!found) throw new ControlError('no-such-node', `no node is named ${node}`)
-  const { state } = found
+  return found
+}
+
+function evict(cluster: ClusterNode, node: string): Evicted {
+  const { state } = statusOf(cluster, node)
   if (state === 'self') throw new ControlError('not-possible', 'a node cannot evict itself: use leave or drain')
   if (state === 'alive' || state === 'suspect')
     throw new ControlError('not-possible', `${node} is ${state}: only a node that is dead or has left can be evicted`)

@@ -1,10 +1,12 @@
-import type { ClusterStatus, DrainReport, Evicted, LeftBehind, TableReport, Verified } from '../api/cluster.ts'
+import type { ClusterStatus, DrainReport, Evicted, GivenUp, LeftBehind, TableReport, Verified } from '../api/cluster.ts'
 
 /** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `single-node-control.ts` without a cluster. */
 export interface ClusterControl {
   status(): ClusterStatus
   /** What would remain on this node after `leave`. */
   leftBehind(): LeftBehind
+  /** Everything that is given up with a node; by default with this one. A node without a cluster has none. @throws ControlError */
+  inventory?(node?: string): readonly GivenUp[]
   /** Removes this node from the cluster. Its sessions become unavailable. @throws ControlError */
   leave(): Promise<void>
   /**

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { holdingKinds } from '../services/holdings.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type DeepReadonly, type Infer } from './route.ts'
@@ -55,6 +56,18 @@ const verified = z.object({
 const leftBehind = volume.extend({ waiting: z.array(queue) }).describe('What is stored only on the node.')
 const evicted = z.object({ messages: int, bytes: int })
 
+const givenUp = z.object({
+  kind: z.enum(holdingKinds),
+  node: z.string().describe('Where it is stored.'),
+  name: z.string().optional().describe('The queue, stream or output buffer, or the node for which messages wait.'),
+  count: int.optional().describe('For an item with a name: its messages. Absent if the node has not reported it.'),
+  text: z.string(),
+})
+const allGivenUp = z
+  .array(givenUp)
+  .optional()
+  .describe('The inventory of the node at that moment, unless it was empty.')
+
 const drained = z.object({
   moved: int.describe('Sessions that were moved.'),
   remaining: int.describe('Sessions that could not be moved: the node has not left the cluster.'),
@@ -78,13 +91,19 @@ export const clusterContract = contractOf(paths.cluster, () => ({
     query: z.object({ verify: z.string().optional().describe('Compares them with those of the other nodes.') }),
     answer: z.looseObject({ tables: z.array(table), verified: verified.optional() }),
   },
+  inventory: {
+    summary: 'Everything that is given up if a node leaves or is evicted',
+    scope: 'read',
+    query: z.object({ of: z.string().min(1).max(255).optional().describe('The node. Default: the one that answers.') }),
+    answer: z.object({ items: z.array(givenUp) }),
+  },
   leave: {
     summary: 'Removes the node from the cluster, and stops it',
     scope: 'admin',
     body: z.strictObject({
-      force: z.boolean().default(false).describe('Also when sessions, messages, queues or streams remain on the node.'),
+      force: z.boolean().default(false).describe('Also when the inventory of the node is not empty.'),
     }),
-    answer: z.looseObject({ left: z.boolean(), lost: leftBehind, sources }),
+    answer: z.looseObject({ left: z.boolean(), lost: leftBehind, sources, givenUp: allGivenUp }),
   },
   drain: {
     summary: 'Moves all clients, sessions and messages to other nodes; answers at the end',
@@ -95,16 +114,17 @@ export const clusterContract = contractOf(paths.cluster, () => ({
   },
   evict: {
     summary:
-      'Removes a lost node from the cluster, and drops the messages queued for it, except those for configured queues and streams',
+      'Removes a lost node from the cluster, and drops the messages queued for it, except those for configured queues and streams, and for shared subscriptions with another member',
     scope: 'admin',
     body: z.strictObject({ node: z.string().min(1).max(255) }),
-    answer: z.object({ node: z.string(), lost: evicted }),
+    answer: z.object({ node: z.string(), lost: evicted, givenUp: allGivenUp }),
   },
 }))
 
 export type ClusterStatus = DeepReadonly<Infer<typeof status>>
 export type LeftBehind = DeepReadonly<Infer<typeof leftBehind>>
 export type DrainReport = DeepReadonly<Infer<typeof drained>>
+export type GivenUp = Infer<typeof givenUp>
 export type Evicted = Infer<typeof evicted>
 export type TableReport = Infer<typeof table>
 export type Verified = DeepReadonly<Infer<typeof verified>>

@@ -50,6 +50,7 @@ export const paths = {
   cluster: {
     status: get('/v1/cluster'),
     routes: get('/v1/cluster/routes'),
+    inventory: get('/v1/cluster/inventory'),
     leave: post('/v1/cluster/leave'),
     drain: post('/v1/cluster/drain'),
     evict: post('/v1/cluster/evict', []),

@@ -33,6 +33,7 @@ import { EndedSessions } from './handover/ended-sessions.ts'
 import { Epochs } from './handover/epochs.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
+import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
@@ -81,6 +82,7 @@ export class ClusterNode implements Cluster {
   readonly nodes: KnownNodes
   readonly handover: Handover
   readonly requests: NodeRequests
+  readonly inventory: Inventory
   readonly leases: Leases
   broker!: BrokerSide
   retained!: RetainedReplication
@@ -148,6 +150,11 @@ export class ClusterNode implements Cluster {
     this.onDrain(this.handover.relays)
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
+    this.inventory = new Inventory({
+      ...{ channel: this.channel, drainables: this.#drainables, forwarding: this.forwarding, storedTables: tables },
+      now: () => clock.now(),
+      broker: () => this.broker,
+    })
     const { links, membership, nodes, persistedTables } = this
     this.leases = new Leases({ clock, peers: links, membership, nodes, replica: store.replica })
     const joins = options.join.length > 0
@@ -497,6 +504,7 @@ export class ClusterNode implements Cluster {
     this.#missedMoves.tick()
     this.handover.tick()
     this.#drain?.tick()
+    this.inventory.tick()
     for (const node of this.persistedTables.unverified())
       if (this.nodes.hasTable(node) && !this.#missedMoves.isFrom(node))
         this.persistedTables.verify(node, this.gossip.replica(node)!, (key) => this.#subscriptionChanged(node, key, 0))

@@ -87,6 +87,7 @@ export class AbsentDestinations implements DestinationBacklog {
       left: () => this.pending,
       // A backlog goes only to its destination.
       handOver() {},
+      holdings: () => Array.from(this.#backlogs, ([name, { size }]) => ({ kind: 'kept-messages', name, count: size })),
       describe: () =>
         [...this.#backlogs].map(([address, { size }]) => `messages that wait until ${address} exists: ${size}`),
     })

@@ -13,6 +13,7 @@ export const ChannelKind = {
   collections: 8,
   creation: 9,
   keptMessages: 10,
+  inventory: 12,
   outputStates: 15,
   outputShares: 16,
   settings: 20,

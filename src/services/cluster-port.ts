@@ -2,6 +2,7 @@ import type { Message } from '../mqtt/message.ts'
 import type { Reason } from '../mqtt/reason.ts'
 import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
 import type { OpenChannel } from './channel.ts'
+import type { Holding } from './holdings.ts'
 import type { StoredSessions } from './stored/stored-sessions.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import type { Match } from '../routing/delivery.ts'
@@ -129,6 +130,8 @@ export interface Drainable {
   handOver(targets: readonly string[]): void
   /** What is left, for the operator. */
   describe(): string[]
+  /** What is given up if the node is removed without a drain, unless `Inventory` counts it by itself. Called once a second. */
+  holdings?(): Holding[]
 }
 
 /** What the broker needs from the cluster. `cluster/alone.ts` implements it for a node without a cluster. */

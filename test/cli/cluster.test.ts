@@ -166,6 +166,16 @@ describe('commands that may lose data ask first', () => {
   })
 })
 
+test('evict and leave list what they give up', async () => {
+  const item = { kind: 'dead-letters', node: 'c', count: 2, text: '2 dead letters' } as const
+  Object.assign(control, { inventory: () => [item] })
+  for (const action of [['evict', 'c'], ['leave']]) {
+    expect((await cluster(action, { terminal: true, input: 'n\n' })).err).toMatch(/2 dead letters[^]*\[y\/N\]/)
+    expect((await cluster([...action, '--yes'])).err).toContain('\n  2 dead letters\n')
+    expect(parsed((await cluster([...action, '--yes', '--json'])).out)).toMatchObject({ givenUp: [item] })
+  }
+})
+
 test('evict says when it keeps messages', async () => {
   expect((await cluster(['evict', 'b', '--yes'])).err).toContain('queues and streams are kept')
   expect((await cluster(['evict', 'c', '--yes'])).err).not.toContain('are kept')

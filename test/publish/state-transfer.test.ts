@@ -60,8 +60,8 @@ function expectAll(cluster: TestCluster, node: string, read: () => string[]): vo
   expect(read().sort()).toEqual(['committed', 'delayed', 'half', 'with id'])
 }
 
-function hasBatch(cluster: TestCluster): boolean {
-  return cluster.machine('a').store.table('transfer-batches', batchCodec).size > 0
+function hasBatch(cluster: TestCluster, node = 'a'): boolean {
+  return cluster.machine(node).store.table('transfer-batches', batchCodec).size > 0
 }
 
 const partsOf = (cluster: TestCluster, node: string) => cluster.machine(node).broker.parts
@@ -156,17 +156,32 @@ test('a batch goes to another node when its receiver is evicted', () => {
   expectAll(cluster, 'c', read)
 })
 
+test.each(['a', 'b'])('a delayed message whose move is not confirmed is published once if %s is evicted', (lost) => {
+  const cluster = start('abc')
+  const read = offlineSubscriber(cluster, 'c')
+  new Producer(cluster, 'a').send('$delayed/5/t/a', 'delayed')
+  beginDrain(cluster, 'a')
+  cluster.until(() => hasBatch(cluster, 'b') || partsOf(cluster, 'b').delayed.size > 0)
+  cluster.partition(['a'], ['b'])
+  cluster.run(7000)
+  cluster.crash(lost)
+  cluster.until(() => cluster.node('c').membership.state(lost) === 'dead')
+  cluster.node('c').evict(lost)
+  cluster.run(5000)
+  expect(read()).toEqual(['delayed'])
+})
+
 test('a receiver does not leave before the sender knows that its batch has arrived', () => {
   const cluster = start('abc')
   new Producer(cluster, 'a').send('$delayed/900/t/a')
   beginDrain(cluster, 'a')
-  cluster.until(() => partsOf(cluster, 'b').delayed.size > 0)
+  cluster.until(() => hasBatch(cluster, 'b'))
   cluster.crash('a')
   expect(beginDrain(cluster, 'b')().unmoved).toEqual([expect.stringContaining('a confirmation for node a')])
   cluster.restart('a')
   rejoin(cluster)
   remove(cluster, 'b')
-  expect(['a', 'c'].map((node) => partsOf(cluster, node).delayed.size)).toEqual([0, 1])
+  expect(['a', 'c'].map((node) => partsOf(cluster, node).delayed.size).sort()).toEqual([0, 1])
 })
 
 test('a producer on a third node continues a transaction while it moves', () => {

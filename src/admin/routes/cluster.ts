@@ -1,4 +1,4 @@
-import { clusterContract, type LeftBehind } from '../../api/cluster.ts'
+import { clusterContract, type GivenUp, type LeftBehind } from '../../api/cluster.ts'
 import { healthContract } from '../../api/health.ts'
 import { ControlError, type ClusterControl } from '../control.ts'
 import { AdminProblem } from '../problem.ts'
@@ -17,36 +17,47 @@ export function healthRoutes(control: ClusterControl): readonly Route[] {
 /** Nodes of the cluster, and what can be done with them. @param hosted addresses of the queues and streams here */
 export function clusterRoutes(control: ClusterControl, hosted: () => string[] = () => []): readonly Route[] {
   const staying = (): { sources?: string[] } => (hosted().length > 0 ? { sources: hosted() } : {})
+  const inventory = (node?: string): readonly GivenUp[] => control.inventory?.(node) ?? []
   return bind(clusterContract, {
     status: () => control.status(),
     routes: async ({ query }) => {
       const tables = control.routes()
       return query.verify === undefined ? { tables } : { tables, verified: await control.verify() }
     },
+    inventory: ({ query }) => ({ items: inventory(query.of) }),
     leave: async ({ body }) => {
       const lost = control.leftBehind()
-      const why = [lossText(lost), destinationsText(hosted())].filter(Boolean).join('. ')
-      if (why !== '' && !body.force) throw new ControlError('would-lose', why)
+      const items = inventory()
+      const losses = [
+        ...lossTexts(lost),
+        ...items.filter((item) => !isInLossTexts(item, lost)).map(({ text }) => `${text} would be given up`),
+      ]
+      if (losses.length > 0 && !body.force)
+        throw new ControlError('would-lose', `${losses.join('; ')}; to move them first, use drain`)
       await control.leave()
-      return { left: true, lost, ...staying() }
+      return { left: true, lost, ...staying(), ...listed(items) }
     },
     drain: async ({ body }) => ({ ...(await control.drain(body.clientsPerSecond)), ...staying() }),
-    evict: ({ body }) => ({ node: body.node, lost: control.evict(body.node) }),
+    evict: ({ body: { node } }) => {
+      const items = inventory(node)
+      return { node, lost: control.evict(node), ...listed(items) }
+    },
   })
 }
 
-/** Describes what a leave would lose; empty for nothing. */
-function lossText({ sessions, messages, waiting }: LeftBehind): string {
+function listed(givenUp: readonly GivenUp[]): { givenUp?: readonly GivenUp[] } {
+  return givenUp.length > 0 ? { givenUp } : {}
+}
+
+function isInLossTexts({ kind, name }: GivenUp, { waiting }: LeftBehind): boolean {
+  if (kind === 'waiting-messages') return waiting.some(({ node }) => node === name)
+  return kind === 'sessions' || kind === 'session-messages'
+}
+
+function lossTexts({ sessions, messages, waiting }: LeftBehind): string[] {
   const served = `${sessions} sessions with ${messages} messages are on this node and would not be available`
   const queues = waiting.map(
     ({ node, messages }) => `${messages} messages for ${node} are stored here and might not be delivered`,
   )
-  const losses = [...(sessions > 0 ? [served] : []), ...queues]
-  return losses.length === 0 ? '' : `${losses.join('; ')}; to move them first, use drain`
-}
-
-function destinationsText(addresses: readonly string[]): string {
-  if (addresses.length === 0) return ''
-  const names = addresses.slice(0, 10).join(', ') + (addresses.length > 10 ? ', …' : '')
-  return `${names}: stored on this node, and would not be available; first give each another node (godwit queues add NAME --node OTHER, or streams add), or delete it`
+  return [...(sessions > 0 ? [served] : []), ...queues]
 }

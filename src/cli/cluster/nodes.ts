@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
-import type { ClusterStatus, DrainReport, TableReport, Verified } from '../../api/cluster.ts'
+import type { ClusterStatus, DrainReport, GivenUp, TableReport, Verified } from '../../api/cluster.ts'
 import { api, type AnswerOf } from '../../api/index.ts'
 import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { confirm } from '../confirm.ts'
@@ -126,15 +126,15 @@ function stayingText(sources: readonly string[]): string {
 }
 
 const leaveHelp = `
-The other nodes forget this node, and it ends. Its remaining sessions are not available until it is started again, and
-messages that it has stored for unreachable nodes may never be delivered. To move sessions first, use drain. To stop a
-node for a while, end its process instead: the other nodes then keep messages for it.`
+The other nodes forget this node, and it ends. What it stores is not available until it is started again, and messages
+that wait on it for other nodes may never be delivered. The command lists all of this before it asks. To move it first,
+use drain. To stop a node for a while, end its process instead: the other nodes then keep messages for it.`
 
 /** `godwit cluster leave`: removes a node without moving its sessions. */
 export function leaveCommand(io: Io): Command {
   return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
     .option('--node <name>', 'another node of the cluster, or the stand-in of a failed one')
-    .option('--yes', 'do not ask for confirmation when sessions, queues or streams stay on the node')
+    .option('--yes', 'do not ask for confirmation when something stays on the node')
     .option('--json', 'print JSON')
     .addHelpText('after', leaveHelp)
     .action(async (flags: AdminFlags) => {
@@ -148,6 +148,7 @@ export function leaveCommand(io: Io): Command {
       if (flags.json) return printJson(io, answer)
       const { sessions, messages, waiting } = answer.lost
       note(io, 'the node has left the cluster, and stops')
+      if (answer.givenUp) return noteGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
         note(
           io,
@@ -160,8 +161,14 @@ export function leaveCommand(io: Io): Command {
 }
 
 const evictHelp = `
-Run it on every node that has messages for the lost node: each has its own queue.
-Messages for configured queues and streams are kept until a node has the queue or stream again.`
+It first lists what is given up: what the node has last reported to store, and the messages that wait for it on all nodes.
+Of these, messages for configured queues and streams are kept until a node has the queue or stream again, and those for
+a shared subscription go to another member if there is one.`
+
+function noteGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
+  if (items.length > 0) note(io, head)
+  for (const { text } of items) note(io, `  ${escapeControls(text)}`)
+}
 
 /** `godwit cluster evict NODE`: removes a lost node, and drops the messages queued for it. */
 export function evictCommand(io: Io): Command {
@@ -179,6 +186,12 @@ export function evictCommand(io: Io): Command {
       const { queueMessages, queueBytes, state } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
       const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
+      // Nodes of earlier releases have no inventory.
+      const { items } = await client.call(api.cluster.inventory, { of: node }).catch((error: unknown) => {
+        if (error instanceof AdminRefusal && error.error === 'not-found') return { items: [] }
+        throw error
+      })
+      if (!(flags.json && flags.yes)) noteGivenUp(io, `an eviction of ${name} gives up:`, items)
       await confirm(io, question, flags.yes)
       const answer = await client.call(api.cluster.evict, { node })
       if (flags.json) return printJson(io, answer)

@@ -8,7 +8,7 @@ import { Badge, Card, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { Nodes } from '../components/nodes.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { bytes, many, sum } from '../format.ts'
+import { bytes, many, sum, visible } from '../format.ts'
 import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 
@@ -88,8 +88,21 @@ function Evict({ node }: { node: string }): VNode {
     const { lost } = await call(api.cluster.evict, { node })
     return `Node ${node} was evicted, and ${many(lost.messages, 'message')} for it dropped on this node.`
   }
-  const question = `Remove node ${node} from the cluster for good? Its sessions and the messages that wait for them are lost.`
-  return <Action label="Evict" scope="admin" danger question={question} run={run} />
+  const question = `Remove node ${node} from the cluster for good? Messages that wait for configured queues and streams, or for a shared subscription with another member, are kept.`
+  const preview = async (): Promise<VNode> => {
+    const { items } = await call(api.cluster.inventory, { of: node })
+    return (
+      <div class="notice warn">
+        {items.length === 0 ? 'Nothing is known to be stored on it, or to wait for it.' : 'This gives up:'}
+        <ul>
+          {items.map(({ text }) => (
+            <li key={text}>{visible(text)}</li>
+          ))}
+        </ul>
+      </div>
+    )
+  }
+  return <Action label="Evict" scope="admin" danger question={question} preview={preview} run={run} />
 }
 
 function Rebuild({ node }: { node: string }): VNode {

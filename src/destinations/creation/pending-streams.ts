@@ -53,6 +53,7 @@ export class PendingStreams {
     parts.cluster.onDrain({
       left: () => this.own.size,
       handOver() {},
+      holdings: () => [{ kind: 'pending-streams', count: this.own.size }],
       describe: () => Array.from(this.own.keys(), (address) => `${address}: it waits for a majority of the nodes`),
     })
   }

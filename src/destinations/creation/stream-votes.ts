@@ -22,10 +22,10 @@ import { voterKey, Voters } from './voters.ts'
 /** A frame, as JSON. */
 type VoteFrame =
   | { readonly type: 'ranges'; readonly rows: readonly RangeRow[] }
-  | Question
+  | VoteRequest
   | { readonly type: 'vote'; readonly address: string; readonly round: number; readonly why?: string | undefined }
 
-interface Question {
+interface VoteRequest {
   readonly type: 'ask'
   readonly address: string
   /** The announced value of the claim, and a number for this question. */
@@ -188,7 +188,7 @@ export class StreamVotes {
 
   // ── the other nodes ────────────────────────────────────────────────────────────────────────────────────────────
 
-  #vote(from: string, { address, claim, round, reached, isNamed }: Question): void {
+  #vote(from: string, { address, claim, round, reached, isNamed }: VoteRequest): void {
     const { store } = this.#parts
     const rival = this.has(address) ? this.channel.self : this.#claimants(address).find((node) => node !== from)
     let why = this.#objection(address, reached, isNamed)

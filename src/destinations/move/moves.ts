@@ -1,4 +1,5 @@
 import { ChannelKind } from '../../services/channel.ts'
+import type { Holding } from '../../services/holdings.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { outputOfAddress } from '../address.ts'
@@ -52,6 +53,7 @@ export class Moves {
       left: () => this.#left(),
       handOver: (targets) => this.#handOver(targets),
       describe: () => this.#describe(),
+      holdings: () => Array.from(context.hosted.values(), holdingOf),
     })
   }
 
@@ -264,4 +266,10 @@ export class Moves {
   #answer(address: string, attempt: MoveAttempt, step: MoveStep): void {
     sendStep(this.#context.channel, address, attempt, step)
   }
+}
+
+function holdingOf({ destination }: HostedDestination): Holding {
+  const { address: name, definition, messages, logs, outputs } = destination
+  if (definition.kind !== 'buffer') return { kind: definition.kind, name, count: messages }
+  return { kind: 'output-buffer', name, count: logs[0]!.sizeFrom(outputs.of(outputOfAddress(name)!).offset).messages }
 }

@@ -11,7 +11,7 @@ import {
   writeNoted,
 } from '../transfer/movable.ts'
 import type { LocalTransactions } from './local-transactions.ts'
-import type { Transaction, TransactionState } from './transaction.ts'
+import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
 
 type MovableTransactionsParts = Pick<BrokerServices, 'store' | 'topics' | 'limits'>
 
@@ -67,7 +67,7 @@ export class MovableTransactions implements MovableState {
     const add = (): void => {
       for (const { state, count, halves } of items) this.#local.adopt(state, halves, halves.length === count)
     }
-    return { fit, add }
+    return { fit, add, unpublished: { count: items.length, keys: items.map(({ state }) => keyOf(state)) } }
   }
 
   #write(writer: RecordWriter, transaction: Transaction): void {

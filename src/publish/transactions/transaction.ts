@@ -1,3 +1,4 @@
+import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { Timed } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
@@ -73,4 +74,8 @@ export class Transaction extends StoredMessages implements Timed {
     const last = this.message(this.next - 1)
     return last?.topic.name === message.topic.name && Buffer.compare(last.payload(), message.payload()) === 0
   }
+}
+
+export function keyOf({ scope, id }: { readonly scope: string; readonly id: string }): string {
+  return fingerprint(`${scope}\0${id}`)
 }

@@ -1,11 +1,11 @@
 import { MqttError } from '../../mqtt/reason.ts'
 import type { BrokerServices } from '../../services/services.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { RecordReader } from '../../store/records/codec.ts'
+import { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { NodeCalls } from '../node-calls.ts'
-import { TransferAnswer, TransferCall } from './batch.ts'
+import { TransferAnswer, type TransferBatch, TransferCall } from './batch.ts'
 import type { ArrivingItems, MovableState } from './movable.ts'
 
 export type TransferParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'wheel' | 'host'>
@@ -32,9 +32,17 @@ export class BatchReceiver {
   readonly #kinds: ReadonlyMap<number, MovableState>
   /** By sender. */
   readonly #receipts: Table<BatchReceipt>
+  /** Has the held batches, by `heldKey`. */
+  readonly #batches: Table<TransferBatch>
   readonly #timer = new Timer(() => this.#askSenders())
 
-  constructor(parts: TransferParts, calls: NodeCalls, kinds: ReadonlyMap<number, MovableState>) {
+  constructor(
+    parts: TransferParts,
+    calls: NodeCalls,
+    kinds: ReadonlyMap<number, MovableState>,
+    batches: Table<TransferBatch>,
+  ) {
+    this.#batches = batches
     this.#parts = parts
     this.#calls = calls
     this.#kinds = kinds
@@ -57,10 +65,14 @@ export class BatchReceiver {
   receive(call: number, id: string, reader: RecordReader, answer: (code: number) => void): void {
     const { store, cluster, clock } = this.#parts
     const from = reader.text()
-    const movable = this.#kinds.get(reader.u8())
+    const kind = reader.u8()
+    const movable = this.#kinds.get(kind)
     const receipt = this.#receipts.get(from)
     const shiftMs = steadyShift(clock.now() + store.offsetMs - reader.f64(), receipt)
     if (receipt?.id !== id) {
+      // A sender has one batch at a time, and a delivery follows a sync.
+      if (call === TransferCall.deliver && receipt) this.closed(from, receipt.id)
+      const bytes = reader.buffer.subarray(reader.at, reader.end)
       if (cluster.draining) return answer(TransferAnswer.draining)
       if (store.full) return answer(TransferAnswer.storeFull)
       const items = movable && readItems(movable, reader, shiftMs)
@@ -68,7 +80,10 @@ export class BatchReceiver {
       if (!items.fit()) return answer(TransferAnswer.overLimit)
       if (call === TransferCall.offer) return answer(TransferAnswer.yes)
       store.atomically(() => {
-        items.add()
+        const { count = 0, keys } = items.unpublished ?? {}
+        const held = { id, to: from, kind, count, keys: new Set(keys) }
+        if (count === 0) items.add()
+        else this.#batches.set(heldKey(from), { ...held, bytes: Buffer.from(bytes) })
         this.#receipts.set(from, { id, shiftMs, isOpen: true })
       })
       this.askSoon()
@@ -76,8 +91,27 @@ export class BatchReceiver {
     store.whenDurable(store.sync(), () => answer(TransferAnswer.yes))
   }
 
+  /** The sender can no longer take the batch back. */
+  closed(from: string, id: string): void {
+    const receipt = this.#receipts.get(from)
+    if (receipt?.id !== id || !receipt.isOpen) return
+    const held = this.#batches.get(heldKey(from))
+    this.#parts.store.atomically(() => {
+      this.#receipts.set(from, { ...receipt, isOpen: false })
+      if (held === undefined) return
+      this.#batches.delete(heldKey(from))
+      const reader = new RecordReader().over(held.bytes, 0, held.bytes.length)
+      this.#kinds.get(held.kind)!.read(reader, receipt.shiftMs).add()
+    })
+  }
+
   #askSenders(): void {
-    this.#parts.wheel.cancel(this.#timer)
+    const { wheel, cluster } = this.#parts
+    wheel.cancel(this.#timer)
+    if (!cluster.ready) return this.askSoon()
+    // Without its cluster, this node cannot know what the senders do.
+    for (const [node, { id }] of cluster.alone ? [] : [...this.#receipts])
+      if (!cluster.isMember(node)) this.closed(node, id)
     for (const node of this.openSenders()) {
       const receipt = this.#receipts.get(node)!
       this.askSoon()
@@ -89,12 +123,15 @@ export class BatchReceiver {
           writer.text(receipt.id)
         },
         (code) => {
-          if (code === TransferAnswer.no && this.#receipts.get(node) === receipt)
-            this.#receipts.set(node, { ...receipt, isOpen: false })
+          if (code === TransferAnswer.no) this.closed(node, receipt.id)
         },
       )
     }
   }
+}
+
+function heldKey(sender: string): string {
+  return `from ${sender}`
 }
 
 function steadyShift(measuredMs: number, last: BatchReceipt | undefined): number {

@@ -4,6 +4,7 @@ import type { Codec } from '../../store/tables/table.ts'
 /** Items of one kind on their way to another node. */
 export interface TransferBatch {
   readonly id: string
+  /** The receiver. For a batch that the receiver holds: the sender. */
   readonly to: string
   readonly kind: number
   readonly count: number
@@ -13,7 +14,7 @@ export interface TransferBatch {
 }
 
 // The numbers are on the wire.
-export const TransferCall = { offer: 0, deliver: 1, isOpen: 2 } as const
+export const TransferCall = { offer: 0, deliver: 1, isOpen: 2, closed: 3 } as const
 export const TransferAnswer = { yes: 0, no: 1, draining: 2, storeFull: 3, overLimit: 4, unreadable: 5 } as const
 
 export const batchCodec: Codec<TransferBatch> = {

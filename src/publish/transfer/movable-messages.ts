@@ -66,7 +66,7 @@ export class MovableDelayed implements MovableState {
         if (delayed.add(message, publisher)) store.endMessage(message)
       }
     }
-    return { fit: () => fitQuotas(delayed, items), add }
+    return { fit: () => fitQuotas(delayed, items), add, unpublished: { count: items.length } }
   }
 
   #makePlan(): void {

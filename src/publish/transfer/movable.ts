@@ -1,11 +1,21 @@
 import type { Message } from '../../mqtt/message.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
+import type { HoldingKind } from '../../services/holdings.ts'
 import type { Quota } from '../../store/quotas.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 
 /** The numbers are on the wire and on disk. A drain moves the kinds in this order. */
 export const MovableKind = { transactions: 0, delayed: 1, deadLetters: 2, outcomes: 3, messageIds: 4 } as const
+
+/** By `MovableKind`. */
+export const movableHoldings: readonly HoldingKind[] = [
+  'transactions',
+  'delayed-messages',
+  'dead-letters',
+  'transaction-outcomes',
+  'message-ids',
+]
 
 export interface MovableItem {
   /** For `StateTransfer.isMoving`. */
@@ -16,6 +26,8 @@ export interface MovableItem {
 }
 
 export interface ArrivingItems {
+  /** Of items that will be published: their number, and their keys for `StateTransfer.isMoving`. */
+  readonly unpublished?: { readonly count: number; readonly keys?: readonly string[] }
   /** Whether the limits of this node allow all of them. */
   fit(): boolean
   /** Stores them, also above the limits. */

@@ -1,12 +1,13 @@
 import { ChannelKind } from '../../services/channel.ts'
 import type { Drainable } from '../../services/cluster-port.ts'
+import type { Holding } from '../../services/holdings.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { NodeCalls } from '../node-calls.ts'
 import { batchCodec, TransferAnswer, type TransferBatch, TransferCall } from './batch.ts'
 import { BatchReceiver, type TransferParts } from './batch-receiver.ts'
-import type { MovableState, MovableItem } from './movable.ts'
+import { movableHoldings, type MovableState, type MovableItem } from './movable.ts'
 
 /** Where one kind of state goes. */
 interface TransferRoute {
@@ -36,9 +37,11 @@ const openKey = 'open'
  *   atomically: remove the items, store the batch
  *   durable: deliver, repeated on each new link ──────▶ atomically: add the items, store a receipt
  *   delete the batch ◀───────────────────────────────── durable: yes, also for a repetition
- *   durable: no ◀────────────────────────────────────── is it still open? The receiver's own drain waits for this
+ *   durable: closed ──────────────────────────────────▶ adds the items that it has held
+ *   durable: no ◀────────────────────────────────────── is it still open? Asked if `closed` has not come
  *
- * The sender takes a batch back only if the receiver refuses it, or is no longer a member of the cluster.
+ * The sender takes a batch back only if the receiver refuses it, or is no longer a member of the cluster. So the receiver holds
+ * items that would be published, until the batch is closed or the sender is no longer a member.
  *
  *   call   type (u8) · id (text) · for offer and deliver: sender (text) · kind (u8) · its store's time (f64) · items
  */
@@ -58,6 +61,7 @@ export class StateTransfer implements Drainable {
   #drain = { targets: [] as readonly string[], tickMs: -Infinity }
   /** It waits for the store or for an answer. */
   #isBusy = false
+  #isClosing = false
   #batchNumber = 0
 
   constructor(parts: TransferParts) {
@@ -68,7 +72,7 @@ export class StateTransfer implements Drainable {
       { ...parts, channel: cluster.channel },
       { called: (reader, answer) => this.#called(reader, answer) },
     )
-    this.#receiver = new BatchReceiver(parts, this.#calls, this.#kinds)
+    this.#receiver = new BatchReceiver(parts, this.#calls, this.#kinds, this.#batches)
     cluster.onDrain(this)
     if (this.#open !== undefined && !cluster.alone) this.#stepLater()
   }
@@ -81,12 +85,22 @@ export class StateTransfer implements Drainable {
 
   /** Whether the item with this key is on its way to another node, or has just arrived there. */
   isMoving(key: string): boolean {
-    return this.#open?.keys.has(key) === true || (this.#recent.get(key) ?? -Infinity) > this.#parts.clock.now()
+    const isInBatch = this.#batches.size > 0 && [...this.#batches].some(([, { keys }]) => keys.has(key))
+    return isInBatch || (this.#recent.get(key) ?? -Infinity) > this.#parts.clock.now()
   }
 
   left(): number {
     const here = [...this.#kinds.values()].reduce((sum, movable) => sum + movable.left(), 0)
-    return here + (this.#open?.count ?? 0) + this.#receiver.openSenders().length
+    const inBatches = [...this.#batches].reduce((sum, [, { count }]) => sum + count, 0)
+    return here + inBatches + this.#receiver.openSenders().length + (this.#isClosing ? 1 : 0)
+  }
+
+  holdings(): Holding[] {
+    const batches = [...this.#batches].map(([, batch]) => batch)
+    return Array.from(this.#kinds, ([kind, movable]) => ({
+      kind: movableHoldings[kind]!,
+      count: batches.reduce((sum, batch) => sum + (batch.kind === kind ? batch.count : 0), movable.left()),
+    }))
   }
 
   handOver(targets: readonly string[]): void {
@@ -128,7 +142,10 @@ export class StateTransfer implements Drainable {
     const call = reader.u8()
     const id = reader.text()
     if (call === TransferCall.offer || call === TransferCall.deliver) this.#receiver.receive(call, id, reader, answer)
-    else if (call !== TransferCall.isOpen) answer(TransferAnswer.unreadable)
+    else if (call === TransferCall.closed) {
+      this.#receiver.closed(reader.text(), id)
+      answer(TransferAnswer.yes)
+    } else if (call !== TransferCall.isOpen) answer(TransferAnswer.unreadable)
     else if (this.#open?.id === id) answer(TransferAnswer.yes)
     else store.whenDurable(store.sync(), () => answer(TransferAnswer.no))
   }
@@ -138,7 +155,7 @@ export class StateTransfer implements Drainable {
   }
 
   #step(): void {
-    if (this.#isBusy) return
+    if (this.#isBusy || this.#isClosing) return
     const { clock, cluster } = this.#parts
     const open = this.#open
     if (open === undefined) {
@@ -199,6 +216,24 @@ export class StateTransfer implements Drainable {
         this.#batches.delete(openKey)
         for (const [key, untilMs] of this.#recent) if (untilMs <= clock.now()) this.#recent.delete(key)
         for (const key of batch.keys) this.#recent.set(key, clock.now() + recentMs)
+        this.#close(batch)
+      }),
+    )
+  }
+
+  /** Earlier releases answer `unreadable`. Without an answer, the receiver asks by itself. */
+  #close({ id, to }: TransferBatch): void {
+    const { store } = this.#parts
+    const write = (writer: RecordWriter): void => {
+      writer.u8(TransferCall.closed)
+      writer.text(id)
+      writer.text(this.#calls.channel.self)
+    }
+    this.#isClosing = true
+    store.whenDurable(store.sync(), () =>
+      this.#calls.call(to, offerMs, write, () => {
+        this.#isClosing = false
+        this.#step()
       }),
     )
   }
