@@ -10,6 +10,8 @@ import { type Role, SimulatedConsumer } from './consumer.ts'
 import { Consumption, Offsets } from './model.ts'
 
 const common = { filter: 't/#', ackSeconds: 1, maxDeliveries: 1000, maxRetrySeconds: 1 }
+/** It has no consumer, so that each repetition and each loss stays visible. */
+const unread = '$queue/unread'
 const reserveBytes = 32_768
 
 /** A queue and a stream with publishers, consumers and random faults. */
@@ -38,6 +40,7 @@ export class DestinationSimulation {
     const prefetch = seed % 2 === 0 ? undefined : 20
     const destinations = new Map<string, Definition>([
       ['$queue/q', { ...queueDefaults, ...common, prefetch, strategy, retrySeconds: random.below(2) }],
+      [unread, { ...queueDefaults, ...common }],
       [
         '$stream/s',
         { ...streamDefaults, ...common, prefetch, compress: random.chance(0.5), maxAgeSeconds: unreachedAgeSeconds },
@@ -190,17 +193,17 @@ export class DestinationSimulation {
     }
   }
 
-  /** No publisher repeats a message. */
+  /** No publisher repeats a message. The consumers have emptied `$queue/q`. */
   #checkStoredOnce(): void {
-    for (const { definition, logs } of this.#destinations()) {
-      if (definition.kind !== 'stream') continue
+    for (const { address, logs } of this.#destinations().filter((one) => one.address !== '$queue/q')) {
       const log = logs[0]!
       const stored = new Set<number>()
       for (let offset = log.seek(0); offset < log.end; offset = log.seek(offset + 1)) {
         const message = parseInt(Buffer.from(log.read(offset, true)!.payload()).toString())
-        assert(!stored.has(message), `message ${message} is in the stream twice`)
+        assert(!stored.has(message), `message ${message} is in ${address} twice`)
         stored.add(message)
       }
+      for (const message of this.#accepted.keys()) assert(stored.has(message), `${address}: message ${message} is lost`)
     }
   }
 
@@ -208,7 +211,7 @@ export class DestinationSimulation {
     const accepted = [...this.#accepted.keys()]
     return (
       this.#consumers.every(({ role }) => accepted.every((message) => role.seen.acknowledged.has(message))) &&
-      this.#destinations().every(({ definition, messages }) => definition.kind === 'stream' || messages === 0)
+      this.#destinations().every(({ address, messages }) => address !== '$queue/q' || messages === 0)
     )
   }
 

@@ -144,14 +144,19 @@ export class DrainSimulation {
     this.#log(`${name} fails for good`)
     // A delayed message may have been published a moment ago.
     cluster.until(() => [...machine.cluster.forwarding.nodes()].every(({ pending }) => pending === 0))
-    this.#workload.excuse(machine)
+    const stored = Object.entries(this.#workload.destroy(machine)).filter(([, count]) => count > 0)
+    const listed = machine.cluster.inventory.of(name).map(({ kind, name, count }) => [name ?? kind, count] as const)
+    for (const [key, count] of stored) assert.equal(new Map(listed).get(key), count, `the inventory of ${key}`)
     this.#crash(name, 'power')
     cluster.machines.delete(name)
-    for (let count = 0; count < 3; count++) this.#work()
     const operator = this.#random.pick(this.#machines).cluster
+    // The third node learns of the eviction late.
+    if (this.#random.chance(0.4)) cluster.partition([operator.node], [...cluster.machines.keys()])
+    for (let count = 0; count < 3; count++) this.#work()
     cluster.until(() => operator.membership.state(name) === 'dead', 60_000)
     this.#log(`evict ${name}`)
     operator.evict(name)
+    if (cluster.isCut) cluster.run(this.#random.below(12_000))
     for (let count = 0; count < 3; count++) this.#work()
     this.#replace(name)
     this.#quiet()

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
+import { MessageStream } from '../../../src/destinations/stream/stream.ts'
 import { Message } from '../../../src/mqtt/message.ts'
 import { Reason } from '../../../src/mqtt/reason.ts'
 import { fingerprint } from '../../../src/platform/fingerprint.ts'
@@ -36,7 +37,6 @@ export function createOutputs(): SimulatedOutputs {
 const outputAddresses = { own: '$output/own', hook: '$output/hook', named: '$stream/s' }
 
 interface Reading {
-  readonly address: string
   readonly filter: string
   /** False: it begins at the end of the simulation, and may get no message twice. */
   readonly isEarly: boolean
@@ -49,7 +49,8 @@ interface Reading {
 interface OpenTransaction {
   readonly id: string
   readonly texts: readonly string[]
-  state: 'open' | 'committed' | 'lost'
+  /** `lost`: it was open on a node that was destroyed. `forgotten`: it was committed, and its outcome was on that node. */
+  state: 'open' | 'committed' | 'lost' | 'forgotten'
 }
 
 /** Producers and consumers of all kinds of state, and what the cluster has promised them. */
@@ -66,14 +67,19 @@ export class Workload {
   readonly #transactions: OpenTransaction[] = []
   /** Acknowledged messages with ids. */
   readonly #withIds: string[] = []
-  /** `ADDRESS TEXT` or `TEXT`, of what was stored only on an evicted node. */
-  readonly #excused = new Set<string>()
+  /**
+   * `RECIPIENT TEXT`, or `TEXT` for all recipients: its last copy was destroyed with a node. No other loss is allowed. A repetition is
+   * allowed only where an acknowledgement may have been lost: that of a consumer of QoS 1, or of the destination of `hook`.
+   */
+  readonly #destroyed = new Set<string>()
+  /** By offset of the stream. */
+  readonly #offsets = new Map<string, string>()
   readonly #faults: string[] = []
   readonly #readings: Reading[] = [
-    { address: '$queue/work', filter: '$queue/work', isEarly: true },
-    { address: '$stream/s', filter: '$share/g/$stream/s', isEarly: true },
-    { address: '$queue/kept', filter: '$queue/kept', isEarly: false },
-    { address: '$stream/s', filter: '$stream/s', isEarly: false },
+    { filter: '$queue/work', isEarly: true },
+    { filter: '$share/g/$stream/s', isEarly: true },
+    { filter: '$queue/kept', isEarly: false },
+    { filter: '$stream/s', isEarly: false },
   ].map((reading) => ({ ...reading, client: undefined, seen: new Set(), settled: new Set() }))
   #number = 0
 
@@ -114,6 +120,10 @@ export class Workload {
         if ((reading.isEarly ? reading.settled : reading.seen).has(text))
           this.#faults.push(`${reading.filter} has delivered ${text} again`)
         reading.seen.add(text)
+        const offset = packet.properties?.userProperties?.['stream-offset'] as string | undefined
+        if (offset === undefined) return
+        if ((this.#offsets.get(offset) ?? text) !== text) this.#faults.push(`offset ${offset} names two messages`)
+        this.#offsets.set(offset, text)
       }
     }
   }
@@ -131,24 +141,39 @@ export class Workload {
     for (const [at, reading] of this.#readings.entries()) reading.settled = seen[at]!
   }
 
-  /** The node fails for good, after a quiet time. */
-  excuse({ broker, store }: Machine): void {
+  /** The node fails for good, after a quiet time. @returns the number of its items of each kind, which `evict` must list */
+  destroy({ broker, store }: Machine): Record<string, number> {
     const { delayed, deadLetters } = broker.parts
     for (const stored of [delayed, deadLetters])
-      for (const seq of stored.numbers()) this.#excused.add(textOf(stored.message(seq)!))
+      for (const seq of stored.numbers()) this.#destroyed.add(textOf(stored.message(seq)!))
+    const counts: Record<string, number> = { 'delayed-messages': delayed.size, 'dead-letters': deadLetters.size }
     for (const [address, { destination }] of broker.destinations.hosted) {
       const log = destination.logs[0]!
-      for (let offset = log.seek(0); offset < log.end; offset = log.seek(offset + 1))
-        this.#excused.add(`${address} ${textOf(log.read(offset, true)!)}`)
+      const addFrom = (recipient: string, from: number): number => {
+        let count = 0
+        for (let offset = log.seek(from); offset < log.end; offset = log.seek(offset + 1), count++)
+          this.#destroyed.add(`${recipient} ${textOf(log.read(offset, true)!)}`)
+        return count
+      }
+      counts[address] = addFrom(address, 0)
+      // What a group or an output has passed must have reached it.
+      if (destination instanceof MessageStream) addFrom(`$share/g/${address}`, destination.group('g')?.offset ?? 0)
+      for (const [name, source] of Object.entries(outputAddresses)) {
+        const unsent = source === address ? addFrom(name, destination.outputs.of(name).offset) : undefined
+        if (unsent !== undefined && destination.definition.kind === 'buffer') counts[address] = unsent
+      }
     }
     const states = store.table('transactions', jsonCodec<TransactionState>())
     const ids = [...states].map(([, { id }]) => id)
     // The table is open already, so the codec is not used.
     const outcomes = store.table('transaction-outcomes', jsonCodec())
     for (const transaction of this.#transactions) {
-      const key = `+${fingerprint(`[null,null]\0${transaction.id}`)}`
-      if (ids.includes(transaction.id) || outcomes.has(key)) transaction.state = 'lost'
+      if (ids.includes(transaction.id) && transaction.state === 'open') transaction.state = 'lost'
+      if (!outcomes.has(`+${fingerprint(`[null,null]\0${transaction.id}`)}`)) continue
+      transaction.state = 'forgotten'
+      for (const text of transaction.texts) this.accepted.add(text)
     }
+    return { ...counts, transactions: ids.length }
   }
 
   /** Commits all transactions, also those that are committed already. */
@@ -161,22 +186,24 @@ export class Workload {
   problem(): string | undefined {
     const open = this.#transactions.find(({ state }) => state === 'open')
     if (open) return `transaction ${open.id} cannot be committed`
-    for (const { address, filter, seen } of this.#readings)
+    const recipients = [
+      ...this.#readings.map(({ filter, seen }) => [filter, seen] as const),
+      ...Object.keys(outputAddresses).map((name) => [name, new Set(this.#outputs.table(name).texts)] as const),
+    ]
+    const uncommitted = this.#transactions.flatMap(({ state, texts }) => (state === 'lost' ? texts : []))
+    for (const [name, seen] of recipients) {
       for (const text of this.accepted)
-        if (!seen.has(text) && !this.#excused.has(text) && !this.#excused.has(`${address} ${text}`))
-          return `${text} is lost for ${filter}`
-    for (const [name, address] of Object.entries(outputAddresses)) {
-      const texts = new Set(this.#outputs.table(name).texts)
-      for (const text of this.accepted)
-        if (!texts.has(text) && !this.#excused.has(text) && !this.#excused.has(`${address} ${text}`))
-          return `${text} is lost for the output ${name}`
+        if (!seen.has(text) && !this.#destroyed.has(text) && !this.#destroyed.has(`${name} ${text}`))
+          return `${text} is lost for ${name}`
+      const early = uncommitted.find((text) => seen.has(text))
+      if (early !== undefined) return `${early} has reached ${name} without a commit`
     }
     const letters = [...this.#cluster.machines.values()].flatMap(({ broker: { parts } }) =>
       Array.from(parts.deadLetters.numbers(), (seq) => textOf(parts.deadLetters.message(seq)!)),
     )
     const wrong =
       letters.find((text, at) => letters.indexOf(text) !== at) ??
-      [...this.#letters].find((text) => !letters.includes(text) && !this.#excused.has(text))
+      [...this.#letters].find((text) => !letters.includes(text) && !this.#destroyed.has(text))
     return wrong && `${wrong} is lost or doubled`
   }
 
@@ -266,9 +293,9 @@ export class Workload {
 
   #commit(client: TestClient, transaction: OpenTransaction): void {
     const { id, texts } = transaction
-    if (transaction.state === 'lost') return
     this.#send(client, `$tx/${id}/$commit`, String(texts.length), (reason) => {
-      if (transaction.state === 'lost') return
+      if (transaction.state === 'lost' && reason < 0x80) this.#faults.push(`the lost transaction ${id} is committed`)
+      if (transaction.state === 'lost' || transaction.state === 'forgotten') return
       if (reason === Reason.implementationError) this.#faults.push(`transaction ${id} is aborted or forgotten`)
       if (reason >= 0x80) return
       transaction.state = 'committed'
