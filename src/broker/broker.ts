@@ -366,6 +366,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     if (from.session) this.bans.closed(from, error)
     this.#authentication.forget(from)
     throttle.end(from)
+    this.parts.connectionShares.closed(from)
     this.consuming.closed(from, error)
     if (error instanceof MqttError) this.ledger.refusal(error.reason)
     const session = from.session

@@ -18,6 +18,7 @@ import { AckGate } from '../services/ack-gate.ts'
 import { Accounts } from '../services/access/accounts.ts'
 import { ClientAudit } from '../services/access/audit.ts'
 import type { Access } from './connect/authentication.ts'
+import { ConnectionShares } from './connect/connection-shares.ts'
 import { openToAll, SessionPermissions } from '../services/access/authorization.ts'
 import type { Client } from '../services/client.ts'
 import { Collections } from '../services/collections.ts'
@@ -43,6 +44,7 @@ type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 /** All shared parts. Each handler gets this object, and declares the members that it uses. */
 export interface BrokerParts extends BrokerServices {
   readonly access: Access
+  readonly connectionShares: ConnectionShares
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
@@ -143,6 +145,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     delayed,
     deadLetters,
     fullQueues,
+    connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
     senders: new Senders(),
     absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }),
     tree,

@@ -12,7 +12,7 @@ import { fingerprint } from '../platform/fingerprint.ts'
 const { other, access, accessIfBoth, opens } = SettingEffect
 
 /** A key with its effect and value. Undefined and false: the node does not have the setting. */
-type Row = readonly [key: string, effect: SettingEffect, value: unknown]
+type SettingRow = readonly [key: string, effect: SettingEffect, value: unknown]
 
 /** With more queues or outputs, they are compared as a whole, so that the frame stays small. */
 const maxNames = 1000
@@ -27,7 +27,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     listener,
     auth: listener.authName === undefined ? config.auth : listenerAuth?.get(listener.authName),
   }))
-  const sections: Record<string, readonly Row[]> = {
+  const sections: Record<string, readonly SettingRow[]> = {
     'log-in': yield* logInRows(config, entrances, hooks),
     permissions: yield* permissionRows(config, entrances, hooks),
     queues: [
@@ -57,7 +57,7 @@ interface Entrance {
   readonly auth: AuthConfig | undefined
 }
 
-function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<Row[]> {
+function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<SettingRow[]> {
   const auths = [...new Set(entrances.flatMap(({ auth }) => auth ?? []))]
   const anonymous = entrances.filter(({ listener, auth }) => !hooks.authenticate && (!auth || listener.allowAnonymous))
   const mutualTls = entrances.flatMap(({ listener: { tls } }) => (tls?.requestCert ? tls : []))
@@ -95,7 +95,7 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
   ]
 }
 
-function* permissionRows({ permissions }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<Row[]> {
+function* permissionRows({ permissions }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<SettingRow[]> {
   const sums = new Map<Policy, number>()
   for (const { auth } of entrances)
     if (auth?.acl && !sums.has(auth.acl)) sums.set(auth.acl, yield* sumOf(linesOf(auth.acl), (line) => line))
@@ -129,7 +129,7 @@ function blocksOf(files: readonly { readonly pem: string }[]): readonly string[]
   return setOf(blocks.map((block) => block.replace(/\s/g, ''))) ?? []
 }
 
-function named(whole: string, entries: readonly (readonly [name: string, value: unknown])[]): Row[] {
+function named(whole: string, entries: readonly (readonly [name: string, value: unknown])[]): SettingRow[] {
   return entries.length > maxNames
     ? [[whole, other, setOf(entries)]]
     : entries.map(([name, value]) => [name, other, value])

@@ -1,4 +1,5 @@
 import type { Broker } from '../broker/broker.ts'
+import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
@@ -11,6 +12,7 @@ import { openListener } from '../platform/net/listener.ts'
 import type { PendingConnections } from '../platform/net/pending-connections.ts'
 import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
+import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
 import { ListenError } from './listen-error.ts'
@@ -48,13 +50,16 @@ export class ClientListeners {
   /** Also of closed listeners. */
   readonly #clients: Clients[] = []
   #connections = 0
-  #maxConnections: number | undefined
+  /** The broker divides them into shares. */
+  readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
 
   constructor(options: ClientListenersOptions) {
     this.#options = options
-    this.#maxConnections = options.config.maxConnections
+    this.#limits = options.broker.parts.connectionShares.limits
+    this.#limits.maxConnections = options.config.maxConnections ?? Infinity
+    this.#limits.maxSockets = maxSockets()
     this.#endedSockets = new EndedSockets(options.host.clock)
     const { threads = 'auto', listeners } = options.config
     const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
@@ -121,8 +126,8 @@ export class ClientListeners {
   ): StreamEvents {
     if (streams.size >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
-    if (this.#connections >= (this.#maxConnections ?? Infinity))
-      return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#maxConnections} connections`)
+    if (this.#connections >= this.#limits.maxConnections)
+      return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
     streams.add(stream)
     this.#connections++
     return this.#options.broker.accept(stream, durability, rules)
@@ -168,7 +173,7 @@ export class ClientListeners {
       }),
     )
     return () => {
-      this.#maxConnections = maxConnections
+      this.#limits.maxConnections = maxConnections ?? Infinity
       for (const { open, next, settings } of changes) {
         if (!next || !settings) continue
         const { maxQos, retainAvailable } = open.clients.rules

@@ -17,6 +17,7 @@ import type { ConsumerRegistry } from '../../destinations/consumers/consumer-reg
 import type { Presence } from '../presence/presence.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Revocation } from './revocation.ts'
+import type { ConnectionShares } from './connection-shares.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -41,6 +42,7 @@ interface HandshakeParts extends Pick<
   readonly access: Access
   readonly authentication: ClientAuthentication
   readonly bans: ClientBans
+  readonly connectionShares: ConnectionShares
   readonly wills: Wills
   readonly revocation: Revocation
   readonly presence: Presence
@@ -171,7 +173,10 @@ export class ConnectHandshake {
     if (this.#parts.bans.refuses(client)) return true
     this.#parts.revocation.review(this.#parts.sessions.get(sessionId))
     const refusal =
-      userNameRefusal(client) ?? this.#foreignSession(client, sessionId) ?? this.#tenantLimit(client, sessionId)
+      userNameRefusal(client) ??
+      this.#foreignSession(client, sessionId) ??
+      this.#tenantLimit(client, sessionId) ??
+      this.#connectionShare(client, sessionId)
     if (!refusal) return false
     this.#parts.audit.refused(client, 'connect', '', refusal.message)
     client.fail(refusal)
@@ -214,6 +219,13 @@ export class ConnectHandshake {
     else return undefined
     tenant.refused++
     return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+  }
+
+  /** A takeover needs no further connection. */
+  #connectionShare(client: Client, sessionId: string): MqttError | undefined {
+    const { sessions, connectionShares } = this.#parts
+    const why = sessions.get(sessionId)?.connection ? undefined : connectionShares.refusal(client)
+    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
   }
 
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
@@ -266,6 +278,7 @@ export class ConnectHandshake {
     if (packet.numbersMessages) client.producer = new ProducerState()
     client.keepAliveSeconds = keepAliveOf(packet, limits)
     throttle.begin(client)
+    this.#parts.connectionShares.connected(client)
     sessions.attach(session, client)
     if (!present) cluster.sessionBegan(session)
     return sessions.record(session)
