@@ -2,7 +2,6 @@ import type { Steps } from '../../access/steps.ts'
 import { Message } from '../../mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
-import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { Quota, Quotas } from '../../store/quotas.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -16,7 +15,7 @@ import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../..
 import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
-import { outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+import { keyOf, outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 
 interface TransactionContext extends RecentKeysContext, StoredContext {
   readonly topics: TopicTable
@@ -371,10 +370,6 @@ export class LocalTransactions {
       else this.#count(transaction)
     }
   }
-}
-
-function keyOf({ scope, id }: { readonly scope: string; readonly id: string }): string {
-  return fingerprint(`${scope}\0${id}`)
 }
 
 function scopeOf({ current }: Transaction): string {
