@@ -157,7 +157,11 @@ export const accessContract = contractOf(paths.access, () => ({
     }),
     answer: changed.extend({ password: generated }),
   },
-  deleteUser: { ...change, summary: 'Removes a stored user', body: z.strictObject({ name, dryRun }) },
+  deleteUser: {
+    ...change,
+    summary: 'Removes a stored user with its sessions, wills and pending messages',
+    body: z.strictObject({ name, dryRun }),
+  },
   importUsers: {
     ...change,
     summary: 'Stores the users of up to 1,000 lines of a password_file of Mosquitto, all or none',

@@ -114,7 +114,7 @@ export interface SessionRequest {
   /** Increases with each CONNECT. */
   readonly connectNumber: number
   /** Undefined: every client with this id may have the session. Otherwise only this user. */
-  readonly claimant?: { readonly user: string | undefined } | undefined
+  readonly claimant?: { readonly user: string | undefined; readonly account?: string | undefined } | undefined
 }
 
 /** The session is here, or a new one can begin with this epoch; or why the client is refused. */

@@ -1,4 +1,5 @@
 import { assert } from '../../mqtt/reason.ts'
+import { excludeEachOther } from '../../services/access/accounts.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'
@@ -157,7 +158,7 @@ export class SessionExporter {
       writer.text(clientId)
       writer.u8(isRelayed ? 1 : 0)
       if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
-        writeOwner(writer, session.username)
+        writeOwner(writer, { user: session.username, account: session.account })
     })
     return isSent
       ? new ExportedSession({ to, id, session, isOffer: true }, this.#context, this.#storeResult)
@@ -170,6 +171,8 @@ export class SessionExporter {
     if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // Before a clean start: another user must not end the session either.
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
+    // One of the two users was deleted. Its node is about to learn that, and ends its session or connection.
+    if (excludeEachOther(known.account, owner?.account)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const current = this.#bySession.get(known)
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -196,6 +199,7 @@ export class SessionExporter {
         this.#context.directSinceOf(session),
         duplicates.summaryOf(session),
         now,
+        this.#context.parts.peers.version(to),
       ),
     )
     const heldIds = this.#context.heldIds.of(session)

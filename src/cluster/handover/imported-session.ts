@@ -190,6 +190,7 @@ function restoredSession(
   session.number = number
   session.username = snapshot.username
   session.authName = snapshot.authName
+  session.account = snapshot.account
   session.epoch = movedEpoch(snapshot.epoch)
   session.will = snapshot.will
   session.endDueMs = context.now() + snapshot.endLeftMs

@@ -136,7 +136,7 @@ export class SessionImporter {
       writer.text(clientId)
       writer.u8(waiting?.request.clean === true ? 1 : 0)
       const claimant = waiting?.request.claimant
-      if (claimant) writeOwner(writer, claimant.user)
+      if (claimant) writeOwner(writer, claimant)
     })
     if (!isSent) return false
     const pending: PendingImport = {

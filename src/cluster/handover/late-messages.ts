@@ -1,4 +1,5 @@
 import { parseFilter } from '../../mqtt/topic.ts'
+import { excludeEachOther } from '../../services/access/accounts.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
@@ -149,9 +150,10 @@ export class LateMessageRelay implements Drainable {
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
-  #store(relayed: RelayedSession, { username, subscriptions, propertyFilters }: Session): void {
+  #store(relayed: RelayedSession, { username, account, subscriptions, propertyFilters }: Session): void {
     const { store } = this.#context.parts
     relayed.username = username
+    relayed.account = account
     relayed.number = store.newSessionNumber()
     if (relayed.number !== 0) store.session(relayed)
     for (const [filter, grant] of subscriptions) {
@@ -179,7 +181,9 @@ export class LateMessageRelay implements Drainable {
   sessionReturned(session: Session, received?: ReceivedSummary): boolean {
     const relayed = this.#sessions.get(session.clientId)
     if (!relayed?.isSubscribed) return relayed !== undefined
-    if (this.#context.parts.broker().requiresLogIn && isForeign(relayed, { user: session.username })) {
+    const isOfOther =
+      isForeign(relayed, { user: session.username }) || excludeEachOther(relayed.account, session.account)
+    if (this.#context.parts.broker().requiresLogIn && isOfOther) {
       this.#end(relayed)
       return false
     }

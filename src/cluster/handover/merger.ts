@@ -1,4 +1,5 @@
 import type { Message } from '../../mqtt/message.ts'
+import { excludeEachOther } from '../../services/access/accounts.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -155,6 +156,9 @@ export class SessionMerger {
     if (session === undefined || !this.#isOpen({ session }))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isForeign(session, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
+    // One of the two users was deleted. Its node is about to learn that, and ends its session, but not a relay.
+    if (excludeEachOther(session.account, owner?.account))
+      return this.#context.refuse(from, id, isRelayed ? HandoverRefusal.foreign : HandoverRefusal.notNow)
     const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
     // The change of that node's table has not arrived yet.
     if (epoch === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)

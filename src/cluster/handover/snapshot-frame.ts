@@ -40,6 +40,7 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly expirySeconds: number
   readonly username: string | undefined
   readonly authName?: string | undefined
+  readonly account?: string | undefined
   readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
   /** By the filter of their subscription. */
   readonly conditions: ReadonlyMap<string, Conditions>
@@ -67,6 +68,7 @@ export function writeSessionSnapshot(
   directSince: Iterable<LastReceived>,
   received: ReceivedSummary,
   nowMs: number,
+  wireVersion: number,
 ): void {
   const { outbox, will } = session
   writeSubscriptions(writer, session)
@@ -85,7 +87,10 @@ export function writeSessionSnapshot(
   writeLastReceived(writer, [...directSince])
   writeSerials(writer, received.singles)
   writeRanges(writer, received.ranges)
-  if (session.authName !== undefined) writer.text(session.authName)
+  // Version 2 would take the empty text for the name of a listener.
+  const account = wireVersion >= 3 ? session.account : undefined
+  if (session.authName !== undefined || account !== undefined) writer.text(session.authName ?? '')
+  if (account !== undefined) writer.text(account)
 }
 
 function writeSubscriptions(writer: RecordWriter, session: Session): void {
@@ -164,6 +169,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     singles: readSerials(reader),
     // Earlier releases do not send ranges.
     ranges: reader.left > 0 ? readRanges(reader) : [],
-    authName: reader.left > 0 ? reader.text() : undefined,
+    authName: (reader.left > 0 && reader.text()) || undefined,
+    account: reader.left > 0 ? reader.text() : undefined,
   }
 }

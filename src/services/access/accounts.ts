@@ -55,3 +55,8 @@ export class Accounts {
     this.#removals.onChange(listener)
   }
 }
+
+/** Whether one of two accounts of a name has ended, although the node that uses it may not know that yet. */
+export function excludeEachOther(one: string | undefined, other: string | undefined): boolean {
+  return one !== undefined && other !== undefined && one !== other && one[0] === other[0]
+}
