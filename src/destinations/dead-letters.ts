@@ -159,9 +159,15 @@ export class DeadLetters extends StoredMessages {
     if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner])
     else this.#keep([letter, owner])
     if (this.#unpublished.push(letter) === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
-    // A queue on disk can be larger than the memory. Further letters would only replace these.
     this.#unpublishedBytes += letter.bytes
-    if (this.#unpublishedBytes > Math.max(this.bytesQuota.limit, minBytesPerTurn)) this.context.readsLost = false
+    if (this.#isTurnFull()) this.context.readsLost = false
+  }
+
+  /** A queue on disk can be larger than the memory, and the letters of a turn are in memory several times until they are written. */
+  #isTurnFull(): boolean {
+    const bytes = this.#unpublishedBytes
+    if (bytes < minBytesPerTurn) return false
+    return bytes >= this.bytesQuota.limit / 4 || this.#unpublished.length >= this.countQuota.limit
   }
 
   /** Call it when the record of a routed message is complete. @returns the lsn of the last letter */
