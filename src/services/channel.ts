@@ -15,7 +15,6 @@ export const ChannelKind = {
   keptMessages: 10,
   inventory: 12,
   outputStates: 15,
-  outputShares: 16,
   settings: 20,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
