@@ -200,6 +200,23 @@ test.each([
   await watcher.expectQuiet()
 })
 
+test('a user who moves from a file to the store keeps its session until it is deleted there', async () => {
+  const site = await startWith('file')
+  await (await site.connect(0, lamp)).disconnect()
+  await site.reload(config.replace(/auth: .*/, 'auth: { stored: true }'))
+  await site.node.stored.change({
+    users: [
+      ['lamp', storedLamp],
+      ['other', storedLamp],
+      ['other', undefined],
+    ],
+  })
+  await site.connect(0, as('lamp', 'x'))
+  expect(leftOn(site.node).session).toBe(true)
+  await site.node.stored.change({ users: [['lamp', undefined]] })
+  await expect.poll(() => leftOn(site.node)).toEqual(nothing)
+})
+
 test('a ban for a reconnect loop withdraws nothing', async () => {
   const site = await startWith('file')
   const client = await leaveThings(site)

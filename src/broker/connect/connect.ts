@@ -145,7 +145,7 @@ export class ConnectHandshake {
     if (this.#refuses(client, clientId)) return
     if (cluster.alone) return then(0)
     const { connectNumber, username } = client
-    const claimant = authentication.verifiesUsers ? { user: username } : undefined
+    const claimant = authentication.verifiesUsers ? { user: username, account: this.#accountOf(client) } : undefined
     holdWhileConnected<SessionDecision>(
       client,
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),

@@ -35,6 +35,8 @@ export class Accounts {
     if (user === undefined || account === external) return false
     if (account === undefined)
       return this.#removals.has(user) || (this.#users.wasDeleted(user) && !this.isInFiles(user))
+    // Without files, their users have moved to the store.
+    if (account.startsWith(inFile) && this.isInFiles(user) === undefined && this.#users.wasDeleted(user)) return true
     if (account === inFile) return this.#removals.has(user)
     return (account.startsWith(stored) ? this.#users : this.#removals).hasEnded(user, account.slice(1))
   }
