@@ -6,6 +6,7 @@ import { CheckedProperties, checkProperties, forwardedProperties, PropertyPlace 
 import { ByteReader, malformed } from '../../mqtt/reader.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../../mqtt/reason.ts'
 import { senderNote } from '../../mqtt/sender-note.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
 import type { SinkContext } from '../definition.ts'
@@ -193,10 +194,15 @@ export class BridgeIncoming {
       payloadEnd,
       marked,
       expiresAtMs,
-      this.#publisher,
+      retain && topic.hiddenBytes > 0 ? this.#tenantPublisher(topic) : this.#publisher,
     )
     message.sender = this.#sender
     return message
+  }
+
+  /** The limit of a tenant for retained messages also holds for those of its bridge. */
+  #tenantPublisher({ tenantPrefix }: Topic): object {
+    return { ...this.#publisher, tenant: this.#broker.tenants.get(TenantTopicPrefix.tenantOf(tenantPrefix)) }
   }
 
   /** MQTT 3.1.1 drops the mark, and answers each subscription with all retained messages, also those that the bridge has sent. */

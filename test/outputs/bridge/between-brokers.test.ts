@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { createServer, type TLSSocket } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
+import { load } from '../../config/given.ts'
 import { certificateFiles } from '../../peers/kit.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { listenerTls } from '../../support/certificates.ts'
@@ -131,6 +132,15 @@ test('a tenant’s bridge has only its topics', async () => {
   await there.has(['a inside'])
   remote.publish('b', 'x', { retain: true })
   await eventually(() => ['b', '$tenant/north/b'].map(local.retained)).toEqual([undefined, 'x'])
+})
+
+test('the limit of a tenant for retained messages holds for its bridge', async () => {
+  const remote = await startSite()
+  const { tenants } = load({ file: 'tenants: { north: { retainedMessages: 2 } }' })
+  const local = await startSite({ url: remote.url, in: 'r/#', tenant: 'north' }, { config: { tenants } })
+  await local.connected()
+  for (const topic of ['r/1', 'r/2', 'r/3']) remote.publish(topic, 'x', { retain: true })
+  await eventually(() => local.node.broker.ledger.notRetained).toBe(1)
 })
 
 test('the state is published on both brokers', async () => {
