@@ -13,6 +13,7 @@ import type { BrokerSimulation } from './simulation.ts'
 /**
  * Checks what the clients of a simulation have received after all activity has ended: no client got a message that it
  * had no right to, and each client got all the others. Effects between a request and its answer count as uncertain.
+ * Excuses name their kind, as in `cluster/checker.ts`.
  */
 export class Checker {
   readonly #simulation: BrokerSimulation
@@ -42,6 +43,7 @@ export class Checker {
       for (const [publication, deliveries] of copies) this.#checkCopyCount(session, publication, deliveries)
       this.#inOrder(session)
       this.#neverStale(session)
+      // Kind 1: a clean start or an expiry has ended it.
       if (!session.alive) continue
       for (const publication of publications) this.#arrived(session, publication, copies.get(publication))
       for (const subscription of session.subscriptions) this.#fed(session, subscription)
@@ -176,7 +178,7 @@ export class Checker {
   #isFresh({ dup, repeated, qos, leftMs, publication }: Delivery, others: readonly Delivery[]): boolean {
     if (dup || repeated) return false
     const { crashes } = this.#simulation.history
-    // A QoS 0 will leaves no record when it is published, so it is published again after a crash.
+    // Kind 4: QoS 1 is delivered at least once. A QoS 0 will leaves no record when it is published, so it is published again after a crash.
     return (
       (qos === 0 && !publication?.isWill) ||
       !others.some((other) => crashes.some(({ ms }) => other.leftMs <= ms && ms < leftMs))
@@ -260,6 +262,7 @@ export class Checker {
       const received = session.deliveries.some(
         (delivery) => delivery.publication === publication && delivery.seq >= subscription.maybeFrom,
       )
+      // Kind 2.
       const full = this.#simulation.losses.some(({ id, reason }) => id === publication.id && reason === 'retained-full')
       if (!received && !full && !this.#excused(session, publication))
         this.#fail('retained message lost', `${this.#about(session, publication)}, in spite of ${subscription.name}`)
@@ -274,7 +277,9 @@ export class Checker {
       // The broker does not read messages back from disk to report their ids.
       const isNamed = id === publication.id || (id === '' && reason === 'expired')
       if (!isNamed || clientId !== client.options.id) return false
+      // Kind 2.
       if (reason === 'queue-full') return limits.queueMessages < 1000
+      // Kind 1: an expiry, or the maximum packet size of the client.
       if (reason === 'expired') return publication.expirySeconds >= 0
       return reason === 'too-large' && publication.payload.length + 100 > client.options.maximumPacketBytes
     })
@@ -306,16 +311,13 @@ export class Checker {
     if (fresh > (groups.size + ended) * sends)
       this.#fail('MQTT-4.8.2-4', `${about} came ${fresh} times for ${groups.size} groups`)
     const exact = deliveries.filter(({ qos, repeated, rejected }) => qos === 2 && !repeated && !rejected).length
-    if (exact > groups.size * sends) this.#fail('exactly once', `${about} came ${exact} times with QoS 2`)
+    if (exact > groups.size) this.#fail('exactly once', `${about} came ${exact} times with QoS 2`)
     const isQuiet = publication.number >= this.#quietFrom
     if (publication.ackedSeq === Infinity && !isQuiet) return
     const owed = [...groups.values()].filter(
       ({ members, sure, qos }) => sure && (qos > 0 || isQuiet) && members.every(({ alive }) => alive),
     )
-    const mayExpire = publication.expirySeconds >= 0
-    const excused = this.#simulation.losses.some(
-      ({ id, reason }) => id === publication.id || (mayExpire && id === '' && reason === 'expired'),
-    )
+    const excused = [...groups.values()].some(({ members }) => members.some((one) => this.#excused(one, publication)))
     const least = isQuiet ? owed.length : Math.min(1, owed.length)
     if (deliveries.length < least && !excused)
       this.#fail('shared message lost', `${about} came ${deliveries.length} times for ${least} groups`)

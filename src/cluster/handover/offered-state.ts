@@ -61,7 +61,7 @@ export function mergeOfferedState(session: Session, state: OfferedState, context
   })
 }
 
-/** False if the session has the subscription already, with at least this QoS. */
+/** False if a subscription of the session covers this one. */
 function addSubscription(
   session: Session,
   filter: string,
@@ -71,11 +71,14 @@ function addSubscription(
 ): boolean {
   const own = session.subscriptions.get(filter)
   const { qos } = unpackGrant(offered)
-  if (own !== undefined && unpackGrant(own).qos >= qos) return false
-  const grant = { ...unpackGrant(own ?? offered), qos }
-  const kept = own === undefined ? conditions : session.propertyFilters?.conditions
-  session.subscribe(filter, packGrant(grant), kept?.get(filter))
-  parts.broker().tree.subscribe(session, parseFilter(filter), grant)
+  const ownConditions = session.propertyFilters?.conditions.get(filter)
+  const differs = own !== undefined && JSON.stringify(ownConditions) !== JSON.stringify(conditions.get(filter))
+  if (own !== undefined && unpackGrant(own).qos >= qos && !(differs && ownConditions)) return false
+  const grant = unpackGrant(own ?? offered)
+  const merged = { ...grant, qos: grant.qos > qos ? grant.qos : qos }
+  // Either set of conditions would drop messages that the other one accepts.
+  session.subscribe(filter, packGrant(merged), differs ? undefined : conditions.get(filter))
+  parts.broker().tree.subscribe(session, parseFilter(filter), merged)
   sessions.recordSubscription(session, filter)
   return true
 }

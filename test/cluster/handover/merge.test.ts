@@ -182,6 +182,19 @@ describe.each(directions)('a merged session, from %s and %s', (one, other) => {
     cluster.audit()
   })
 
+  test('loses no message if the conditions of a filter differ', () => {
+    const cluster = parted()
+    for (const node of [one, other]) {
+      const client = cluster.client(node, 's', persistent)
+      const id = client.subscribe('t', 2, { 'match:node': node })
+      cluster.until(() => client.subacks.includes(id))
+      client.disconnect()
+      cluster.client(node, `p-${node}`).publish('t', node, 2, { userProperties: { node } })
+    }
+    heal(cluster)
+    expect(collect(cluster, one)).toEqual(['a', 'b'])
+  })
+
   test('gets each message once that is published during the merge, or on a node that misses it', () => {
     const cluster = parted({}, ['a', 'b', 'c'])
     cluster.heal()

@@ -18,6 +18,8 @@ export interface LoadProfile {
   readonly race: number
   /** All clients publish continuously while sessions move and a node crashes or loses its links. */
   readonly burst: number
+  /** A new client connects, subscribes and publishes on both sides of a partition. */
+  readonly split: number
   readonly wills: number
   readonly sharedSubscriptions: boolean
   readonly retains: number
@@ -137,6 +139,7 @@ export class ClientFleet {
       [leave, () => this.#leave(client)],
       [race, () => this.#race(client)],
       [burst, () => this.#burst()],
+      [this.#profile.split, () => this.#split(one)],
       [crash, () => simulation.crash(one, random.pick(['kill', 'power']), random.chance(0.3))],
       [crash * 2, () => simulation.startNode(one)],
       [partition, () => this.#partition()],
@@ -265,6 +268,29 @@ export class ClientFleet {
     }
     if (isCut && random.chance(0.5)) simulation.heal()
     if (killedAt >= 0 && random.chance(0.7)) simulation.startNode(victim)
+  }
+
+  #split(node: NodeId): void {
+    const simulation = this.#simulation
+    const random = this.#random
+    const id = `s${simulation.clients.length}`
+    const client = simulation.client({ id, version: random.pick([4, 5]), expirySeconds: persistentSeconds })
+    const others = simulation.nodes.filter((other) => other !== node)
+    simulation.partition([node], others)
+    simulation.run(7000)
+    for (let visit = 0; visit < 4; visit++) {
+      const at = visit % 2 === 0 ? node : random.pick(others)
+      if (!simulation.isOpen(at)) continue
+      client.connect(at, { clean: false })
+      simulation.run(1000, () => client.online)
+      this.#subscribe(client)
+      simulation.run(500, () => client.settled)
+      for (const publisher of [client, random.pick(simulation.clients)]) this.#publish(publisher)
+      simulation.run(random.between(0, 20))
+      client.abandon()
+      this.#publish(random.pick(this.#others))
+    }
+    if (random.chance(0.7)) simulation.heal()
   }
 
   #partition(): void {

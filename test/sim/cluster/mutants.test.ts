@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
+import { SessionMerger } from '../../../src/cluster/handover/merger.ts'
 import { Link } from '../../../src/cluster/transport/link.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
 import { patch, searchFailure, skipSyncs } from '../patch.ts'
@@ -10,6 +11,7 @@ import { runSeed } from './seeds.ts'
 // them, so a change of timing does not hide it.
 
 const mostSeeds = 1000
+const twoSessions = { clients: 3, steps: 20, move: 10, split: 10 }
 
 const mutants: readonly (readonly [
   what: string,
@@ -35,6 +37,21 @@ const mutants: readonly (readonly [
     /QoS [12] lost/,
     { publish: 50, subscribe: 40 },
     () => patch(ClusterNode.prototype, 'subscribeBarrier', () => () => undefined),
+  ],
+  [
+    'a merge drops the queue of the other session',
+    /QoS [12] lost/,
+    twoSessions,
+    () => patch(SessionMerger.prototype, 'onEntry', () => () => {}),
+  ],
+  [
+    'a merge drops the subscriptions of the other session',
+    /QoS [12] lost/,
+    twoSessions,
+    () =>
+      patch(SessionMerger.prototype, 'onState', (onState) => function (this: SessionMerger, offer, state) {
+        onState.call(this, offer, { ...state, subscriptions: [] })
+      }),
   ],
   [
     'an eviction does not report discarded messages',

@@ -24,11 +24,12 @@ const shapes: readonly Partial<LoadProfile>[] = [
   { move: 12, crash: 5, breaks: 2, expires: 25, classes: true },
   { move: 12, leave: 4, drain: 3, expires: 10 },
   { move: 8, crash: 2, partition: 2, evict: 2 },
+  { clients: 3, steps: 20, move: 10, split: 10, crash: 3, breaks: 2 },
   ...bursts,
 ]
 
 const none: LoadProfile = {
-  ...{ clients: 4, steps: 40, publish: 50, subscribe: 10, move: 0, leave: 0, race: 0, burst: 0, wills: 0 },
+  ...{ clients: 4, steps: 40, publish: 50, subscribe: 10, move: 0, leave: 0, race: 0, burst: 0, split: 0, wills: 0 },
   ...{
     sharedSubscriptions: false,
     retains: 0,
