@@ -49,9 +49,14 @@ const mutants: readonly (readonly [
     /QoS [12] lost/,
     twoSessions,
     () =>
-      patch(SessionMerger.prototype, 'onState', (onState) => function (this: SessionMerger, offer, state) {
-        onState.call(this, offer, { ...state, subscriptions: [] })
-      }),
+      patch(
+        SessionMerger.prototype,
+        'onState',
+        (onState) =>
+          function (this: SessionMerger, offer, state) {
+            onState.call(this, offer, { ...state, subscriptions: [] })
+          },
+      ),
   ],
   [
     'an eviction does not report discarded messages',
