@@ -28,6 +28,8 @@ export interface PeerCertificate {
   readonly subjectaltname?: string
   /** The certificate in DER. */
   readonly raw?: Bytes
+  /** Hexadecimal. */
+  readonly serialNumber?: string
   readonly valid_from: string
   readonly valid_to: string
   /** TLS has verified the chain, the validity and the revocation lists. */

@@ -1,3 +1,4 @@
+import { inSlices } from '../access/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from '../config/config.ts'
@@ -16,6 +17,7 @@ import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
 import { ListenError } from './listen-error.ts'
+import { disconnectRevoked } from './revoked-certificates.ts'
 
 export interface ClientListenersOptions {
   readonly broker: Broker
@@ -28,6 +30,7 @@ export interface ClientListenersOptions {
 interface Clients {
   readonly rules: ListenerRules
   readonly streams: Set<ByteStream>
+  tls: TlsContexts | undefined
   /** With the changes of reloads. */
   listener: Listener
 }
@@ -104,7 +107,7 @@ export class ClientListeners {
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
     const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
-    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), listener }
+    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), tls: settings.tls, listener }
     this.#clients.push(clients)
     const server = await openListener({
       ...listener,
@@ -122,8 +125,10 @@ export class ClientListeners {
   #accept(
     stream: ByteStream,
     { url, durability }: Listener,
-    { rules, streams, listener: { maxConnections } }: Clients,
+    { rules, streams, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
+    // Its handshake has begun before the current revocation lists were loaded.
+    if (tls?.revokes(stream)) return dropped(stream)
     if (streams.size >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
     if (this.#connections >= this.#limits.maxConnections)
@@ -135,8 +140,7 @@ export class ClientListeners {
 
   #refuse(stream: ByteStream, setting: string, why: string): StreamEvents {
     this.#options.pending.aboveMaximum(stream.remote, setting, why)
-    stream.destroy()
-    return { data() {}, closed() {} }
+    return dropped(stream)
   }
 
   #ended(stream: ByteStream, { streams }: Clients): void {
@@ -187,7 +191,12 @@ export class ClientListeners {
   #change(open: ClientListener, settings: ListenSettings): void {
     open.server.change(settings)
     open.settings = settings
+    open.clients.tls = settings.tls
     this.#watchCertificates(open)
+    if (!settings.tls?.settings.crl) return
+    const { broker, host } = this.#options
+    const clients = [...broker.parts.watchdogs.keys()].filter(({ listener }) => listener === open.clients.rules)
+    void inSlices(disconnectRevoked(clients, settings.tls, host.log), host.clock)
   }
 
   #watchCertificates(open: ClientListener): void {
@@ -236,6 +245,11 @@ export class ClientListeners {
       this.#whenEmpty.add(end)
     })
   }
+}
+
+function dropped(stream: ByteStream): StreamEvents {
+  stream.destroy()
+  return { data() {}, closed() {} }
 }
 
 function rulesOf({

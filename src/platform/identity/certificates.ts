@@ -7,6 +7,7 @@ import {
   webcrypto,
   type X509Certificate,
 } from 'node:crypto'
+import type { PeerCertificate } from '../../host.ts'
 import { lazyModule } from '../descriptors.ts'
 import { authorityUri, nodeUri } from './cluster-names.ts'
 
@@ -105,14 +106,24 @@ function validityOf({ validFrom, validTo }: X509Certificate): [fromMs: number, t
   return [Date.parse(validFrom), Date.parse(validTo)]
 }
 
-/** Issuer and end (if given) of each revocation list (PEM). */
-export async function revocationLists(
-  pems: readonly string[],
-): Promise<{ readonly issuer: string; readonly endsMs: number | undefined }[]> {
+export interface RevocationList {
+  readonly issuer: string
+  readonly endsMs: number | undefined
+  readonly isEmpty: boolean
+  has(certificate: PeerCertificate): boolean
+}
+
+/** Parses revocation lists (PEM). */
+export async function revocationLists(pems: readonly string[]): Promise<RevocationList[]> {
   const x509 = await load()
+  const plain = (serial: string): string => serial.toLowerCase().replace(/^0+/, '')
   return pems.map((text) => {
-    const { issuer, nextUpdate } = new x509.X509Crl(text)
-    return { issuer, endsMs: nextUpdate?.getTime() }
+    const { issuer, nextUpdate, entries } = new x509.X509Crl(text)
+    const serials = new Set(entries.map(({ serialNumber }) => plain(serialNumber)))
+    // The library is slow, so it reads a certificate only if its serial number is listed.
+    const has = ({ serialNumber = '', raw }: PeerCertificate): boolean =>
+      serials.has(plain(serialNumber)) && new x509.X509Certificate(new Uint8Array(raw!)).issuer === issuer
+    return { issuer, endsMs: nextUpdate?.getTime(), isEmpty: serials.size === 0, has }
   })
 }
 

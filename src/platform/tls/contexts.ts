@@ -2,7 +2,8 @@ import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'no
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls'
-import { revocationLists } from '../identity/certificates.ts'
+import type { ByteStream } from '../../host.ts'
+import { type RevocationList, revocationLists } from '../identity/certificates.ts'
 import { tlsErrorText } from './error-text.ts'
 
 /** A file of the TLS settings: its path, for messages, and its text when the configuration was loaded. */
@@ -58,8 +59,11 @@ export class TlsContexts {
   /** When the first of the certificates expires, in Unix time. */
   readonly expiresMs: number
   readonly #hosts: ReadonlyMap<string, SecureContext>
+  /** Those with entries. */
+  readonly #lists: readonly RevocationList[]
 
-  private constructor(settings: TlsSettings, warnings: readonly string[]) {
+  private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly RevocationList[]) {
+    this.#lists = lists.filter(({ isEmpty }) => !isEmpty)
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
     this.settings = settings
@@ -79,8 +83,14 @@ export class TlsContexts {
   static async open(settings: TlsSettings, nowMs: number): Promise<TlsContexts> {
     checkCiphers(settings)
     const pairs = [settings, ...(settings.sni ?? [])]
-    const warnings = [...pairs.flatMap((pair) => checkPair(pair, nowMs)), ...(await checkLists(settings, nowMs))]
-    return new TlsContexts(settings, warnings)
+    const warnings = pairs.flatMap((pair) => checkPair(pair, nowMs))
+    return new TlsContexts(settings, warnings, await checkLists(settings, nowMs, warnings))
+  }
+
+  /** Whether a revocation list names the certificate of the peer. */
+  revokes(peer: Pick<ByteStream, 'certificate'>): boolean {
+    const certificate = this.#lists.length > 0 ? peer.certificate : undefined
+    return certificate !== undefined && this.#lists.some((list) => list.has(certificate))
   }
 
   /** @param host from the client @returns undefined for the default certificate */
@@ -151,16 +161,19 @@ function decrypted({ file, pem }: PemFile, passphrase: string | undefined): KeyO
   }
 }
 
-async function checkLists({ ca, crl }: TlsSettings, nowMs: number): Promise<string[]> {
+/** Adds to `warnings`. */
+async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: string[]): Promise<RevocationList[]> {
   if (ca) checked(ca, (pem) => new X509Certificate(pem))
   if (!crl) return []
-  const warnings: string[] = []
+  const all: RevocationList[] = []
   for (const file of crl) {
     const lists = listsIn(file.pem)
     // An empty file would turn the check off.
     if (lists.length === 0) throw new TlsFileError(`${file.file} contains no revocation list`)
     checked(file, () => createSecureContext({ crl: lists }))
-    for (const { issuer, endsMs } of await revocationLists(lists)) {
+    for (const list of await revocationLists(lists)) {
+      all.push(list)
+      const { issuer, endsMs } = list
       if (endsMs !== undefined && endsMs <= nowMs)
         warnings.push(
           `${file.file}: the revocation list of ${issuer} has expired (${new Date(endsMs).toISOString()}): ` +
@@ -168,7 +181,7 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number): Promise<stri
         )
     }
   }
-  return warnings
+  return all
 }
 
 function checked<T>({ file, pem }: PemFile, use: (pem: string) => T): T {

@@ -8,7 +8,7 @@ import { Client } from '../../clients/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { Authority, type IssuedCertificate } from '../../support/authority.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
-import { connectBytes } from '../net/kit.ts'
+import { connectBytes, dialed, gone } from '../net/kit.ts'
 
 let ours: Authority
 let theirs: Authority
@@ -160,7 +160,7 @@ listeners: [{ url: '${transport}://127.0.0.1:0', tls: { cert: cert, key: key, ca
     })
   })
 
-test('keeps a connected client whose certificate is revoked, and refuses its next connection, even with TLS session resumption', async () => {
+test('disconnects a client whose certificate is revoked, and refuses its next connection, even with TLS session resumption', async () => {
   const broker = await startBroker({ tls: asking([await ours.revoke([])]) })
   for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
     await broker.reload(asking([await ours.revoke([])]))
@@ -173,11 +173,43 @@ test('keeps a connected client whose certificate is revoked, and refuses its nex
     await once(here!, 'data')
     sessions.push(here!.getSession()!)
     await broker.reload(asking([await ours.revoke([device])]))
+    await gone(here!)
     for (const session of sessions) expect(await greeted(broker, { ...proof, session })).toBeUndefined()
-    here!.write(Buffer.from('c000', 'hex'))
-    expect((await once(here!, 'data'))[0]).toEqual(Buffer.from('d000', 'hex'))
-    here!.destroy()
   }
+})
+
+test.each(['tls', 'wss'] as const)(
+  'a new revocation list ends only the %s clients that it names, without wills',
+  async (transport) => {
+    const [first, second] = [await Authority.make('first'), await Authority.make('second')]
+    // Two have the same serial number.
+    const issued = [await first.issue('CN=revoked'), await first.issue('CN=other'), await second.issue('CN=same')]
+    const ca = { file: 'both.pem', pem: `${first.cert.pem}\n${second.cert.pem}` }
+    const revoking = async (revoked: IssuedCertificate[]) =>
+      asking([await first.revoke(revoked), await second.revoke([])], { ca })
+    const broker = await startBroker({ tls: await revoking([]) })
+    const will = { topic: 'will', payload: Buffer.from('x'), qos: 0, retain: false } as const
+    for (const { cert, key } of issued)
+      await Client.join(broker, 5, { transport, ca: ours.cert.pem, cert: cert.pem, key: key.pem, will })
+    const { parts, ledger } = broker.node.broker
+    const clients = [...parts.watchdogs.keys()]
+    await broker.reload(await revoking([issued[0]!]))
+    await expect.poll(() => clients.map(({ state }) => state)).toEqual(['closed', 'connected', 'connected'])
+    expect(ledger.published).toBe(0)
+    // A client that cannot be checked is disconnected, and the check goes on.
+    Object.defineProperty(clients[1]!.peer, 'certificate', { get: () => expect.unreachable() })
+    await broker.reload(asking([await first.revoke([issued[0]!]), await second.revoke([issued[2]!])], { ca }))
+    await expect.poll(() => clients.map(({ state }) => state)).toEqual(['closed', 'closed', 'closed'])
+  },
+)
+
+test('refuses a client whose certificate is revoked during its handshake', async () => {
+  const broker = await startBroker({ tls: asking([await ours.revoke([])]) })
+  const plain = await dialed(broker, 'tls')
+  // The broker has accepted the first connection when it has served a later one.
+  expect(await isWelcome(broker, 'tls', device)).toBe(true)
+  await broker.reload(asking([await ours.revoke([device])]))
+  expect(await greeted(broker, { socket: plain, cert: device.cert.pem, key: device.key.pem })).toBeUndefined()
 })
 
 test('names an invalid file, and keeps the previous certificates', async () => {

@@ -1,0 +1,21 @@
+import type { Steps } from '../access/steps.ts'
+import type { Log } from '../host.ts'
+import { Reason } from '../mqtt/reason.ts'
+import type { TlsContexts } from '../platform/tls/contexts.ts'
+import { checkClient, type Client } from '../services/client.ts'
+
+/** TLS checks revocation lists only in the handshake, so a new list is also applied to the connected clients of its listener. */
+export function* disconnectRevoked(clients: readonly Client[], tls: TlsContexts, log: Log): Steps<void> {
+  for (const client of clients) {
+    yield
+    checkClient(client, () => {
+      if (client.state === 'closed' || !tls.revokes(client.peer)) return
+      log.warn(
+        { client: client.clientId, remote: client.remote },
+        'a client with a revoked certificate is disconnected',
+      )
+      if (client.session) client.session.will = undefined
+      client.close(Reason.notAuthorized, 'the certificate is revoked')
+    })
+  }
+}
