@@ -6,7 +6,16 @@ import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } f
 import { confirm } from '../confirm.ts'
 import { decimal } from '../flags.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
-import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../output.ts'
+import {
+  type Column,
+  isForScreen,
+  jsonLine,
+  numbers,
+  printJson,
+  rowsText,
+  showFlags,
+  type ShowFlags,
+} from '../output.ts'
 import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { bytesText, plural } from '../text.ts'
@@ -216,7 +225,7 @@ export function routesCommand(io: Io): Command {
     .action(async (verify: string | undefined, flags: AdminFlags & ShowFlags) => {
       const client = await AdminClient.of(flags, io.env)
       const routes = verify === undefined ? await client.call(api.cluster.routes, {}) : await verified(client)
-      io.stdout.write(flags.json ? `${JSON.stringify(routes)}\n` : rowsText(routes.tables, routesColumns, flags, io))
+      io.stdout.write(flags.json ? jsonLine(routes) : rowsText(routes.tables, routesColumns, flags, io))
       if (routes.verified) checkTables(routes.verified, io)
     })
 }
