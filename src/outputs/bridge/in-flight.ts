@@ -9,8 +9,7 @@ import type { BridgeSettings } from './settings.ts'
 /** Mosquitto drops QoS 2 messages above its `max_inflight_messages`, and MQTT 3.1.1 cannot tell that number. */
 const qos2WindowOf311 = 20
 const defaultWindow = 4096
-/** Most unknown packet ids that are freed in one round trip. */
-const freedAtOnce = 1024
+const maxFreedAhead = 1024
 const maxPacketBytes = 268_435_460
 
 /** The messages that are sent on one connection and not answered, within the limits of the remote broker. */
@@ -26,6 +25,8 @@ export class InFlightMessages {
   readonly #retains: boolean
   readonly #receiveMaximum: number
   readonly #qos2Maximum: number
+  /** So many unknown packet ids are freed before they are needed, which saves a round trip for each window. */
+  readonly #freedAhead: number
   readonly #byId = new Array<OutgoingMessage | undefined>(maxMessageId + 1).fill(undefined)
   /** QoS 0 messages, with the number of the PINGREQ whose answer confirms them. */
   readonly #unconfirmed: { readonly message: OutgoingMessage; readonly ping: number }[] = []
@@ -48,6 +49,7 @@ export class InFlightMessages {
     this.#retains = settings.retain && remote.retainAvailable !== false
     this.#receiveMaximum = Math.min(remote.receiveMaximum ?? Infinity, window)
     this.#qos2Maximum = link.version === 5 ? this.#receiveMaximum : (settings.maxInflight ?? qos2WindowOf311)
+    this.#freedAhead = Math.min(this.#qos2Maximum, maxFreedAhead)
   }
 
   /** If the packet id of the message is not known to be free, this frees it for a later call. */
@@ -58,7 +60,7 @@ export class InFlightMessages {
     const packetId = packetIdOf(message)
     if (this.count - this.#unconfirmed.length >= maximum || this.#byId[packetId] !== undefined) return false
     if (this.#ids.isUsable(packetId, qos) || (qos === 2 && this.#ids.stepOf(message, packetId))) return true
-    this.#ids.freeFrom(packetId, qos === 2 ? Math.min(maximum, freedAtOnce) : 1)
+    this.#ids.freeFrom(packetId, qos === 2 ? this.#freedAhead : 1)
     return false
   }
 
@@ -88,6 +90,7 @@ export class InFlightMessages {
       if (isNumbered) this.#producer = producer
       if (qos === 2) this.#ids.published(message, packetId)
     }
+    if (qos === 2) this.#ids.freeUnknown(packetId + this.#freedAhead)
     if (qos === 0) this.#unconfirmed.push({ message, ping: link.pings + 1 })
     else this.#byId[packetId] = message
     this.count++

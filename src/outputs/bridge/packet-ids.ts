@@ -70,8 +70,11 @@ export class RemotePacketIds {
   freeFrom(packetId: number, count: number): void {
     if (this.#freeing.has(packetId)) return
     this.free(packetId)
-    for (let next = packetId + 1; next < packetId + count && next <= maxMessageId; next++)
-      if (this.#isFree[next] === 0 && !this.#held.has(next)) this.free(next)
+    for (let next = packetId + 1; next < packetId + count; next++) this.freeUnknown(next)
+  }
+
+  freeUnknown(packetId: number): void {
+    if (packetId <= maxMessageId && this.#isFree[packetId] === 0 && !this.#held.has(packetId)) this.free(packetId)
   }
 
   free(packetId: number): void {
