@@ -57,24 +57,39 @@ class Engine {
   #socket
   #asked = new Map()
   #next = 0
+  /** Inspector sessions of the worker threads. */
+  #workers = new Set()
 
   static async of(complaint) {
     const engine = new Engine()
     const socket = (engine.#socket = new WebSocket(/Debugger listening on (ws:\S+)/.exec(complaint)[1]))
-    socket.on('message', (text) => {
-      const { id, result } = JSON.parse(text)
-      engine.#asked.get(id)?.(result)
-      engine.#asked.delete(id)
-    })
+    socket.on('message', (text) => engine.#receive(text))
     await once(socket, 'open')
     await engine.#ask('HeapProfiler.enable')
     return engine
   }
 
-  /** Used heap in bytes after full collections. */
-  async heapBytes() {
-    for (let times = 0; times < 3; times++) await this.#ask('HeapProfiler.collectGarbage')
-    return (await this.#ask('Runtime.getHeapUsage')).usedSize
+  /** Used heap in bytes after full collections. @param worker default: the main thread */
+  async heapBytes(worker) {
+    for (let times = 0; times < 3; times++) await this.#ask('HeapProfiler.collectGarbage', {}, worker)
+    return (await this.#ask('Runtime.getHeapUsage', {}, worker)).usedSize
+  }
+
+  /** `heapBytes` of each worker thread. */
+  async workerHeapBytes() {
+    await this.#ask('NodeWorker.enable', { waitForDebuggerOnStart: false })
+    await this.#evaluate('0')
+    return Promise.all([...this.#workers].map((worker) => this.heapBytes(worker)))
+  }
+
+  /** Bytes that all threads have allocated with `malloc` and not freed: buffers, OpenSSL and Node.js itself. Needs glibc 2.33. */
+  nativeBytes() {
+    const koffi = `process.getBuiltinModule('node:module').createRequire(${JSON.stringify(main)})('koffi')`
+    const declared = `(koffi => koffi.load(null).func('mallinfo2', koffi.struct({ fields: koffi.array('size_t', 10) }), []))(${koffi})`
+    // `hblkhd` and `uordblks`
+    return this.#evaluate(
+      `(({ fields }) => Number(fields[4]) + Number(fields[7]))((globalThis.mallinfo ??= ${declared})())`,
+    )
   }
 
   /** Starts to measure delays of the event loop. */
@@ -99,11 +114,22 @@ class Engine {
     return result.value
   }
 
-  #ask(method, params = {}) {
+  #receive(text) {
+    const { id, result, method, params } = JSON.parse(text)
+    if (method === 'NodeWorker.receivedMessageFromWorker') return this.#receive(params.message)
+    if (method === 'NodeWorker.attachedToWorker') this.#workers.add(params.sessionId)
+    if (method === 'NodeWorker.detachedFromWorker') this.#workers.delete(params.sessionId)
+    this.#asked.get(id)?.(result)
+    this.#asked.delete(id)
+  }
+
+  #ask(method, params = {}, worker) {
     const id = ++this.#next
     return new Promise((resolve) => {
       this.#asked.set(id, resolve)
-      this.#socket.send(JSON.stringify({ id, method, params }))
+      const message = JSON.stringify({ id, method, params })
+      if (worker === undefined) this.#socket.send(message)
+      else void this.#ask('NodeWorker.sendMessageToWorker', { sessionId: worker, message })
     })
   }
 }
