@@ -7,7 +7,7 @@ import { type BridgeLink, First, maxMessageId } from './link.ts'
 import { BridgeKey } from './state.ts'
 
 /** A QoS 2 message that the remote session may hold. `isReleased`: its PUBREC has come, so it is never published again. */
-type HeldMessage = readonly [offset: number, atMs: number, isReleased: boolean]
+type RemoteMessage = readonly [offset: number, atMs: number, isReleased: boolean]
 
 interface HeldSession {
   readonly remote: string
@@ -28,7 +28,7 @@ export class RemotePacketIds {
   readonly #buffer: NonNullable<SinkContext['buffer']>
   readonly #state: OutputState
   readonly #whenStored: (then: () => void) => void
-  readonly #held = new Map<number, HeldMessage>()
+  readonly #held = new Map<number, RemoteMessage>()
   /** 1: the remote session does not hold the id. */
   readonly #isFree: Uint8Array
   /** Unknown ids whose PUBREL is sent. */
@@ -47,7 +47,7 @@ export class RemotePacketIds {
     const before = state.get<HeldSession>(BridgeKey.session)
     const isResumed = connack.sessionPresent && before?.remote === session.remote
     if (!isResumed) isFree.fill(connack.sessionPresent ? 0 : 1)
-    for (const [key, held] of state.under<HeldMessage>(BridgeKey.outgoing)) this.#held.set(Number(key), held)
+    for (const [key, held] of state.under<RemoteMessage>(BridgeKey.outgoing)) this.#held.set(Number(key), held)
     if (isResumed && before.source === session.source) return
     for (const packetId of [...this.#held.keys()])
       if (isResumed) this.free(packetId)
@@ -127,7 +127,7 @@ export class RemotePacketIds {
     }
   }
 
-  #record(packetId: number, held: HeldMessage | undefined): void {
+  #record(packetId: number, held: RemoteMessage | undefined): void {
     if (held !== undefined) this.#held.set(packetId, held)
     else if (!this.#held.delete(packetId)) return
     this.#state.set(BridgeKey.outgoing + packetId, held)
