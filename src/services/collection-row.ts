@@ -82,7 +82,9 @@ export function isValidRow(row: string, rules: MergeRules): boolean {
   const isConsistent = (): boolean => {
     const entry = entryOf(row, rules)
     const ids = [...entry.ended, ...entry.incarnations.map(({ id }) => id)]
-    const { incarnations } = joinEntries(entry, entry, rules)
+    // Most rows are of a value that has never changed, and a new node checks millions of them.
+    const isPlain = ids.length === 1 && entry.incarnations[0]?.removals.length === 0 && entry.notes.length === 0
+    const { incarnations } = isPlain ? entry : joinEntries(entry, entry, rules)
     return ids.every((id) => typeof id === 'string') && incarnations.length > 0 === hasValue(row)
   }
   return rowStart.test(row) && attempt(isConsistent) === true

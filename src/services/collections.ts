@@ -156,7 +156,9 @@ export class Collection<T extends object> {
   forget(key: string): void {
     const [row, entry] = [this.rows.get(key), this.#entry(key)]
     if (!hasValue(row)) return
-    const rest = entry.ended.length > 0 ? rowOf(stampText(stampOf(row)), { ...entry, incarnations: [] }) : undefined
+    // With an earlier stamp it changes nothing on a node that still has the value.
+    const stamp = stampText({ ms: stampOf(row).ms - 1, count: 0xffff, node: '' })
+    const rest = entry.ended.length > 0 ? rowOf(stamp, { ...entry, incarnations: [] }) : undefined
     this.#replace(key, rest, false)
   }
 

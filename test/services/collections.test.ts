@@ -148,6 +148,18 @@ test('a ban that a shorter one has replaced does not return after that one has e
   expect(banOf(down)).toBeUndefined()
 })
 
+test('a node that has forgotten an expired ban does not make another one send it again', () => {
+  const [a, b] = [replicaOf(), replicaOf()]
+  for (const expiresMs of [1, 2]) a.bans.set('lamp', { expiresMs })
+  exchange([a, b])
+  const before = b.rows()
+  a.bans.forget('lamp')
+  b.take(a.rows())
+  expect(b.rows()).toEqual(before)
+  b.bans.forget('lamp')
+  expect(b.rows()).toEqual(a.rows())
+})
+
 test('an earlier release reads the same values, and its changes are taken', () => {
   const [a, b] = [replicaOf(), replicaOf(yearMs)]
   a.users.set('ann', ann)
