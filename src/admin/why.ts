@@ -159,7 +159,7 @@ function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
 /** The value of a limit that a queue has reached. */
 function queueLimit({ parts: { limits, sessions } }: Broker, limit: QueueLimit): number {
   if (limit === 'queueBytesTotal') return sessions.queueQuotas.totalBytes
-  return limit === 'queueDiskPercent' ? limits[limit] : limitsOfQueue(limits, false)[limit]
+  return limit === 'queueDiskPercent' ? (sessions.queueQuotas.diskPercent ?? 100) : limitsOfQueue(limits, false)[limit]
 }
 
 function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): Generator<Check, void, void> {

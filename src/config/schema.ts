@@ -72,7 +72,7 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
     'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, in which a message on disk counts 32 bytes.',
   ),
   queueDiskPercent: wholeNumber(1, 100).describe(
-    'How much the queues of all clients together may take of the disk space that other data leaves.',
+    'How much the queues of all clients together may take of the disk space that other data leaves. Default: 90, unless `limits.queueBytesTotal` is set.',
   ),
   sessionBytes: wholeNumber(0, tebibyte).describe(
     'Most memory for all sessions with their subscriptions and wills, and for the stored offsets in streams. It is estimated. The default is half of `memory.limitBytes` where that is known.',

@@ -97,7 +97,7 @@ export const defaultLimits: Limits = {
   queueMessages: automatic,
   queueBytes: automatic,
   queueBytesTotal: automatic,
-  queueDiskPercent: 90,
+  queueDiskPercent: automatic,
   sessionBytes: 4096 * mebibyte,
   sessionExpirySeconds: 7 * 24 * 3600,
   keepAliveSeconds: 600,

@@ -3,7 +3,7 @@ import type { Quota, Quotas, Share } from '../store/quotas.ts'
 import type { OutboxLimits } from './outbox-context.ts'
 
 /**
- * The value of `queueMessages`, `queueBytes` and `queueBytesTotal` while they are not configured. Then only memory and disk space limit
+ * The value of the limits of queues while they are not configured. Then only memory and disk space limit
  * the messages on disk. A configured value counts all messages, in memory and on disk.
  */
 export const automatic = Number.MAX_SAFE_INTEGER
@@ -14,12 +14,15 @@ export const memoryLimits = { queueMessages: 1000, queueBytes: 2 ** 24, queueByt
 /** Memory for a message on disk: a slot with its state, lsn and expiry, in a ring that may be half empty. */
 export const entryBytes = 32
 
+const automaticDiskPercent = 90
+
 /** A queue may take nine tenths of what the other queues of its owner leave, so that one forgotten session does not stop them. */
 const queueShareRatio = 9
 
 export type QueueLimit = 'queueMessages' | 'queueBytes' | 'queueBytesTotal' | 'queueDiskPercent'
 
 export interface QueueTotals {
+  readonly queueBytes: number
   readonly queueBytesTotal: number
   readonly queueDiskPercent: number
 }
@@ -69,11 +72,18 @@ export class QueueQuotas {
       limits.queueBytesTotal === automatic ? this.totalBytes : automatic,
     )
     // It follows the free space, so queues stop before the disk is full, whatever else is on it.
-    this.disk = quotas.create('limits.queueDiskPercent', () =>
-      Math.floor(
-        ((this.disk.used + Math.min(store.spareBytes ?? automatic, automatic)) * limits.queueDiskPercent) / 100,
-      ),
-    )
+    this.disk = quotas.create('limits.queueDiskPercent', () => {
+      const { diskPercent } = this
+      const spareBytes = Math.min(store.spareBytes ?? automatic, automatic)
+      return diskPercent === undefined ? automatic : Math.floor(((this.disk.used + spareBytes) * diskPercent) / 100)
+    })
+  }
+
+  /** The value of `queueDiskPercent` that applies. Undefined: a configured `queueBytesTotal` says how much the disk takes. */
+  get diskPercent(): number | undefined {
+    const { queueDiskPercent, queueBytesTotal } = this.limits
+    if (queueDiskPercent !== automatic) return queueDiskPercent
+    return queueBytesTotal === automatic ? automaticDiskPercent : undefined
   }
 
   /** The value of `queueBytesTotal` that applies. */
@@ -151,7 +161,12 @@ export class QueueShares {
   /** An owner with little on the disk has not filled it, and loses nothing: a full disk refuses the publishers instead. */
   #lacksDiskSpace(queue: QueueContents): boolean {
     const disk = this.#disk
-    return disk.used >= memoryLimits.queueBytes && isUsedUp(disk, queue.storedBytes) && !this.#quotas.store.full
+    if (disk.used < memoryLimits.queueBytes) return false
+    const { limits, totalBytes, store } = this.#quotas
+    // A configured size of a queue is granted too, as far as the total would allow it in memory.
+    const isGranted = limits.queueBytes !== automatic && disk.used < Math.min(limits.queueBytes, totalBytes)
+    if (isGranted && limits.queueDiskPercent === automatic) return false
+    return isUsedUp(disk, queue.storedBytes) && !store.full
   }
 }
 

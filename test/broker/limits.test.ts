@@ -26,7 +26,7 @@ test('defaults', () => {
     queueMessages: automatic,
     queueBytes: automatic,
     queueBytesTotal: automatic,
-    queueDiskPercent: 90,
+    queueDiskPercent: automatic,
     sessionExpirySeconds: 7 * 24 * 3600,
     keepAliveSeconds: 600,
     unsentBytes: mebibyte,

@@ -128,3 +128,19 @@ for (const overflow of ['drop-newest', 'drop-oldest', 'reject'] as const)
     send('y', numbers(100))
     expect(receive('backend', 'a', 'ann')).toEqual(numbers(100))
   })
+
+for (const key of ['queueBytes', 'queueBytesTotal'])
+  test(
+    `below a configured ${key}, a full disk refuses the publisher and nothing is dropped`,
+    { tags: ['slow'] },
+    () => {
+      const { cluster, offline, send, parts } = setUp({
+        limits: { [key]: 2 ** 30 },
+        keeps: { reserveBytes: 4 * mebibyte },
+      })
+      cluster.machine('a').disk.capacity = 28 * mebibyte
+      offline('backend', 'x')
+      const reasons = numbers(52).flatMap(() => [...send('x', ['x'.repeat(mebibyte / 2)])])
+      expect([reasons.at(-1), parts().ledger.lost['queue-full']]).toEqual([0x97, 0])
+    },
+  )
