@@ -80,6 +80,8 @@ export class SessionMerger {
     for (const [, value] of nodes.valuesOf(relayKeyOf(key)))
       if (value > 0 && !isLater(session.epoch, value - 1)) this.#context.duplicates.beginForMerge(session)
     for (const [node, value] of [...nodes.valuesOf(key)]) if (value > 0) this.onClaim(node, key, value)
+    // The end may have been announced during the import.
+    this.onEnded(this.#context.parts.peers.self, key)
   }
 
   /** The claim of another node has changed. @param value 0: it was withdrawn */
