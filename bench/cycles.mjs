@@ -1,6 +1,7 @@
 // node bench/cycles.mjs [--cycles N] [--rounds N] [--threads N] [--transport tcp|tls|ws|wss]
 // Looks for leaks: the memory of a broker after each round of connect cycles. It needs Linux. The resident size also contains
 // free memory of V8 and malloc, so only the heaps and the native memory count. Exits with 1 if they grow in the second half.
+// The lists of recent events and disconnects are full after about 20,000 cycles, so a run needs twice as many.
 import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'

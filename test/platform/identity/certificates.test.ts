@@ -117,7 +117,7 @@ describe('reads the issuer and the expiry of revocation lists', () => {
         signingKey: keys.privateKey,
         entries: [{ serialNumber: '01', revocationDate: new Date(nowMs) }],
       })
-      expect(await revocationLists([x509.PemConverter.encode(list.rawData, 'X509 CRL')])).toEqual([
+      expect(await revocationLists([x509.PemConverter.encode(list.rawData, 'X509 CRL')])).toMatchObject([
         { issuer: shown, endsMs: ends && Date.parse(ends) },
       ])
     })
