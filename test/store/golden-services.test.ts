@@ -38,6 +38,7 @@ test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'servic
 /** With which the remote broker knows the session of the bridge. */
 const bridgeClientIds: Record<string, string> = {
   'state-6': 'godwit-cloud-ce200d07d9c4',
+  'state-7': 'godwit-cloud-fbe4c50c854d',
 }
 
 async function startSite(data: string, filters: readonly string[]) {

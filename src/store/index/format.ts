@@ -49,7 +49,7 @@ export const IndexRecord = {
  *   4   segments of the log may have any size, and the index has its own files
  *   5   tables; recipients may have an arrival time and a note
  *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
- *   7   owners of stored data; further tables
+ *   7   sessions and stored publishers may have an account, and retained messages an owner; the tables from 100 on
  */
 export const format = 7
 

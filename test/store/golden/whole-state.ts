@@ -110,8 +110,8 @@ function expectNoLoss({ machines }: TestCluster): void {
 }
 
 /** The payloads that wait in a persistent session. */
-export function received(cluster: TestCluster, node: string, id: string): string[] {
-  const client = cluster.client(node, id, persistent)
+export function received(cluster: TestCluster, node: string, id: string, options = persistent): string[] {
+  const client = cluster.client(node, id, options)
   cluster.run(150)
   client.disconnect()
   expect([id, client.present]).toEqual([id, true])

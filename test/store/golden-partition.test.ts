@@ -1,0 +1,123 @@
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { expect, test } from 'vitest'
+import { streamDefaults } from '../../src/destinations/definition.ts'
+import { format } from '../../src/store/index/format.ts'
+import { readStore } from '../../src/store/inspect/offline.ts'
+import { ownerOf } from '../../src/store/quotas.ts'
+import { tableNames, tableNumbers } from '../../src/store/tables/names.ts'
+import { Godwit } from '../cli/godwit.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { saveFolder } from './golden/folders.ts'
+import { persistent, sizes } from './golden/make-state.ts'
+import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+
+// Stores of three nodes that were killed during a partition, with the state that format 7 has added.
+// To add a new format: MAKE_GOLDEN=state-8 npx vitest run test/store/golden-partition.test.ts
+
+const here = fileURLToPath(new URL('golden/', import.meta.url))
+const output = bufferDefinition('far', { filters: ['out/#'], node: 'c' })
+const named = new Map([['$stream/named', { ...streamDefaults, node: 'c' }]])
+const ann = { ...persistent, username: 'ann' }
+
+const made = process.env.MAKE_GOLDEN
+if (made !== undefined) test(`make ${made}`, () => makePartition(join(here, made, 'partition')))
+
+test('new stores have the same content as the stored ones', () => {
+  const folder = temporaryFolder()
+  makePartition(folder)
+  expectPartition(folder)
+})
+
+test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'partition'))))('%s', (name) =>
+  expectPartition(join(here, name, 'partition')),
+)
+
+test('the stores of the current format have a row in each table from format 7 on', async () => {
+  const golden = join(here, `state-${format}`)
+  const listed = new Godwit(['store', 'ls', '--json', join(golden, 'services')])
+  expect(await listed.code).toBe(0)
+  const used = new Set(Object.keys((JSON.parse(listed.out.text) as { tables: object }).tables))
+  for (const { disk, name } of machinesOf(nodeFolders(join(golden, 'partition'))).machines.values())
+    for (const [table, { size }] of readStore({ disk, storeId: name.charCodeAt(0) }).tables)
+      if (size > 0) used.add(table)
+  expect(tableNames.filter((name) => tableNumbers[name] >= 100 && !used.has(name))).toEqual([])
+})
+
+function makePartition(to: string): void {
+  const { attach } = new SimulatedOutputs([output])
+  const cluster = new TestCluster(['a', 'b', 'c'], { keeps: sizes, joinsAll: true, logIns: true, withBroker: attach })
+  cluster.run(5000)
+  const sensor = cluster.client('a', 'sensor', ann)
+  sensor.publish('site/name', 'retained', 1, { retain: true })
+  define(cluster, 'a', 'deleted')
+  cluster.publish(sensor, 'deleted/a', ['0', '1'])
+  cluster.machine('a').broker.destinations.delete('$stream/deleted')
+  cluster.machine('a').broker.parts.accounts.remove('gone')
+  const ended = cluster.client('c', 'ended', ann)
+  cluster.subscribe(ended, 'site/#')
+  ended.disconnect()
+  cluster.run(1000)
+
+  cluster.partition(['a', 'b'], ['c'])
+  cluster.run(15_000)
+  sensor.publish('out/a', 'QoS 0', 0)
+  cluster.client('a', 'ended', { username: 'ann', clean: true, expirySeconds: 0 }).disconnect()
+  define(cluster, 'c', 'pending')
+  cluster.publish(cluster.client('c', 'meter', ann), 'pending/a', ['kept'])
+  define(cluster, 'a', 'new')
+  cluster.machine('a').broker.destinations.configure(named)
+  const inbox = cluster.client('a', 'inbox', ann)
+  cluster.subscribe(inbox, 'in/#')
+  inbox.disconnect()
+  const unfinished = cluster.client('a', 'unfinished', ann)
+  unfinished.onPacket = ({ cmd }) => void (cmd === 'pubrec' && unfinished.drop())
+  unfinished.publish('in/a', 'not released', 2)
+  cluster.run(1500)
+  for (const { name, disk } of cluster.machines.values()) saveFolder(disk, name.charCodeAt(0), join(to, name))
+}
+
+function expectPartition(golden: string): void {
+  const outputs = new SimulatedOutputs([output])
+  const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker: outputs.attach })
+  startAll(cluster)
+  cluster.run(20_000)
+  expect(outputs.table('far').rows).toMatchObject([{ text: 'QoS 0', user: 'ann' }])
+  for (const { broker } of cluster.machines.values())
+    expect(broker.parts.retained.get('site/name')!.owner).toBe(ownerOf(undefined, 'ann'))
+  expect(cluster.machine('a').broker.parts.accounts.hasEnded('gone', undefined)).toBe(true)
+  expect(cluster.client('c', 'ended', ann).present).toBe(false)
+  expect(read(cluster, 'pending')).toEqual(['0 kept'])
+  define(cluster, 'b', 'deleted')
+  cluster.publish(cluster.client('b', 'meter', ann), 'deleted/a', ['again'])
+  expect(read(cluster, 'deleted')).toEqual(['2 again'])
+  // The first packet id of this client is still held.
+  const unfinished = cluster.client('a', 'unfinished', ann)
+  unfinished.publish('in/a', 'not released', 2, { dup: true })
+  cluster.run(200)
+  expect(received(cluster, 'a', 'inbox', ann)).toEqual(['not released'])
+}
+
+function define(cluster: TestCluster, node: string, name: string): void {
+  const { broker, process } = cluster.machine(node)
+  const definition = { ...streamDefaults, filter: `${name}/#` }
+  process.enter(() => broker.destinations.pending.define(`$stream/${name}`, definition, () => {}))
+  cluster.run(1000)
+}
+
+/** `OFFSET TEXT` of each message of a stream. */
+function read(cluster: TestCluster, name: string): string[] {
+  const client = cluster.client('a', 'reader', { username: 'ann' })
+  const lines: string[] = []
+  client.onPacket = (packet) => {
+    if (packet.cmd === 'publish')
+      lines.push(`${String(packet.properties!.userProperties!['stream-offset'])} ${String(packet.payload)}`)
+  }
+  client.subscribe(`$stream/${name}`, 1, { 'stream-offset': 'earliest' })
+  cluster.run(500)
+  client.disconnect()
+  return lines
+}
