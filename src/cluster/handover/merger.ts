@@ -106,9 +106,11 @@ export class SessionMerger {
   /** Deletes an older copy, ends the session, or offers it to the other session of the client. */
   #supersede(session: Session, node: NodeId, epoch: number): void {
     const { now, parts, sessions } = this.#context
-    if (this.#isOlderCopy(session, node, epoch)) return this.#exporter.onClaimed(session, node)
+    const isOlderCopy = this.#isOlderCopy(session, node, epoch)
+    if (isOlderCopy && !this.#awaitsCommit(session, node)) return this.#exporter.onClaimed(session, node)
     const sinceMs = this.#superseded.get(session) ?? now
     this.#superseded.set(session, sinceMs)
+    if (isOlderCopy) return
     if (this.#exporter.awaitsWill(session)) return
     if (this.#context.isEnded(session.clientId, session.epoch)) return this.#exporter.end(session, node)
     sessions.closeFor(node, session)
@@ -119,6 +121,12 @@ export class SessionMerger {
       if (now - sinceMs < delayMs || !parts.nodes.isCurrent(node)) return
     }
     this.#offer(session, node)
+  }
+
+  /** Until `committed`, other nodes may not know the shared subscriptions on the new node, and would see a group without a member. */
+  #awaitsCommit(session: Session, node: NodeId): boolean {
+    if (this.#exporter.bySession(session)?.to !== node) return false
+    return [...session.subscriptions.keys()].some((filter) => filter.startsWith('$share/'))
   }
 
   /** The same birth is not enough: nodes that do not know each other can give it to different sessions. */

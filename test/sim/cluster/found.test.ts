@@ -183,3 +183,19 @@ test('a client that waits for its session gets the one that a draining node send
     expect([second.present, cluster.machine('c').broker.tree.size], `step ${step}`).toEqual([true, 1])
   }
 })
+
+test('a group keeps its member on a node that hears late from the new node of the session', () => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  cluster.persistentSubscriber('a', 's', '$share/g/t').disconnect()
+  const publisher = cluster.client('c', 'p')
+  cluster.run(5000)
+  const client = cluster.dial('b', 's', persistent)
+  cluster.until(() => ownersOf(cluster).includes('b'))
+  cluster.cut('b', 'c')
+  cluster.run(50)
+  publisher.publish('t', 'meanwhile', 2)
+  cluster.run(50)
+  cluster.heal()
+  cluster.run(5000)
+  expect([client.texts, ownersOf(cluster)]).toEqual([['meanwhile'], ['b']])
+})
