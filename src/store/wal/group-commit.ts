@@ -149,7 +149,7 @@ export class GroupCommit {
 
   /** The first batch of a new segment is synced. */
   readonly #onFirstSync = (error: DiskError | undefined): void => {
-    if (error) return this.#fail(error)
+    if (error) return this.fail(error)
     try {
       this.#segments.publish(this.#tail!)
     } catch (error) {
@@ -162,7 +162,7 @@ export class GroupCommit {
   }
 
   readonly #onFolderSynced = (error: DiskError | undefined): void => {
-    if (error) return this.#fail(error)
+    if (error) return this.fail(error)
     if (this.#folderDirty) {
       this.#folderDirty = false
       return this.#disk.syncFolder('', this.#onFolderSynced)
@@ -170,7 +170,7 @@ export class GroupCommit {
     try {
       this.#segments.truncateReplaced()
     } catch (error) {
-      return this.#fail(error as DiskError)
+      return this.fail(error as DiskError)
     }
     this.durable = this.written
     this.#batchSynced()
@@ -184,7 +184,7 @@ export class GroupCommit {
 
   /** On a full disk or without file descriptors, the same batch is written again to the same position. */
   #onFault(error: DiskError): void {
-    if (!isDiskFull(error) && !lacksDescriptors(error)) return this.#fail(error)
+    if (!isDiskFull(error) && !lacksDescriptors(error)) return this.fail(error)
     this.#stopRetry = this.#clock.every(retryMs, () => {
       this.stopRetrying()
       this.#write(this.#batch!)
@@ -199,7 +199,7 @@ export class GroupCommit {
     this.#syncRequested = false
     this.#tail!.file!.sync((error) => {
       // The kernel may have dropped the data, and would report success for a second sync.
-      if (error) return this.#fail(error)
+      if (error) return this.fail(error)
       this.durable = written
       then()
     })
@@ -216,7 +216,8 @@ export class GroupCommit {
     this.#source.progress()
   }
 
-  #fail(error: DiskError): void {
+  fail(error: DiskError): void {
+    if (this.fault) return
     this.stopRetrying()
     this.fault = error
     this.#source.failed(error)

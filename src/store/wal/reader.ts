@@ -10,6 +10,7 @@ import type { Segment, Segments } from './segments.ts'
 
 /** Bytes that a read takes from the start of a frame. */
 const aheadBytes = 256 * 1024
+const retryMs = 100
 
 type RecordWaiter = readonly [lsn: Lsn, then: (found: boolean) => void]
 export interface WalReaderOptions {
@@ -21,6 +22,8 @@ export interface WalReaderOptions {
   readonly log: Log
   /** End of the part of the log that is in the files. */
   readonly written: () => Lsn
+  /** Stops the log: nothing is written any more. */
+  readonly fail: (error: DiskError) => void
 }
 
 type DamageListener = (from: Lsn, to: Lsn, file: string) => void
@@ -66,15 +69,43 @@ export class WalReader {
     const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     read.waiters.push([lsn, then])
     this.#reads.push(read)
+    this.#begin(read)
+  }
+
+  #begin(read: RecordRead): void {
+    const { clock } = this.#options
     try {
-      this.#segments.use(segment)
+      this.#segments.use(read.segment)
     } catch (error) {
-      return this.#options.clock.endOfTurn(() => {
-        const isRead = lacksDescriptors(error as DiskError) && this.readNow(lsn)
-        this.#finish(read, isRead ? undefined : (error as DiskError))
-      })
+      if (!lacksDescriptors(error as DiskError)) return clock.endOfTurn(() => this.#finish(read, error as DiskError))
+      return clock.endOfTurn(() => this.#readWithSpare(read))
     }
     this.#readStep(read)
+  }
+
+  /** If even the reserved descriptor is taken, the read waits: its caller would take the messages for lost. */
+  #readWithSpare(read: RecordRead): void {
+    const error = this.#readBlocking(read)
+    if (error === undefined || !lacksDescriptors(error)) return this.#finish(read, error)
+    const stop = this.#options.clock.every(retryMs, () => {
+      stop()
+      if (this.#segmentOf(read.lsn) === read.segment) this.#begin(read)
+      else this.#finish(read, undefined)
+    })
+  }
+
+  #readBlocking(read: RecordRead): DiskError | undefined {
+    try {
+      this.#segments.withFile(read.segment, (file) => {
+        for (let more = true; more;) {
+          const into = this.#cache.buffers.take(read.length)
+          more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
+        }
+      })
+      return undefined
+    } catch (error) {
+      return error as DiskError
+    }
   }
 
   #readStep(read: RecordRead): void {
@@ -94,17 +125,10 @@ export class WalReader {
   readNow(lsn: Lsn): boolean {
     const segment = this.#segmentOf(lsn)
     if (!segment || this.#cache.has(lsn)) return this.#cache.find(lsn)
-    const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
-    try {
-      this.#segments.withFile(segment, (file) => {
-        for (let more = true; more;) {
-          const into = this.#cache.buffers.take(read.length)
-          more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
-        }
-      })
-    } catch (error) {
-      this.#options.log.error({ fault: error, file: segment.name }, 'the log could not be read')
-    }
+    const error = this.#readBlocking(new RecordRead(segment, lsn, this.#cache, this.#options.key))
+    if (error) this.#options.log.error({ fault: error, file: segment.name }, 'the log could not be read')
+    // The caller cannot wait, and would record the loss of a message that is intact.
+    if (error && lacksDescriptors(error)) this.#options.fail(error)
     if (this.#cache.find(lsn)) return true
     this.#examine(segment)
     return false

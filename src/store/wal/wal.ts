@@ -95,7 +95,16 @@ export class WriteAheadLog implements GroupCommitSource {
       floor,
     )
     this.#groupCommit = new GroupCommit({ disk, clock, segments, source: this, written })
-    this.#reader = new WalReader({ segments, cache, clock, key, quarantine, log, written: () => this.written })
+    this.#reader = new WalReader({
+      segments,
+      cache,
+      clock,
+      key,
+      quarantine,
+      log,
+      written: () => this.written,
+      fail: (error) => this.#groupCommit.fail(error),
+    })
     if (unsynced) this.commitSoon()
   }
 

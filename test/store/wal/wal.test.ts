@@ -323,6 +323,38 @@ describe('reading a log', () => {
     expect(again.log.read(records.at(-1)!.lsn)).toBe(false)
   })
 
+  test('without file descriptors, a read waits, and one that cannot wait stops the log', () => {
+    const testLog = new TestLog(undefined, { cacheBytes: 0 })
+    const records = Array.from({ length: 300 }, (_, n) => testLog.append(Buffer.alloc(9000, n)))
+    testLog.turns.run()
+    const again = new TestLog(testLog.disk, { cacheBytes: 0 })
+    const run = () => [testLog, again, testLog, again].forEach(({ turns }) => turns.run())
+    run()
+    let isExhausted = true
+    const open = again.disk.open.bind(again.disk)
+    again.disk.open = (...args) => {
+      if (isExhausted) throw Object.assign(new Error('too many open files'), { code: 'EMFILE' })
+      return open(...args)
+    }
+    const heard: boolean[] = []
+    again.log.fetch(records[0]!.lsn, (found) => heard.push(found))
+    run()
+    again.turns.tick()
+    run()
+    expect(heard).toEqual([])
+    isExhausted = false
+    again.turns.tick()
+    run()
+    expect([heard, again.faults]).toEqual([[true], []])
+
+    isExhausted = true
+    expect(again.log.readNow(records[50]!.lsn)).toBe(false)
+    const { durable } = again.log
+    again.append(some)
+    run()
+    expect([again.faults, again.log.durable]).toMatchObject([[{ code: 'EMFILE' }], durable])
+  })
+
   test('finds nothing where no record begins', () => {
     const testLog = new TestLog(undefined, { cacheBytes: 0 })
     const { lsn } = testLog.append(Buffer.alloc(40_000, 9))
