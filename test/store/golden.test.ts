@@ -33,6 +33,7 @@ if (made !== undefined) test(`make ${made}`, () => makeGolden(join(scratch, 'wor
 test('a new store has the same content as the stored one', async () => {
   const directory = join(scratch, 'today')
   await makeGolden(join(scratch, 'today-work'), directory)
+  expect(JSON.parse(readFileSync(join(directory, 'store.json'), 'utf8'))).toMatchObject({ format })
   expect(await read(directory)).toEqual(goldenOf(format))
 })
 
