@@ -351,6 +351,8 @@ class BrokerNode implements RunningNode {
       if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
       // The other nodes of a cluster also ask nodes that have no admin listener.
       this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
+      // Last, so that a start that fails deletes nobody.
+      void caughtUp.then(() => this.broker.revocation.start())
     } catch (error) {
       // Mosquitto may still have the port, and writes its file again when it stops.
       if (this.broker.sessions.mostOnline === 0) this.#parts.discardImport?.()
@@ -387,7 +389,6 @@ class BrokerNode implements RunningNode {
     this.#stored.configure(this.#config)
     this.#stored.settle()
     this.#parts.collections.isCurrent = true
-    this.broker.revocation.start()
   }
 
   #adminOptions(): Omit<AdminOptions, keyof AdminConfig> {

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../access/steps.ts'
 import type { Config } from '../config/config.ts'
 import type { Accounts } from '../services/access/accounts.ts'
@@ -9,6 +10,8 @@ export class FileUsers {
   readonly #accounts: Accounts
   readonly #clock: SliceClock
   #files: readonly UserFile[] = []
+  /** The files before they became empty. */
+  #beforeEmpty: readonly UserFile[] | undefined = undefined
   #isStopped = false
 
   constructor(accounts: Accounts, clock: SliceClock) {
@@ -19,23 +22,29 @@ export class FileUsers {
 
   /** Call it at the start and with each reload. Without any file, the users have moved to another kind of log-in. */
   configure({ auth, listenerAuth }: Config): void {
-    const before = this.#files
+    const wereEmpty = this.#beforeEmpty !== undefined
+    const before = this.#beforeEmpty ?? this.#files
     this.#files = [auth, ...(listenerAuth?.values() ?? [])].flatMap((one) =>
       [one?.users?.users, one?.mosquitto].filter((file) => file !== undefined),
     )
-    if (this.#files.length > 0) void inSlices(this.#removeMissing(before, this.#files), this.#clock)
+    // A full disk, or a program that rewrites a file, leaves it empty. A deletion could not be undone.
+    const areEmpty = (this.#accounts.areFilesEmpty = this.#files.every(({ size }) => size === 0))
+    this.#beforeEmpty = areEmpty && this.#files.length > 0 ? before : undefined
+    if (!areEmpty) void inSlices(this.#removeMissing(before, this.#files, wereEmpty), this.#clock)
   }
 
   stop(): void {
     this.#isStopped = true
   }
 
-  *#removeMissing(before: readonly UserFile[], after: readonly UserFile[]): Steps<void> {
+  /** @param wereEmpty in between, so that only a user with the same entry is the same user */
+  *#removeMissing(before: readonly UserFile[], after: readonly UserFile[], wereEmpty: boolean): Steps<void> {
     let steps = 0
     for (const file of before.filter((one) => !after.includes(one)))
-      for (const user of file.keys()) {
+      for (const [user, entry] of file) {
         if (this.#isStopped) return
-        if (!has(after, user)) this.#accounts.remove(user)
+        const remains = wereEmpty ? after.some((one) => isDeepStrictEqual(one.get(user), entry)) : has(after, user)
+        if (!remains) this.#accounts.remove(user)
         if (++steps % itemsPerStep === 0) yield
       }
   }

@@ -8,8 +8,8 @@ import type { TestBroker } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
 
 /** A line of a password_file. */
-export function passwordLine(user: string, password: string): string {
-  const salt = Buffer.alloc(12, 1)
+export function passwordLine(user: string, password: string, saltByte = 1): string {
+  const salt = Buffer.alloc(12, saltByte)
   const hash = createHash('sha512').update(password).update(salt).digest('base64')
   return `${user}:$6$${salt.toString('base64')}$${hash}\n`
 }

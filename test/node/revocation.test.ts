@@ -1,8 +1,11 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import type { IConnectPacket } from 'mqtt-packet'
 import { beforeEach, expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import type { RunningNode } from '../../src/node.ts'
 import { AuthFiles } from '../support/auth.ts'
+import { startBroker } from '../support/broker.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
 
 let files: AuthFiles
@@ -92,6 +95,18 @@ const replacements: [string, 'store' | 'file', (site: Site) => Promise<Site>][] 
       writeUsers()
       await site.reload()
       writeUsers('lamp')
+      await site.reload()
+      return site
+    },
+  ],
+  [
+    'after an empty file',
+    'file',
+    async (site) => {
+      files.write('passwd', '')
+      await site.reload()
+      // With the same password, but another salt.
+      files.write('passwd', passwordLine('ann', 'x') + passwordLine('lamp', 'x', 2))
       await site.reload()
       return site
     },
@@ -198,6 +213,26 @@ test.each([
   const again = await site.connect(0, lamp)
   expect(await mayPublish(again, '$tx/1/door/rest')).toBe(false)
   await watcher.expectQuiet()
+})
+
+test.each(['reload', 'start', 'failed start'])('a %s with an empty or incomplete file ends no session', async (how) => {
+  let site = await startWith('file')
+  const whole = readFileSync(join(files.folder, 'passwd'), 'utf8')
+  await (await site.connect(0, lamp)).disconnect()
+  files.write('passwd', how === 'failed start' ? passwordLine('ann', 'x') : '')
+  if (how === 'reload') await site.reload()
+  else if (how === 'start') site = await restarted(site)
+  else {
+    await site.node.close()
+    const taken = config.replace(':0', `:${(await startBroker()).port}`)
+    await expect(nodeOf(files, taken)).rejects.toThrow()
+  }
+  files.write('passwd', whole)
+  if (how === 'failed start') site = await nodeOf(files, config)
+  else await site.reload()
+  await site.connect(0, as('ann', 'x'))
+  expect(site.node.broker.parts.accounts.hasEnded('lamp', undefined)).toBe(false)
+  expect(leftOn(site.node).session).toBe(true)
 })
 
 test('a user who moves from a file to the store keeps its session until it is deleted there', async () => {

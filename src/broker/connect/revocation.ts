@@ -48,7 +48,7 @@ export class Revocation {
   /** Call it when the node has the users and bans of the other nodes. */
   start(): void {
     if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.index.byKey.size === 0) return
-    this.#isFirst = true
+    this.#isFirst = !this.#parts.accounts.areFilesEmpty
     this.#sweepSoon()
   }
 

@@ -14,6 +14,8 @@ const [stored, inFile, external] = ['s', 'f', 'x']
 export class Accounts {
   /** Whether a file of this node has the user. Undefined: it has no files of users. */
   isInFiles: (user: string) => boolean | undefined = () => undefined
+  /** Then a user who is missing in them cannot log in, but is not deleted. */
+  areFilesEmpty = false
   readonly #users: Collection<object>
   readonly #removals: Collection<{ readonly removed: true }>
 
