@@ -1,3 +1,4 @@
+import type { Store } from '../../../src/store/port.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { idOf } from '../publication.ts'
 import { type Received, Wire, type WireEvents } from '../wire.ts'
@@ -65,6 +66,9 @@ export class SimulatedClient implements WireEvents {
   #attempts = 0
   #wantsClean = false
   #leaving = false
+  /** Of the node to which it has sent DISCONNECT, and the ends of the logs that record the removal of its wills. */
+  #leftStore: Store | undefined
+  readonly #withdrawals: { readonly will: Publication; readonly store: Store; readonly lsn: number }[] = []
   /** A CONNECT with a clean start is pending. */
   #cleans = false
   /** A CONNECT was abandoned: it may create a session later than the next one does at another node. */
@@ -197,6 +201,7 @@ export class SimulatedClient implements WireEvents {
     const { wire } = this
     if (!wire || wire.isIgnored) return
     this.#leaving = true
+    this.#leftStore = this.simulation.machine(this.node).store
     const ends = endsSession && this.options.version === 5
     wire.send({ cmd: 'disconnect', ...(ends && { reasonCode: 0, properties: { sessionExpiryInterval: 0 } }) })
     wire.isIgnored = true
@@ -253,6 +258,9 @@ export class SimulatedClient implements WireEvents {
 
   /** The client's node has crashed. */
   crashed(node: NodeId): void {
+    // Kind 4: DISCONNECT has no acknowledgement, so a crash before its record is durable equals one before its arrival.
+    for (const { will, store, lsn } of this.#withdrawals)
+      if (store === this.simulation.machine(node).store && store.durable < lsn) will.isWithdrawn = false
     if (this.node !== node || !this.wire || this.wire.isIgnored) return
     this.wire.isIgnored = true
     this.#down()
@@ -290,10 +298,17 @@ export class SimulatedClient implements WireEvents {
   }
 
   closed(wire: Wire): void {
-    if (this.#leaving && wire === this.wire && wire.link.isRead && this.#will) this.#will.isWithdrawn = true
+    if (this.#leaving && wire === this.wire && wire.link.isRead && this.#will) this.#withdraw(this.#will)
     const wasOpen = !wire.isIgnored
     wire.isIgnored = true
     if (wire === this.wire && wasOpen) this.#down()
+  }
+
+  #withdraw(will: Publication): void {
+    const store = this.#leftStore!
+    const { isUp, store: current } = this.simulation.machine(this.node)
+    will.isWithdrawn = (isUp && store === current) || store.durable >= store.next
+    this.#withdrawals.push({ will, store, lsn: store.next })
   }
 
   fail(rule: string, what: string): never {
