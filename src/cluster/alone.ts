@@ -32,5 +32,6 @@ export const alone: Cluster = {
   refusal: () => undefined,
   forward: () => notForwarded,
   sharesWith: () => false,
+  hasRoomIn: () => false,
   redeliver: () => false,
 }

@@ -387,6 +387,10 @@ export class ClusterNode implements Cluster {
     return this.forwarding.sharesWith(group)
   }
 
+  hasRoomIn(group: string, durability: Durability): boolean {
+    return this.forwarding.hasRoomIn(group, durability)
+  }
+
   redeliver(message: Message, durability: Durability, group: string): boolean {
     return this.forwarding.move(message, durability, group)
   }
@@ -440,6 +444,7 @@ export class ClusterNode implements Cluster {
       this.membership.refused(node)
       this.leases.refused(node)
     })
+    this.links.onTurnedAway((node, dialledMs) => this.leases.turnedAway(node, dialledMs))
     this.membership.on({
       discovered: (node, address) => this.links.connect(node, address),
       alive: (node) => this.forwarding.setAlive(node, true),

@@ -168,7 +168,8 @@ export class MessageRouter {
     if (this.#clustered) cluster.assignSerial(message)
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && this.#retain(message, publisher)
-    const match = tree.match(message.topic)
+    let match = tree.match(message.topic)
+    if (this.#clustered && match.groups.length > 0) match = this.#withoutFullGroups(match, message, durability)
     const { deliveries, groups } = match
     // QoS 0 messages are not queued, so the queues are not read.
     const prefetches = message.qos > 0 && deliveries.length >= prefetchMinimum
@@ -252,6 +253,24 @@ export class MessageRouter {
     return this.#parts.store.message(message, retains, owner, owner === 0 ? 0 : packetId, durability)
   }
 
+  /** Leaves out the shared subscriptions whose member here is full while another node has room, so that they are forwarded. */
+  #withoutFullGroups(match: Match<LocalSubscriber>, message: Message, durability: Durability): Match<LocalSubscriber> {
+    const { cluster, limits } = this.#parts
+    const isPersistent = this.#stores && durability !== 'memory'
+    let { groups } = match
+    for (let i = groups.length - 1; i >= 0 && message.qos > 0; i--) {
+      const group = groups[i]!
+      const member = cluster.sharesWith(group.name) ? group.peek(message.topic) : undefined
+      if (member === undefined || member.qos === 0) continue
+      const { online, outbox } = member.subscriber as Session
+      // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
+      if (online && limits.overflow !== 'reject') continue
+      const isFull = outbox?.isFullFor(Math.min(message.qos, member.qos), isPersistent) === true
+      if (isFull && cluster.hasRoomIn(group.name, durability)) groups = groups.toSpliced(i, 1)
+    }
+    return groups === match.groups ? match : { ...match, groups }
+  }
+
   /** Delivers to one member of each shared subscription. True: the store's record of the message has begun. */
   #share(message: Message, groups: Match<LocalSubscriber>['groups']): boolean {
     let recorded = false
@@ -321,7 +340,8 @@ export class MessageRouter {
     const share =
       message.retain && message.qos > 0 ? retained.shareRefusal(message, publisher?.owner, isPublished) : undefined
     if (share !== undefined) return share
-    const match = tree.match(message.topic)
+    let match = tree.match(message.topic)
+    if (this.#clustered && match.groups.length > 0) match = this.#withoutFullGroups(match, message, durability)
     const why = this.#clustered && isPublished ? cluster.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
     const needsDisk = store.full && durability !== 'memory'

@@ -33,6 +33,8 @@ interface PeerLease {
   aliveMs: number
   /** When its process was seen to end. Undefined: it may run. */
   endedMs: number | undefined
+  /** When it was last known not to run. It may have started again since. */
+  absentMs: number
   wasLinked: boolean
 }
 
@@ -43,7 +45,8 @@ interface PeerLease {
  *   a failover    the lease in the database, or leases of all nodes (3 s)      the end of both
  *   an eviction   leases of a majority of the nodes that may run (10 s)        10 s from the death of the node
  *
- * A lease counts from its request, so an answer that has waited during a pause extends nothing.
+ * A lease counts from its request, so an answer that has waited during a pause extends nothing. A node whose process has ended
+ * is left out of the majority in the same way: for 10 s from the last connection attempt that was turned away.
  */
 export class Leases implements ClusterModule {
   readonly family = 0xb0
@@ -101,6 +104,12 @@ export class Leases implements ClusterModule {
     if (!lease.wasLinked) lease.endedMs ??= this.#parts.clock.now()
   }
 
+  /** See `DialerOwner.turnedAway`. */
+  turnedAway(node: NodeId, dialledMs: number): void {
+    const lease = this.#of(node)
+    lease.absentMs = Math.max(lease.absentMs, dialledMs)
+  }
+
   linked(node: NodeId): void {
     Object.assign(this.#of(node), { wasLinked: true, endedMs: undefined })
     this.#requestedMs = -Infinity
@@ -109,7 +118,9 @@ export class Leases implements ClusterModule {
   /** A partition makes a node suspect before its link ends. The end of its process closes the link first. */
   unlinked(node: NodeId): void {
     const { clock, membership } = this.#parts
-    if (membership.state(node) === 'alive' && this.#isCurrent()) this.#of(node).endedMs = clock.now()
+    if (membership.state(node) !== 'alive' || !this.#isCurrent()) return
+    const lease = this.#of(node)
+    lease.endedMs = lease.absentMs = clock.now()
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
@@ -151,10 +162,13 @@ export class Leases implements ClusterModule {
 
   #count(): void {
     const others = [...this.#parts.nodes.all()].map((node) => this.#of(node))
-    const newest = others.filter(({ endedMs }) => endedMs === undefined).map(({ heldSinceMs }) => heldSinceMs)
-    // This node is a part of the majority.
-    const needed = Math.ceil(newest.length / 2)
-    this.#majoritySinceMs = needed === 0 ? Infinity : newest.sort((a, b) => b - a || 0)[needed - 1]!
+    // A node can be left out only as long as its absence is known, so each choice is tried, and the one that lasts longest counts.
+    this.#majoritySinceMs = majoritySinceMs(others)
+    for (const { endedMs, absentMs } of others) {
+      if (endedMs === undefined) continue
+      const mayRun = others.filter((other) => other.endedMs === undefined || other.absentMs < absentMs)
+      this.#majoritySinceMs = Math.max(this.#majoritySinceMs, Math.min(absentMs, majoritySinceMs(mayRun)))
+    }
     this.#allSinceMs = others.reduce((oldest, { heldSinceMs }) => Math.min(oldest, heldSinceMs), Infinity)
   }
 
@@ -168,7 +182,7 @@ export class Leases implements ClusterModule {
     let lease = this.#leases.get(node)
     if (lease === undefined) {
       const times = { heldSinceMs: -Infinity, grantedMs: this.#startMs, aliveMs: this.#startMs, endedMs: undefined }
-      this.#leases.set(node, (lease = { ...times, wasLinked: false }))
+      this.#leases.set(node, (lease = { ...times, absentMs: -Infinity, wasLinked: false }))
     }
     return lease
   }
@@ -180,4 +194,10 @@ export class Leases implements ClusterModule {
     writer.f64(requestedMs)
     peers.end()
   }
+}
+
+/** Since when leases of a majority are held. This node is a part of the majority. */
+function majoritySinceMs(others: readonly PeerLease[]): number {
+  const newest = others.map(({ heldSinceMs }) => heldSinceMs).sort((a, b) => b - a || 0)
+  return newest[Math.ceil(newest.length / 2) - 1] ?? Infinity
 }

@@ -342,6 +342,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return this.#subscriptions.group(group) !== undefined
   }
 
+  /** See `Cluster.hasRoomIn`. */
+  hasRoomIn(group: string, durability: Durability): boolean {
+    const code = encodeDurability(durability, this.store)
+    const queue = this.#pickMember(group, code, noNodes, true)
+    return queue?.reachable === true && !queue.full && !this.#subscriptions.full.rejectsFor(queue, group, kindOf(code))
+  }
+
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
   move(message: Message, durability: Durability, name: string): boolean {
     if (isDestinationKey(name)) return this.#moveToDestination(message, durability, name)

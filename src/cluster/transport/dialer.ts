@@ -27,7 +27,11 @@ export interface DialerOwner {
   opened(target: DialTarget, stream: ByteStream, node: NodeId): StreamEvents
   /** No process listens at the address of the node. */
   refused(node: NodeId): void
+  /** The attempt that began at `dialledMs` was refused, or reset: a proxy does that when no process listens behind it. */
+  turnedAway(node: NodeId, dialledMs: number): void
 }
+
+const turnedAwayCodes = new Set<string | undefined>(['ECONNREFUSED', 'ECONNRESET', 'EPIPE'])
 
 /** Dials nodes without a link until they have one. */
 export class Dialer {
@@ -139,14 +143,15 @@ export class Dialer {
   #dial(target: DialTarget): void {
     target.state = 'dialling'
     const { address } = target
+    const dialledMs = this.#host.clock.now()
     this.#net.dial(
       address,
       (stream, node) => this.#owner.opened(target, stream, node),
-      (error) => this.#failed(target, address, error),
+      (error) => this.#failed(target, address, dialledMs, error),
     )
   }
 
-  #failed(target: DialTarget, address: string, error: Error & { readonly code?: string }): void {
+  #failed(target: DialTarget, address: string, dialledMs: number, error: Error & { readonly code?: string }): void {
     // The node may have dialled us meanwhile.
     if (target.state !== 'dialling') return
     const { node, isReported } = target
@@ -157,7 +162,9 @@ export class Dialer {
     target.isReported = true
     target.state = 'waiting'
     this.#backOff(target)
-    if (error.code === 'ECONNREFUSED' && node !== undefined) this.#owner.refused(node)
+    if (node === undefined) return
+    if (error.code === 'ECONNREFUSED') this.#owner.refused(node)
+    if (turnedAwayCodes.has(error.code)) this.#owner.turnedAway(node, dialledMs)
   }
 
   #backOff(target: DialTarget): void {

@@ -94,6 +94,7 @@ export class Links implements Peers, LinkOwner {
   readonly #incarnations = new Map<NodeId, { readonly incarnation: number; readonly address: string }>()
   readonly #modulesByFamily: (ClusterModule | undefined)[] = []
   readonly #refusedListeners: ((node: NodeId) => void)[] = []
+  readonly #turnedAwayListeners: ((node: NodeId, dialledMs: number) => void)[] = []
   /** The last logged reason for each node without a link. It is logged once. */
   readonly #loggedReasons = new Map<NodeId, string>()
   readonly #stopTicking: () => void
@@ -124,6 +125,7 @@ export class Links implements Peers, LinkOwner {
       {
         opened: (target, stream, node) => this.#opened(target, stream, node),
         refused: (node) => this.#refusedListeners.forEach((listener) => listener(node)),
+        turnedAway: (node, dialledMs) => this.#turnedAwayListeners.forEach((listener) => listener(node, dialledMs)),
       },
     )
     this.#stopTicking = host.clock.every(tickMs, () => this.#tick())
@@ -167,6 +169,11 @@ export class Links implements Peers, LinkOwner {
   /** Calls `listener` for each node at whose address no process listens. */
   onRefused(listener: (node: NodeId) => void): void {
     this.#refusedListeners.push(listener)
+  }
+
+  /** See `DialerOwner.turnedAway`. */
+  onTurnedAway(listener: (node: NodeId, dialledMs: number) => void): void {
+    this.#turnedAwayListeners.push(listener)
   }
 
   /** Sends pending frames, and closes all links. */

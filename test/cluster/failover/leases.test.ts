@@ -105,6 +105,29 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     expect(sendsWithin(8000)).toBe(true)
   })
 
+  test.each(['partition', 'pause'])('stops when ended nodes start again during a %s', (fault) => {
+    const { cluster, replace, turns, runs } = plain(nodes)
+    for (const node of others) cluster.crash(node)
+    cluster.run(2000)
+    if (fault === 'pause') cluster.machine('a').process.stop()
+    cluster.partition(['a'], others)
+    for (const node of others) cluster.restart(node)
+    replace()
+    if (fault === 'pause') cluster.machine('a').process.resume(false)
+    cluster.run(5000)
+    expect([turns(), runs('a')]).toEqual(['ab', false])
+  })
+
+  test('continues when the addresses of ended nodes refuse connections again', () => {
+    const { cluster, runs, sendsWithin } = plain(nodes)
+    for (const node of others) cluster.crash(node)
+    cluster.run(2000)
+    cluster.partition(['a'], others)
+    cluster.until(() => !runs('a'))
+    cluster.heal()
+    expect(sendsWithin(5000)).toBe(true)
+  })
+
   test('stops without the replica and the other nodes before the failover', () => {
     const { cluster, senders, turns, runs } = replicated(nodes)
     cluster.database.cut.add('a')
@@ -138,6 +161,17 @@ test('the majority continues without a silent node', () => {
   const { cluster, sendsWithin } = plain('abc')
   cluster.partition(['a', 'b'], ['c'])
   for (let second = 0; second < 20; second++) expect(sendsWithin(1000)).toBe(true)
+})
+
+test('the majority continues when an ended node becomes silent', () => {
+  const { cluster, runs } = plain('abc')
+  cluster.crash('c')
+  cluster.run(2000)
+  cluster.partition(['a', 'b'], ['c'])
+  for (let step = 0; step < 1500; step++) {
+    cluster.run(10)
+    expect(runs('a')).toBe(true)
+  }
 })
 
 test('a single broker that was paused waits for the database, until that counts as unreachable', () => {

@@ -133,6 +133,38 @@ test('a shared subscription is refused only when its members on all nodes are fu
   expect(members.flatMap(([node, id]) => receive(node, id)).sort()).toEqual(numbers(4 * limit).sort())
 })
 
+test.each([1, 2] as const)('a full member on the node of the publisher is passed over: QoS %i', (qos) => {
+  const { cluster, offline, send, receive } = setUp()
+  offline('a', 'near', '$share/g/t/+')
+  offline('b', 'far', '$share/g/t/+')
+  expect(send(cluster.client('a', 'publisher'), numbers(10), qos)).toEqual(numbers(2 * limit))
+  expect([receive('a', 'near'), receive('b', 'far')]).toEqual([numbers(limit), numbers(limit, limit)])
+  cluster.audit()
+})
+
+test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
+  'a connected member on another node gets what a full one cannot take, and other groups are not affected: %s',
+  (overflow) => {
+    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
+    const { cluster, offline, send, receive } = setUp(undefined, { keeping })
+    offline('a', 'near', '$share/g/t/+')
+    const online = [
+      ['b', 'g'],
+      ['a', 'h'],
+      ['b', 'h'],
+    ].map(([node, group]) => {
+      const client = cluster.client(node!, `${node}-${group}`)
+      cluster.subscribe(client, `$share/${group}/t/+`, 1)
+      return client
+    })
+    cluster.run(50)
+    expect(send(cluster.client('a', 'publisher'), numbers(10))).toEqual(numbers(10))
+    expect(receive('a', 'near')).toEqual(numbers(limit))
+    const texts = online.map(({ received }) => received.map(({ text }) => text))
+    expect(texts).toEqual([numbers(10 - limit, limit), numbers(10), []])
+  },
+)
+
 test('the messages of a member whose session ends are queued for a full member', () => {
   const { cluster, offline, send, receive } = setUp(['a'])
   for (const id of ['one', 'two']) offline('a', id, '$share/g/t/+')

@@ -256,6 +256,7 @@ export class Node implements Peers {
       refusal: (message, durability, local) => forwarding.refusal(message, durability, local),
       forward: (message, durability, local, repeatedBy) => forwarding.forward(message, durability, local, repeatedBy),
       sharesWith: (group) => forwarding.sharesWith(group),
+      hasRoomIn: (group, durability) => forwarding.hasRoomIn(group, durability),
       redeliver: (message, durability, group) => forwarding.move(message, durability, group),
     }
     this.broker = new Broker({
