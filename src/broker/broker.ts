@@ -227,8 +227,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       for (const [filter, packed] of [...session.subscriptions]) this.#resubscribe(session, filter, packed)
       cluster.sessionBegan(session)
     }
-    this.sessions.conditions.deleteOrphans()
     for (const message of recovered.retained) this.retained.restore(message)
+    this.sessions.completeRestore(this.retained)
     const ofCluster = this.stored.restore(internal)
     if (cluster.alone) this.#keepForCluster(ofCluster)
   }

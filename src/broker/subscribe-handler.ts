@@ -12,7 +12,7 @@ import {
 } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
-import { MergedDelivery, type Grant, packGrant } from '../routing/delivery.ts'
+import { type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
@@ -27,7 +27,6 @@ import type { BrokerServices } from '../services/services.ts'
 
 type SubscribeParts = Pick<
   BrokerServices,
-  | 'now'
   | 'store'
   | 'cluster'
   | 'hooks'
@@ -45,9 +44,6 @@ type SubscribeParts = Pick<
   | 'memory'
   | 'warnings'
 >
-
-/** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
-const searchStride = 1000
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
 interface RequestedFilter {
@@ -196,18 +192,20 @@ export class SubscribeHandler {
     }
     const existed = session.subscriptions.has(filter)
     const grant = grantOf(entry, subscriptionId)
-    const { tree, sessions, observer } = this.#parts
+    const { tree, sessions, observer, store, retained } = this.#parts
     session.subscribe(filter, packGrant(grant), request.conditions)
     tree.subscribe(session, parsed, grant)
-    answer.lsn = sessions.recordSubscription(session, filter)
+    // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
+    const asksRetained = entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)
+    const getsRetained = asksRetained && destination === undefined && parsed.group === undefined
+    answer.lsn = store.atomically(() =>
+      Math.max(sessions.recordSubscription(session, filter), getsRetained ? session.sendRetained(filter, retained) : 0),
+    )
     observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
     const why = whyNoDestination(parsed)
     if (why !== undefined) this.#parts.warnings.notDestination(session, entry.filter, why)
-    // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
-    if (parsed.group === undefined && (entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)))
-      this.#sendRetained(session, request, subscriptionId)
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
@@ -258,13 +256,6 @@ export class SubscribeHandler {
     const lsn = sessions.recordSubscription(session, filter)
     observer.unsubscribed?.(clientIdOf(session.clientId), filter)
     return lsn
-  }
-
-  /** Sends the messages that are retained now. Later ones are delivered when they are published. */
-  #sendRetained(session: Session, request: RequestedFilter, subscriptionId: number): void {
-    const delivery = new MergedDelivery(session).add(packGrant(grantOf(request.entry, subscriptionId)))
-    const { retained, now } = this.#parts
-    session.sendRetained(request.filter, delivery, retained.matching(request.parsed!.filter, now(), searchStride))
   }
 
   #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {

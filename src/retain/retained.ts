@@ -331,13 +331,14 @@ export class RetainedStore {
    * Yields the matching messages in the order of their names. Messages that are set after this call are skipped, as the
    * subscriber gets them when they are published. Removes messages that have expired at `nowMs`.
    * @param stride yields undefined after so many names without a match, so that the caller can pause a long search
+   * @param after only topics behind this one
    */
   matching(filter: TopicFilter, nowMs: number): Generator<Message, void, void>
-  matching(filter: TopicFilter, nowMs: number, stride: number): Generator<Message | undefined, void, void>
-  matching(filter: TopicFilter, nowMs: number, stride = Infinity): Generator<Message | undefined, void, void> {
+  matching(filter: TopicFilter, nowMs: number, stride: number, after?: string): Generator<Message | undefined, void, void>
+  matching(filter: TopicFilter, nowMs: number, stride = Infinity, after = ''): Generator<Message | undefined, void, void> {
     const scan = new FilterScan(filter)
     // The state at the time of this call counts, but the body of a generator runs only with its first step.
-    return this.#walk(scan, scan.start, nowMs, stride, this.#lastSerial, (kept) => this.#packer.unpack(kept))
+    return this.#walk(scan, scan.startAfter(after), nowMs, stride, this.#lastSerial, (kept) => this.#packer.unpack(kept))
   }
 
   /**
@@ -351,9 +352,7 @@ export class RetainedStore {
     stride: number,
   ): Generator<PackedRetained | undefined, void, void> {
     const scan = new FilterScan(filter)
-    // No topic contains U+0000, so none is between `after` and this text.
-    const start = after < scan.start ? scan.start : `${after}\0`
-    return this.#walk(scan, start, nowMs, stride, Infinity, (kept) => kept)
+    return this.#walk(scan, scan.startAfter(after), nowMs, stride, Infinity, (kept) => kept)
   }
 
   unpack(kept: PackedRetained): Message {

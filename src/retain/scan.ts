@@ -28,6 +28,12 @@ export class FilterScan {
     this.start = this.#levels.slice(0, wildcard < 0 ? undefined : wildcard).join(slash)
   }
 
+  /** The first name behind `name` that can match. The empty text is before all names. */
+  startAfter(name: string): string {
+    // No topic contains U+0000, so none is between `name` and this text.
+    return name < this.start || name === '' ? this.start : `${name}\0`
+  }
+
   matches(name: string): boolean {
     return topicMatches(this.#filter, name)
   }

@@ -1,10 +1,25 @@
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Output } from '../mqtt/output.ts'
-import type { Delivery } from '../routing/delivery.ts'
-import type { RetainedFeed, SessionContext } from './session-context.ts'
+import { parseFilter, topicMatches } from '../mqtt/topic.ts'
+import { type Delivery, MergedDelivery, unpackGrant } from '../routing/delivery.ts'
+import type { Lsn } from '../store/port.ts'
+import type { RetainedSource, SessionContext } from './session-context.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
+import type { FeedPosition, FeedProgress } from './stored-feeds.ts'
+
+/** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
+const searchStride = 1000
+
+/** Retained messages that SUBSCRIBE examines to find out that none matches. */
+const probeStride = 32
+
+/** With more feeds, an updated topic is noted without a look at their filters. */
+const maxComparedFeeds = 16
+
+/** Beyond this number, only updates with QoS 2 are noted. QoS 1 allows a second copy. */
+const maxQos1Updates = 1000
 
 /** Retained messages that one call of `pump` looks at before other clients are served. */
 const stepsPerTurn = 1000
@@ -21,13 +36,37 @@ export interface EndMarker {
   readonly followsQos2: boolean
 }
 
-/** The retained messages that new subscriptions of a session still have to get. */
+/** Retained messages that are still to be sent for one subscription. */
+interface Feed {
+  position: FeedPosition
+  /** Its position is stored, and it continues after a restart or on another node. */
+  readonly isDurable: boolean
+  readonly isResumed: boolean
+  readonly delivery: Delivery<LocalSubscriber>
+  /** Yields undefined when the search should continue in another turn. */
+  readonly messages: Iterator<Message | undefined, void>
+}
+
+/**
+ * The retained messages that new subscriptions of a session still have to get.
+ *
+ * A search skips messages that were set after it began, as the session gets them when they are published. A search that is
+ * resumed cannot tell which these are, so their topics are noted while a durable feed is open.
+ */
 export class RetainedFeeds {
   /** SUBACKs that wait for the store. They must be sent first. */
   holds = 0
   readonly #session: Session
   readonly #context: SessionContext
-  #feeds: RetainedFeed[] = []
+  /** Size of the noted topics in `limits.sessionBytes`. */
+  bytes = 0
+  #feeds: Feed[] = []
+  #durableFeeds = 0
+  #lastId = 0
+  /** See `FeedProgress.updated`. */
+  #updated: Map<string, number> | undefined = undefined
+  /** The message of the first feed, while it is delivered. */
+  #current: Message | undefined = undefined
   #markers: EndMarker[] = []
   /** The end of the session's queue when the last retained message was sent. */
   #endSeq: number | undefined = undefined
@@ -42,9 +81,86 @@ export class RetainedFeeds {
     return this.#feeds.length === 0 && this.#markers.length === 0 && this.holds === 0
   }
 
-  add(feed: RetainedFeed): void {
-    this.#feeds.push(feed)
+  /** @returns the lsn that SUBACK must wait for */
+  add(filter: string, grant: number, retained: RetainedSource): Lsn {
+    const { persistent, number } = this.#session
+    const isDurable = persistent && unpackGrant(grant).qos > 0
+    if (isDurable && retained.matching(parseFilter(filter).filter, this.#context.now(), probeStride).next().done === true) return 0
+    const position = { id: this.#lastId + 1, filter, grant, after: '' }
+    this.#open(position, retained, isDurable, false)
+    return isDurable ? this.#context.feeds.savePosition(number, position) : 0
+  }
+
+  resume({ positions, updated }: FeedProgress, retained: RetainedSource): void {
+    const { number, subscriptions } = this.#session
+    for (const position of positions.toSorted((a, b) => a.id - b.id)) {
+      this.#open(position, retained, true, true)
+      this.#context.feeds.savePosition(number, position)
+    }
+    for (const [topic, lastId] of updated) {
+      this.#note(topic, lastId)
+      this.#lastId = Math.max(this.#lastId, lastId)
+    }
+    this.cancel(new Set(positions.map(({ filter }) => filter).filter((filter) => !subscriptions.has(filter))))
+  }
+
+  #open(position: FeedPosition, retained: RetainedSource, isDurable: boolean, isResumed: boolean): void {
+    const { id, filter, grant, after } = position
+    const delivery = new MergedDelivery(this.#session).add(grant)
+    const messages = retained.matching(parseFilter(filter).filter, this.#context.now(), searchStride, after)
+    this.#feeds.push({ position, isDurable, isResumed, delivery, messages })
+    if (isDurable) this.#durableFeeds++
+    this.#lastId = id
     this.#endSeq = undefined
+  }
+
+  /** A message was added to the session's queue. Call it while its record is open, so that both are stored atomically. */
+  queued(message: Message, qos: 1 | 2): void {
+    if (this.#durableFeeds === 0) return
+    const topic = message.topic.name
+    if (message === this.#current) return this.#advance(this.#feeds[0]!, topic)
+    if (!message.retain || !this.#isAhead(topic)) return
+    const noted = this.#updated?.get(topic)
+    if (noted === undefined && qos === 1 && (this.#updated?.size ?? 0) >= maxQos1Updates) return
+    if (noted === undefined ? this.#context.mayGrow(this.#session, noteBytes(topic)) : noted < this.#lastId)
+      this.#note(topic, this.#lastId)
+  }
+
+  #advance(feed: Feed, after: string): void {
+    if (!feed.isDurable) return
+    feed.position = { ...feed.position, after }
+    this.#context.feeds.savePosition(this.#session.number, feed.position)
+  }
+
+  /** Whether a feed may still come to this topic. */
+  #isAhead(topic: string): boolean {
+    if (this.#feeds.length > maxComparedFeeds) return true
+    for (const { position } of this.#feeds) if (topic > position.after && topicMatches(position.filter, topic)) return true
+    return false
+  }
+
+  #note(topic: string, lastId: number): void {
+    this.#updated ??= new Map()
+    if (!this.#updated.has(topic)) this.bytes += noteBytes(topic)
+    this.#updated.set(topic, lastId)
+    this.#context.feeds.saveUpdate(this.#session.number, topic, lastId)
+    this.#context.resized(this.#session)
+  }
+
+  /** Deletes the rows of feeds that have ended. */
+  #close(ended: readonly Feed[]): void {
+    const { feeds } = this.#context
+    const { number } = this.#session
+    for (const { isDurable, position } of ended) {
+      if (!isDurable) continue
+      this.#durableFeeds--
+      feeds.deletePosition(number, position.id)
+    }
+    if (this.#durableFeeds > 0 || this.#updated === undefined) return
+    for (const topic of this.#updated.keys()) feeds.deleteUpdate(number, topic)
+    this.#updated = undefined
+    this.bytes = 0
+    this.#context.resized(this.#session)
   }
 
   /** @returns false if too many wait */
@@ -57,7 +173,10 @@ export class RetainedFeeds {
 
   /** @param filters undefined: all */
   cancel(filters?: ReadonlySet<string>): void {
-    this.#feeds = this.#feeds.filter(({ filter }) => filters?.has(filter) === false)
+    const stays = ({ position }: Feed): boolean => filters?.has(position.filter) === false
+    const ended = this.#feeds.filter((feed) => !stays(feed))
+    this.#feeds = this.#feeds.filter(stays)
+    this.#close(ended)
   }
 
   /** Sends messages while the session's queue is empty and its output has room. */
@@ -71,13 +190,19 @@ export class RetainedFeeds {
       // Messages that are not sent (too large, expired, the client's own) take time as well.
       if (++steps > stepsPerTurn) return this.#continueLater()
       const next = feed.messages.next()
-      if (next.done === true) this.#feeds.shift()
+      if (next.done === true) this.#close([this.#feeds.shift()!])
       else if (next.value === undefined) return this.#continueLater()
+      else if (feed.isResumed && this.#mayHaveSent(feed, next.value)) continue
       // No Local compares client ids, not connections [MQTT-3.8.3-3].
       else if (feed.delivery.own === undefined && isPublishedBy(session.clientId, next.value)) continue
       // It may have expired since the search began [MQTT-3.3.2-5].
       else if (next.value.expiresAtMs > nowMs) this.#deliver(next.value, feed.delivery)
     }
+  }
+
+  /** Messages with QoS 0 leave no record, and must not arrive twice. */
+  #mayHaveSent({ position }: Feed, { qos, topic }: Message): boolean {
+    return qos === 0 || (this.#updated?.get(topic.name) ?? 0) >= position.id
   }
 
   /** After all feeds, because a later SUBSCRIBE may have replaced that of an earlier one. */
@@ -95,7 +220,9 @@ export class RetainedFeeds {
     const { store, ledger, effects } = this.#context
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
+    this.#current = message
     if (effects.deliverRetained(this.#session, message, delivery)) store.endMessage(message)
+    this.#current = undefined
   }
 
   #continueLater(): void {
@@ -106,6 +233,11 @@ export class RetainedFeeds {
       this.#session.pump()
     })
   }
+}
+
+/** The topic is in a map and in the key of a row. */
+function noteBytes(topic: string): number {
+  return 200 + 2 * topic.length
 }
 
 function isPublishedBy(clientId: string, message: Message): boolean {

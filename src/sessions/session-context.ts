@@ -1,6 +1,7 @@
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
+import type { TopicFilter } from '../mqtt/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
@@ -11,6 +12,7 @@ import type { LocalSubscriber } from './local-subscriber.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import type { Session } from './session.ts'
 import type { StoredConditions } from './stored-conditions.ts'
+import type { StoredFeeds } from './stored-feeds.ts'
 import type { Tenant } from './tenant.ts'
 
 export interface SessionLimits extends OutboxLimits, QueueTotals {
@@ -52,6 +54,7 @@ export interface SessionContext extends OutboxContext {
   readonly fullQueues: { readonly dropsAll: boolean }
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
+  readonly feeds: StoredFeeds
   now(): number
   /** The time in seconds, as of the last tick. */
   readonly seconds: number
@@ -62,6 +65,10 @@ export interface SessionContext extends OutboxContext {
   countSubscriptions(session: Session, change: number): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
+  /** Whether the share of the session's owner in `limits.sessionBytes` has room. A refusal is counted. */
+  mayGrow(session: Session, bytes: number): boolean
+  /** Counts the session's present size for its owner. */
+  resized(session: Session): void
   /** With `overflow: reject`: the queue of the session has grown or shrunk. */
   queueChanged(session: LocalSubscriber): void
   /** Calls `pump` of the session once more records are durable. */
@@ -77,10 +84,7 @@ export type SessionSubscriptions = Pick<
   'size' | 'characters' | 'get' | 'has' | 'keys' | typeof Symbol.iterator
 >
 
-/** Retained messages that are still to be sent for a new subscription. */
-export interface RetainedFeed {
-  readonly filter: string
-  readonly delivery: Delivery<LocalSubscriber>
-  /** Yields undefined when the search should continue in another turn. */
-  readonly messages: Iterator<Message | undefined, void>
+/** The retained messages of the broker; see `RetainedStore.matching`. */
+export interface RetainedSource {
+  matching(filter: TopicFilter, nowMs: number, stride: number, after?: string): Iterator<Message | undefined, void>
 }

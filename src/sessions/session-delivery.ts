@@ -124,10 +124,12 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
     let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
     if (seq === PushResult.waits) seq = this.#enqueue(outbox, message, qos, delivery, retain)
+    if (seq === PushResult.kept) this.retainedFeeds?.queued(message, qos)
     if (seq <= PushResult.kept) return false
     const { store } = this.context
     const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
     store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
+    this.retainedFeeds?.queued(message, qos)
     if (qos === 2 && connection !== undefined) this.context.pumpWhenDurable(this)
     return true
   }

@@ -1,10 +1,8 @@
 import type { Message } from '../mqtt/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
-import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
 import { anonymous } from '../store/quotas.ts'
 import { PackedSubscriptions } from '../store/records/subscriptions.ts'
-import type { LocalSubscriber } from './local-subscriber.ts'
 import { Outbox } from './outbox.ts'
 import { PacketIds } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
@@ -12,8 +10,9 @@ import { type Conditions, PropertyFilters } from './property-filters.ts'
 import { type EndMarker, RetainedFeeds } from './retained-feeds.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
-import type { SessionContext, SessionSubscriptions } from './session-context.ts'
+import type { RetainedSource, SessionContext, SessionSubscriptions } from './session-context.ts'
 import { SessionDelivery } from './session-delivery.ts'
+import type { FeedProgress } from './stored-feeds.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
 
@@ -152,14 +151,18 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.context.timerDue(this, nowMs)
   }
 
-  /** Sends retained messages for a new subscription as fast as the client takes them. */
-  sendRetained(
-    filter: string,
-    delivery: Delivery<LocalSubscriber>,
-    messages: Iterator<Message | undefined, void>,
-  ): void {
-    ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).add({ filter, delivery, messages })
-    this.pump()
+  /** Sends retained messages for a new subscription as fast as the client takes them. Call it between `holdRetained` and `releaseRetained`. */
+  sendRetained(filter: string, retained: RetainedSource): Lsn {
+    return this.retainedFeeds!.add(filter, this.#subscriptions.get(filter)!, retained)
+  }
+
+  /** Continues the retained messages that an earlier process or another node has begun to send. */
+  resumeRetained(progress: FeedProgress, retained: RetainedSource): void {
+    ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).resume(progress, retained)
+  }
+
+  get retainedFeedBytes(): number {
+    return this.retainedFeeds?.bytes ?? 0
   }
 
   /** Delays retained messages until `releaseRetained`: SUBACK waits for the store and must be sent first. */

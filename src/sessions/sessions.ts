@@ -13,10 +13,11 @@ import type { Ledger } from './ledger.ts'
 import type { Conditions } from './property-filters.ts'
 import { QueueQuotas } from './queue-limits.ts'
 import { Session } from './session.ts'
-import { type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
+import { type RetainedSource, type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import { conditionsSize, sessionSize, subscriptionsSize } from './session-size.ts'
 import { StoredConditions } from './stored-conditions.ts'
+import { StoredFeeds } from './stored-feeds.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
 export interface SessionsOptions {
@@ -63,6 +64,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly fullQueues: SessionContext['fullQueues']
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
+  readonly feeds: StoredFeeds
   readonly now: () => number
   readonly atEndOfTurn: (run: () => void) => void
   readonly #byId = new Map<string, Session>()
@@ -105,6 +107,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.fullQueues = options.fullQueues ?? { dropsAll: false }
     this.effects = effects
     this.conditions = new StoredConditions(store)
+    this.feeds = new StoredFeeds(store)
   }
 
   scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
@@ -134,8 +137,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   changed(session: Session): void {
-    if (session.keptBytes !== 0) this.#charge(session, session.owner)
+    this.resized(session)
     for (const listener of this.#changeListeners) listener(session.clientId)
+  }
+
+  mayGrow({ owner }: Session, bytes: number): boolean {
+    return this.sessionQuota.refuse(owner, bytes) === undefined
+  }
+
+  resized(session: Session): void {
+    if (session.keptBytes !== 0) this.#charge(session, session.owner)
   }
 
   /** Whose quotas the session with this key uses. Undefined: there is none. */
@@ -184,7 +195,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     const bytes =
       sessionSize(session.clientId, session.will) +
       subscriptionsSize(session.subscriptions) +
-      (session.propertyFilters?.bytes ?? 0)
+      (session.propertyFilters?.bytes ?? 0) +
+      session.retainedFeedBytes
     if (bytes !== session.keptBytes || owner !== session.owner) {
       const share = this.sessionQuota.take(owner, bytes)
       if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
@@ -246,6 +258,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.ledger.copies += session.copies
     this.#schedule(session)
     return session
+  }
+
+  /** Call it after all sessions and retained messages are restored. */
+  completeRestore(retained: RetainedSource): void {
+    this.conditions.deleteOrphans()
+    for (const [number, progress] of this.feeds.read()) {
+      const session = this.session(number)
+      if (session === undefined) this.feeds.deleteAll(number, progress)
+      else session.resumeRetained(progress, retained)
+    }
   }
 
   get size(): number {
@@ -461,7 +483,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.will = undefined
     session.willDueMs = Infinity
     if (will === undefined) return
-    if (session.keptBytes !== 0) this.#charge(session, session.owner)
+    this.resized(session)
     this.effects.publishWill(session, will)
   }
 

@@ -73,6 +73,8 @@ export const tableNumbers = {
   bans: 85,
   /** Names that were removed from a file of users. */
   'removed-users': 120,
+  /** How far new subscriptions of persistent sessions have got their retained messages. */
+  'retained-feeds': 100,
   /** Checksums of the QoS 2 messages whose packet ids the sessions of a cluster hold. */
   'held-packet-ids': 105,
   /** Sessions that have ended while another node still has them. */
