@@ -334,11 +334,23 @@ export class RetainedStore {
    * @param after only topics behind this one
    */
   matching(filter: TopicFilter, nowMs: number): Generator<Message, void, void>
-  matching(filter: TopicFilter, nowMs: number, stride: number, after?: string): Generator<Message | undefined, void, void>
-  matching(filter: TopicFilter, nowMs: number, stride = Infinity, after = ''): Generator<Message | undefined, void, void> {
+  matching(
+    filter: TopicFilter,
+    nowMs: number,
+    stride: number,
+    after?: string,
+  ): Generator<Message | undefined, void, void>
+  matching(
+    filter: TopicFilter,
+    nowMs: number,
+    stride = Infinity,
+    after = '',
+  ): Generator<Message | undefined, void, void> {
     const scan = new FilterScan(filter)
     // The state at the time of this call counts, but the body of a generator runs only with its first step.
-    return this.#walk(scan, scan.startAfter(after), nowMs, stride, this.#lastSerial, (kept) => this.#packer.unpack(kept))
+    return this.#walk(scan, scan.startAfter(after), nowMs, stride, this.#lastSerial, (kept) =>
+      this.#packer.unpack(kept),
+    )
   }
 
   /**

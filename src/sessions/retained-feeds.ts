@@ -81,11 +81,21 @@ export class RetainedFeeds {
     return this.#feeds.length === 0 && this.#markers.length === 0 && this.holds === 0
   }
 
+  /** Undefined: no durable feed is open. */
+  get progress(): FeedProgress | undefined {
+    const positions = this.#feeds.filter(({ isDurable }) => isDurable).map(({ position }) => position)
+    return positions.length === 0 ? undefined : { positions, updated: [...(this.#updated ?? [])] }
+  }
+
   /** @returns the lsn that SUBACK must wait for */
   add(filter: string, grant: number, retained: RetainedSource): Lsn {
     const { persistent, number } = this.#session
     const isDurable = persistent && unpackGrant(grant).qos > 0
-    if (isDurable && retained.matching(parseFilter(filter).filter, this.#context.now(), probeStride).next().done === true) return 0
+    if (
+      isDurable &&
+      retained.matching(parseFilter(filter).filter, this.#context.now(), probeStride).next().done === true
+    )
+      return 0
     const position = { id: this.#lastId + 1, filter, grant, after: '' }
     this.#open(position, retained, isDurable, false)
     return isDurable ? this.#context.feeds.savePosition(number, position) : 0
@@ -135,7 +145,8 @@ export class RetainedFeeds {
   /** Whether a feed may still come to this topic. */
   #isAhead(topic: string): boolean {
     if (this.#feeds.length > maxComparedFeeds) return true
-    for (const { position } of this.#feeds) if (topic > position.after && topicMatches(position.filter, topic)) return true
+    for (const { position } of this.#feeds)
+      if (topic > position.after && topicMatches(position.filter, topic)) return true
     return false
   }
 

@@ -161,6 +161,10 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).resume(progress, retained)
   }
 
+  get retainedProgress(): FeedProgress | undefined {
+    return this.retainedFeeds?.progress
+  }
+
   get retainedFeedBytes(): number {
     return this.retainedFeeds?.bytes ?? 0
   }

@@ -69,6 +69,27 @@ test('a later subscription gets a topic that has changed since an earlier one', 
   expect(resume().texts).toEqual(['a', 'b', 'c', 'e2', 'd', 'f', 'g', 'h', 'e2'])
 })
 
+test('a retained message with QoS 0 is not sent again', () => {
+  const { cluster, restart, resume } = interrupted(1)
+  cluster.client('a', 'publisher').publish('r/d', 'at most once', 0, { retain: true })
+  cluster.run(1000)
+  restart()
+  expect(resume().texts).toEqual([...'abcefgh'])
+})
+
+test.each([0, 2, 4, 6, 8])('a topic that changes %i ms after a move has begun arrives once', (ms) => {
+  const { cluster, first } = interrupted(2, ['a', 'b'])
+  const publishers = ['a', 'b'].map((node) => cluster.client(node, `at-${node}`))
+  first.drop()
+  const moved = cluster.dial('b', 'reader', persistent)
+  cluster.run(ms)
+  publishers[0]!.publish('r/g', 'g2', 2, { retain: true })
+  publishers[1]!.publish('r/h', 'h2', 2, { retain: true })
+  cluster.run(1000)
+  expect(moved.texts.filter((text) => text.startsWith('g')).join()).toMatch(/^(g,)?g2$/)
+  expect(moved.texts.filter((text) => text.startsWith('h')).join()).toMatch(/^(h,)?h2$/)
+})
+
 test('UNSUBSCRIBE ends the retained messages, also after a crash', () => {
   const { cluster, first, retain, restart, resume, rows } = interrupted(2)
   retain('e', 'e2')

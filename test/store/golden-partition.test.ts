@@ -22,6 +22,7 @@ const here = fileURLToPath(new URL('golden/', import.meta.url))
 const output = bufferDefinition('far', { filters: ['out/#'], node: 'c' })
 const named = new Map([['$stream/named', { ...streamDefaults, node: 'c' }]])
 const ann = { ...persistent, username: 'ann' }
+const shelves = ['a', 'b', 'c', 'd']
 
 const made = process.env.MAKE_GOLDEN
 if (made !== undefined) test(`make ${made}`, () => makePartition(join(here, made, 'partition')))
@@ -73,6 +74,9 @@ function makePartition(to: string): void {
   const inbox = cluster.client('a', 'inbox', ann)
   cluster.subscribe(inbox, 'in/#')
   inbox.disconnect()
+  for (const name of shelves) sensor.publish(`shelf/${name}`, name, 1, { retain: true })
+  cluster.subscribe(cluster.client('a', 'slow', { ...ann, acks: false, receiveMaximum: 1 }), 'shelf/#')
+  sensor.publish('shelf/c', 'new', 1, { retain: true })
   const unfinished = cluster.client('a', 'unfinished', ann)
   unfinished.onPacket = ({ cmd }) => void (cmd === 'pubrec' && unfinished.drop())
   unfinished.publish('in/a', 'not released', 2)
@@ -94,6 +98,7 @@ function expectPartition(golden: string): void {
   define(cluster, 'b', 'deleted')
   cluster.publish(cluster.client('b', 'meter', ann), 'deleted/a', ['again'])
   expect(read(cluster, 'deleted')).toEqual(['2 again'])
+  expect(received(cluster, 'a', 'slow', ann)).toEqual(['a', 'b', 'new', 'd'])
   // The first packet id of this client is still held.
   const unfinished = cluster.client('a', 'unfinished', ann)
   unfinished.publish('in/a', 'not released', 2, { dup: true })

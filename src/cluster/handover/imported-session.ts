@@ -4,7 +4,7 @@ import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { SubscriptionTree } from '../../routing/tree.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
-import type { SessionContext } from '../../sessions/session-context.ts'
+import type { RetainedSource, SessionContext } from '../../sessions/session-context.ts'
 import { Entry, type Lsn, type QueueView } from '../../store/port.ts'
 import { internalQueues, InternalSession } from '../../services/stored/stored-sessions.ts'
 import type { HandoverParts } from './context.ts'
@@ -96,10 +96,14 @@ export class ImportedSession {
   readonly #self: NodeId
   readonly #filters: readonly { readonly filter: string; readonly parsed: ParsedFilter; readonly grant: number }[]
   readonly #received: ReceivedMessages
+  readonly #retained: RetainedSource
+  /** Topics of retained messages that were queued after the snapshot, if that has feeds. */
+  readonly #updated = new Set<string>()
 
   /** @param number of the session in the store; 0: it is not stored */
   constructor(clientId: string, snapshot: SessionSnapshot, number: number, { broker, peers }: HandoverParts) {
-    const { sessions, tree } = broker()
+    const { sessions, tree, retained } = broker()
+    this.#retained = retained
     this.#snapshot = snapshot
     this.#received = new ReceivedMessages(snapshot.receivedUpTo, snapshot)
     this.#tree = tree
@@ -121,6 +125,7 @@ export class ImportedSession {
     // A message for a shared subscription does not count: the session gets another copy by its other subscriptions.
     if ((entry & Entry.shared) === 0 && !this.#received.inRanges(origin, message.serial))
       this.#received.add(origin, message.serial, false)
+    if ((entry & Entry.shared) === 0 && seq >= this.#snapshot.queueNext) this.#noteUpdate(message)
     this.session.importMessage(seq, entry, message, options, this.#snapshot.perhapsSent)
   }
 
@@ -139,9 +144,23 @@ export class ImportedSession {
       const { serial, origin = this.#self } = message
       if (serial !== 0 && (this.#received.inRanges(origin, serial) || !this.#received.add(origin, serial, false)))
         continue
+      this.#noteUpdate(message)
       session.importMessage(seq++, flags, message, { subscriptionIds }, this.#snapshot.perhapsSent)
     }
+    this.#resumeFeeds()
     return session
+  }
+
+  #noteUpdate({ retain, topic }: Message): void {
+    if (retain && this.#snapshot.feeds !== undefined) this.#updated.add(topic.name)
+  }
+
+  #resumeFeeds(): void {
+    if (this.#snapshot.feeds === undefined) return
+    const { positions, updated } = this.#snapshot.feeds
+    const lastId = positions.at(-1)?.id ?? 0
+    const later = Array.from(this.#updated, (topic): [string, number] => [topic, lastId])
+    this.session.resumeRetained({ positions, updated: [...updated, ...later] }, this.#retained)
   }
 
   /** The last message of each of these nodes up to which the session had received everything on the exporting node. */

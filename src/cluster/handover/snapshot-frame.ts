@@ -2,6 +2,7 @@ import type { WillPacket } from '../../mqtt/packets.ts'
 import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
+import type { FeedProgress } from '../../sessions/stored-feeds.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -44,6 +45,8 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
   /** By the filter of their subscription. */
   readonly conditions: ReadonlyMap<string, Conditions>
+  /** Undefined: no retained messages are left to send. */
+  readonly feeds?: FeedProgress | undefined
   /** QoS 2 packet ids that the client has sent and not released. */
   readonly incoming: readonly number[]
   /** The sequence number after the last entry of the queue. */
@@ -89,8 +92,36 @@ export function writeSessionSnapshot(
   writeRanges(writer, received.ranges)
   // Version 2 would take the empty text for the name of a listener.
   const account = wireVersion >= 3 ? session.account : undefined
-  if (session.authName !== undefined || account !== undefined) writer.text(session.authName ?? '')
-  if (account !== undefined) writer.text(account)
+  const feeds = wireVersion >= 3 ? session.retainedProgress : undefined
+  if ((session.authName ?? account ?? feeds) !== undefined) writer.text(session.authName ?? '')
+  if ((account ?? feeds) !== undefined) writer.text(account ?? '')
+  if (feeds !== undefined) writeFeeds(writer, feeds)
+}
+
+function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
+  writer.varint(positions.length)
+  for (const { id, filter, grant, after } of positions) {
+    writer.varint(id)
+    writeSubscription(writer, filter, grant)
+    writer.text(after)
+  }
+  writer.varint(updated.length)
+  for (const [topic, lastId] of updated) {
+    writer.text(topic)
+    writer.varint(lastId)
+  }
+}
+
+function readFeeds(reader: RecordReader): FeedProgress {
+  return {
+    positions: reader.list(() => ({
+      id: reader.varint(),
+      filter: reader.text(),
+      grant: readGrant(reader),
+      after: reader.text(),
+    })),
+    updated: reader.list(() => [reader.text(), reader.varint()]),
+  }
 }
 
 function writeSubscriptions(writer: RecordWriter, session: Session): void {
@@ -170,6 +201,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     // Earlier releases do not send ranges.
     ranges: reader.left > 0 ? readRanges(reader) : [],
     authName: (reader.left > 0 && reader.text()) || undefined,
-    account: reader.left > 0 ? reader.text() : undefined,
+    account: (reader.left > 0 && reader.text()) || undefined,
+    feeds: reader.left > 0 ? readFeeds(reader) : undefined,
   }
 }
