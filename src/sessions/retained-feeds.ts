@@ -37,7 +37,7 @@ export interface EndMarker {
 }
 
 /** Retained messages that are still to be sent for one subscription. */
-interface Feed {
+interface RetainedFeed {
   position: FeedPosition
   /** Its position is stored, and it continues after a restart or on another node. */
   readonly isDurable: boolean
@@ -60,7 +60,7 @@ export class RetainedFeeds {
   readonly #context: SessionContext
   /** Size of the noted topics in `limits.sessionBytes`. */
   bytes = 0
-  #feeds: Feed[] = []
+  #feeds: RetainedFeed[] = []
   #durableFeeds = 0
   #lastId = 0
   /** See `FeedProgress.updated`. */
@@ -136,7 +136,7 @@ export class RetainedFeeds {
       this.#note(topic, this.#lastId)
   }
 
-  #advance(feed: Feed, after: string): void {
+  #advance(feed: RetainedFeed, after: string): void {
     if (!feed.isDurable) return
     feed.position = { ...feed.position, after }
     this.#context.feeds.savePosition(this.#session.number, feed.position)
@@ -159,7 +159,7 @@ export class RetainedFeeds {
   }
 
   /** Deletes the rows of feeds that have ended. */
-  #close(ended: readonly Feed[]): void {
+  #close(ended: readonly RetainedFeed[]): void {
     const { feeds } = this.#context
     const { number } = this.#session
     for (const { isDurable, position } of ended) {
@@ -184,7 +184,7 @@ export class RetainedFeeds {
 
   /** @param filters undefined: all */
   cancel(filters?: ReadonlySet<string>): void {
-    const stays = ({ position }: Feed): boolean => filters?.has(position.filter) === false
+    const stays = ({ position }: RetainedFeed): boolean => filters?.has(position.filter) === false
     const ended = this.#feeds.filter((feed) => !stays(feed))
     this.#feeds = this.#feeds.filter(stays)
     this.#close(ended)
@@ -212,7 +212,7 @@ export class RetainedFeeds {
   }
 
   /** Messages with QoS 0 leave no record, and must not arrive twice. */
-  #mayHaveSent({ position }: Feed, { qos, topic }: Message): boolean {
+  #mayHaveSent({ position }: RetainedFeed, { qos, topic }: Message): boolean {
     return qos === 0 || (this.#updated?.get(topic.name) ?? 0) >= position.id
   }
 

@@ -256,8 +256,6 @@ export class Checker {
 
   /** A new subscription must deliver the retained messages [MQTT-3.3.1-9, -10]. */
   #fed(session: SessionHistory, subscription: SubscriptionHistory): void {
-    // A crash loses retained messages that were not sent yet.
-    if (this.#simulation.history.crashes.some(({ seq }) => subscription.maybeFrom <= seq)) return
     for (const publication of expectedRetained(session, subscription, this.#simulation.history.publications)) {
       const received = session.deliveries.some(
         (delivery) => delivery.publication === publication && delivery.seq >= subscription.maybeFrom,
