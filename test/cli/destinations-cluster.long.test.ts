@@ -21,7 +21,7 @@ test('each node of a cluster answers for all queues and streams', { timeout: 600
   const lamp = await subscriber(at('b'), 'lamp', 'job/#')
   expect(await a('streams replay log lamp --since earliest')).toContain('2 messages')
   expect(await received(lamp)).toBe('x')
-  expect(await b('cluster leave', 2)).toContain('$queue/jobs: stored on this node')
+  expect(await b('cluster leave', 2)).toContain('2 messages in the queue $queue/jobs would be given up')
 
   await a('queues add jobs --node c')
   await expect.poll(() => a('queues ls --no-headers'), { ...patient, interval: 500 }).toMatch(/^.*active\tapi\tc\n$/)
