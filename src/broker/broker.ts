@@ -180,7 +180,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     return {
       takenOver: (connection, node) => this.parts.events.takenOver(connection, `node ${node}`),
       publishWill: (session, will) => this.#wills.publish(session, will),
-      canRouteWills: () => cluster.ready && this.parts.collections.isCurrent,
+      canRouteWills: () => this.#wills.canRoute,
       sessionEnded: (session) => this.#ended(session),
       redeliver: (message, options, filter, from) => this.#router.redeliver(message, options, filter, from),
       deliverRetained: (session, message, delivery) => this.#packetTrace.deliverRetained(session, message, delivery),

@@ -19,13 +19,10 @@ export class Checker {
   readonly #simulation: BrokerSimulation
   /** From this publication on there were no faults, so QoS 0 messages must arrive, too. */
   readonly #quietFrom: number
-  /** A slow hook delays a will: a crash meanwhile loses it. */
-  readonly #forgetsWills: boolean
 
-  constructor(simulation: BrokerSimulation, quietFrom: number, hooksAreSlow = false) {
+  constructor(simulation: BrokerSimulation, quietFrom: number) {
     this.#simulation = simulation
     this.#quietFrom = quietFrom
-    this.#forgetsWills = hooksAreSlow && simulation.history.crashes.length > 0
   }
 
   check(): void {
@@ -239,8 +236,7 @@ export class Checker {
     const { id, topic, qos } = publication
     const isQuiet = publication.number >= this.#quietFrom
     if (id === '' || publication.refused || isShared(topic)) return
-    if (publication.isWill ? !publication.isDue || this.#forgetsWills : publication.ackedSeq === Infinity && !isQuiet)
-      return
+    if (publication.isWill ? !publication.isDue : publication.ackedSeq === Infinity && !isQuiet) return
     const subscriptions = certainSubscriptions(session, publication, Infinity)
     if (subscriptions.length === 0) return
     const granted = Math.min(qos, Math.max(...subscriptions.map((subscription) => subscription.qos)))

@@ -52,7 +52,7 @@ export function runSeed(seed: number, print?: (line: string) => void, habits: St
   clients.run()
   const quietFrom = simulation.history.publications.length
   clients.publishToAllTopics()
-  new Checker(simulation, quietFrom, hookMs > 0).check()
+  new Checker(simulation, quietFrom).check()
   clients.disconnectAll()
   simulation.expectNothingLeft()
   return simulation.hash

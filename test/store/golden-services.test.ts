@@ -3,6 +3,7 @@ import { cpSync, existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
+import type { Hooks } from '../../src/access/hooks.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { defaultStore } from '../../src/config/store.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
@@ -27,21 +28,21 @@ if (made !== undefined) test(`make ${made}`, () => makeServices(join(here, made,
 test('a new store has the same content as the stored ones', async () => {
   const folder = temporaryFolder()
   await makeServices(folder)
-  await expectServices(folder)
+  await expectServices(folder, true)
 })
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'services'))))('%s', async (name) => {
-  const clientId = await expectServices(join(here, name, 'services'))
+  const clientId = await expectServices(join(here, name, 'services'), name >= 'state-7')
   expect([name, clientId]).toEqual([name, bridgeClientIds[name]])
 })
 
 /** With which the remote broker knows the session of the bridge. */
 const bridgeClientIds: Record<string, string> = {
   'state-6': 'godwit-cloud-ce200d07d9c4',
-  'state-7': 'godwit-cloud-fbe4c50c854d',
+  'state-7': 'godwit-cloud-ee02637fd52d',
 }
 
-async function startSite(data: string, filters: readonly string[]) {
+async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}) {
   const remote = await scriptedRemote()
   remote.granted = () => 2
   const file = {
@@ -57,7 +58,7 @@ async function startSite(data: string, filters: readonly string[]) {
   const store = { ...defaultStore, segmentBytes: 16_384 }
   const config = { auth, permissions, presence, outputs, destinations, store }
   const site = await startAdministered(
-    { hasher: blockingHasher, limits: { sessionExpirySeconds: never }, config },
+    { hasher: blockingHasher, hooks, limits: { sessionExpirySeconds: never }, config },
     data,
   )
   await eventually(() => remote.of('subscribe').length + remote.of('unsubscribe').length).toBeGreaterThan(0)
@@ -81,13 +82,19 @@ async function makeServices(to: string): Promise<void> {
   const { site, run } = await startSite(data, filters)
   for (const user of ['ann', 'deleted', 'banned']) await run(`users add ${user} --group staff`)
   await run('users rm deleted --yes')
-  await run('acl set allow publish,retain,subscribe,receive # $events/# --group staff')
+  await run('acl set allow publish,retain,will,subscribe,receive # $events/# --group staff')
   await run('bans add --user banned')
   await run('bans add --client loop')
   await site.node.close()
 
   // What follows is only in the log.
-  const { remote, connect } = await startSite(data, filters)
+  let willChecks = 0
+  const authorizePublish: Hooks['authorizePublish'] = (_, { will }) =>
+    !will || ++willChecks === 1 || new Promise(() => {})
+  const { remote, connect } = await startSite(data, filters, { authorizePublish })
+  const will = { topic: 'state/a', payload: 'waits for a hook', qos: 1, retain: true }
+  await (await connect('lost', { ...persistent, will })).drop()
+  await eventually(() => willChecks).toBe(2)
   const inbox = await connect('inbox', persistent)
   for (const filter of ['down/#', 'copy/#', 'edge/#', '$events/disconnected/online']) await inbox.subscribe(filter, 2)
   await inbox.disconnect()
@@ -105,10 +112,11 @@ async function makeServices(to: string): Promise<void> {
 }
 
 /** @returns the client id of the bridge */
-async function expectServices(golden: string): Promise<string> {
+async function expectServices(golden: string, hasWill: boolean): Promise<string> {
   const data = temporaryFolder()
   cpSync(golden, data, { recursive: true })
-  const { remote, connect, answerTo } = await startSite(data, ['down/#'])
+  const { site, remote, connect, answerTo } = await startSite(data, ['down/#'])
+  if (hasWill) await eventually(() => site.node.broker.parts.retained.get('state/a')?.payloadLength).toBe(16)
   expect([await answerTo('deleted', 'a'), await answerTo('banned', 'a'), await answerTo('ann', 'loop')]).toEqual([
     0x86, 0x8a, 0x8a,
   ])

@@ -7,18 +7,49 @@ import type { Address } from '../../publish/admission/address.ts'
 import type { MessagePublisher } from '../../publish/admission/publishers.ts'
 import type { Client } from '../../services/client.ts'
 import type { PublishSteps } from '../../publish/publish-steps.ts'
+import type { Topic } from '../../mqtt/topic.ts'
+import { type LeftBy, parsePublisher, type StoredPublisher } from '../../services/stored/stored-publisher.ts'
+import { Timer } from '../../sessions/wheel.ts'
+import { readWill, writeWill } from '../../store/records/records.ts'
+import type { Codec, Table } from '../../store/tables/table.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
-type WillParts = Pick<BrokerServices, 'now' | 'observer' | 'topics' | 'audit' | 'sessions'>
+type WillParts = Pick<
+  BrokerServices,
+  'now' | 'observer' | 'topics' | 'audit' | 'sessions' | 'store' | 'wheel' | 'cluster' | 'collections'
+>
+
+/** A will that is no longer in its session. */
+interface DueWill {
+  readonly will: WillPacket
+  readonly publisher: StoredPublisher
+}
+
+const dueWillCodec: Codec<DueWill> = {
+  write(writer, { will, publisher }) {
+    writeWill(writer, will)
+    writer.text(JSON.stringify(publisher))
+  },
+  read: (reader) => ({ will: readWill(reader), publisher: parsePublisher(reader.text())! }),
+}
+
+const readyCheckMs = 100
 
 /** A will is checked when a client leaves it, and again when it is published: the permissions may have changed. */
 export class Wills {
   readonly #parts: WillParts
   readonly #steps: Pick<PublishSteps, 'admission' | 'refusals'>
+  /** Wills that wait for a hook, by number. */
+  readonly #due: Table<DueWill>
+  #lastNumber = 0
 
   constructor(parts: WillParts, steps: Pick<PublishSteps, 'admission' | 'refusals'>) {
     this.#parts = parts
     this.#steps = steps
+    this.#due = parts.store.table('due-wills', dueWillCodec)
+    const restored = [...this.#due].sort(([a], [b]) => Number(a) - Number(b))
+    this.#lastNumber = Number(restored.at(-1)?.[0] ?? 0)
+    if (restored.length > 0) this.#resumeWhenReady(restored)
   }
 
   /** A client leaves a will in its CONNECT. `then` gets the reason if it may not. */
@@ -35,26 +66,54 @@ export class Wills {
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
   publish(session: Session, will: WillPacket): void {
     const message = this.#messageOf(will, session).keep()
-    this.#check(this.#steps.admission.publishers.offline(session), message, (result) => {
-      const refusal =
-        this.#withdrawal(session) ?? (result instanceof MqttError ? result : this.#submit(session, message, result))
+    const { publishers } = this.#steps.admission
+    const key = String(++this.#lastNumber)
+    let isDecided = false
+    this.#check(publishers.offline(session), message, (result) => {
+      isDecided = true
+      const refusal = this.#decide(leftBy(session), message, result, (topic) =>
+        publishers.rememberOffline(session, topic),
+      )
       if (refusal) this.#refuse(session, message, refusal)
+      this.#due.delete(key)
+    })
+    if (isDecided) return
+    // The session is recorded without its will, so a crash would lose it before the hook has answered.
+    const { topic } = this.#steps.admission.address('will', message.topic) as Address
+    this.#due.set(key, { will, publisher: publishers.rememberOffline(session, topic) })
+  }
+
+  /** False: the node has started, and does not know the subscriptions and users of the others yet. */
+  get canRoute(): boolean {
+    return this.#parts.cluster.ready && this.#parts.collections.isCurrent
+  }
+
+  #resumeWhenReady(restored: readonly (readonly [string, DueWill])[]): void {
+    const timer = new Timer(() => {
+      if (!this.canRoute) return this.#resumeWhenReady(restored)
+      for (const [key, due] of restored) this.#resume(key, due)
+    })
+    this.#parts.wheel.schedule(timer, this.#parts.now() + readyCheckMs)
+  }
+
+  #resume(key: string, { will, publisher }: DueWill): void {
+    const message = this.#messageOf(will, undefined).keep()
+    this.#check(this.#steps.admission.publishers.stored(publisher), message, (result) => {
+      const refusal = this.#decide(publisher, message, result, () => publisher)
+      if (refusal) this.#steps.refusals.refuseLater('will', publisher, message, refusal)
+      this.#due.delete(key)
     })
   }
 
   /** Removes the will of a session if its client is banned. @param remote of its connection */
   review(session: Session, remote = ''): void {
-    const refusal = session.will && this.#withdrawal(session, remote)
+    const refusal = session.will && this.#steps.admission.withdrawal(leftBy(session, remote))
     if (!refusal) return
     this.#refuse(session, this.#messageOf(session.will!, session), refusal)
     session.will = undefined
     session.willDueMs = Infinity
     this.#parts.sessions.changed(session)
     this.#parts.sessions.record(session)
-  }
-
-  #withdrawal({ clientId: client, username, account }: Session, remote = ''): MqttError | undefined {
-    return this.#steps.admission.withdrawal({ client, username, account, remote })
   }
 
   #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {
@@ -69,14 +128,19 @@ export class Wills {
     else admission.authorize('will', publisher, address, message, (denied) => then(denied ?? address))
   }
 
-  #submit(session: Session, message: Message, { kind, topic }: Address): MqttError | undefined {
+  /** Publishes a will after its check, or gives the reason not to. */
+  #decide(
+    by: LeftBy,
+    message: Message,
+    checked: Address | MqttError,
+    remember: (topic: Topic) => StoredPublisher,
+  ): MqttError | undefined {
     const { admission } = this.#steps
-    this.#parts.observer.willPublished?.(message, clientIdOf(session.clientId))
-    return admission.submit(
-      'will',
-      message,
-      kind === 'delayed' ? admission.publishers.rememberOffline(session, topic) : undefined,
-    )
+    const withdrawal = admission.withdrawal(by)
+    if (withdrawal) return withdrawal
+    if (checked instanceof MqttError) return checked
+    this.#parts.observer.willPublished?.(message, clientIdOf(by.client))
+    return admission.submit('will', message, checked.kind === 'delayed' ? remember(checked.topic) : undefined)
   }
 
   #messageOf(will: WillPacket, session: Session | undefined): Message {
@@ -85,4 +149,8 @@ export class Wills {
     const expiresAtMs = expirySeconds < 0 ? Infinity : now() + expirySeconds * 1000
     return new Message(topics.named(topic), qos, retain, payload, 0, payload.length, properties, expiresAtMs, session)
   }
+}
+
+function leftBy({ clientId: client, username, account }: Session, remote = ''): LeftBy {
+  return { client, username, account, remote }
 }

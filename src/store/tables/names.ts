@@ -75,6 +75,8 @@ export const tableNumbers = {
   'removed-users': 120,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
   'retained-feeds': 100,
+  /** Wills that are due, and wait for the answer of a hook. */
+  'due-wills': 101,
   /** Checksums of the QoS 2 messages whose packet ids the sessions of a cluster hold. */
   'held-packet-ids': 105,
   /** Sessions that have ended while another node still has them. */
