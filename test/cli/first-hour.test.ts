@@ -81,7 +81,7 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   writeFileSync('other.yaml', 'logLevel: warn\n')
   for (const [line, variables, cause] of [
     ['config check --log-level warn', {}, '--log-level'],
-    ['config check', { GODWIT_LISTEN: 'tcp://127.0.0.1:0' }, 'GODWIT_LISTEN'],
+    ['config check', { GODWIT_LOG_LEVEL: 'warn' }, 'GODWIT_LOG_LEVEL'],
     ['config check', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
     ['config check -c other.yaml', {}, '--config'],
     ['status --data elsewhere', {}, '--data'],
@@ -104,6 +104,11 @@ test('other addresses keep the log-ins of ./godwit.yaml, unless they are for ano
   ] as const) {
     const { out, err } = await run(`config show ${flags}`, variables)
     expect([err.startsWith(using), out.includes('auth.users')], flags).toEqual([isUsed, isUsed])
+  }
+  appendFileSync('godwit.yaml', 'loglevel: info\n')
+  for (const data of ['', ' --data state']) {
+    const { code, err } = await run(`config show --listen ${url}${data}`, { GODWIT_DATA: '' })
+    expect([code, err]).toEqual([3, expect.stringContaining('loglevel')])
   }
 })
 

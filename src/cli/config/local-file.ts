@@ -9,8 +9,11 @@ import { readTextFile } from '../read-file.ts'
  * @param data the directory of the broker, if a flag or variable names one
  */
 export function restrictsAccess(name: string, data: string | undefined): boolean {
-  const file = attempt(() => parseFile(name, readTextFile(name, false), []))
-  if (!file || (data !== undefined && resolve(data) !== resolve(dataOf(file)))) return false
+  const text = attempt(() => readTextFile(name, false))
+  const file = text === undefined ? undefined : attempt(() => parseFile(name, text, []))
+  // A mistake in the file must stop the start, and not remove the log-ins.
+  if (!file) return text === undefined || /auth|permissions|requestCert/i.test(text)
+  if (data !== undefined && resolve(data) !== resolve(dataOf(file))) return false
   const { auth, permissions, listeners = [] } = file.values
   return (auth ?? permissions) !== undefined || listeners.some((one) => one.auth ?? one.tls?.requestCert)
 }
