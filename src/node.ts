@@ -293,7 +293,7 @@ class BrokerNode implements RunningNode {
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
     collections.isCurrent = this.#sync === undefined
-    this.#fileUsers = new FileUsers(broker.parts.accounts, clock)
+    this.#fileUsers = new FileUsers(broker.parts.accounts, clock, hooks)
     this.#fileUsers.configure(config)
     broker.restore(parts.recovered)
     const { remoteKeys } = parts.access

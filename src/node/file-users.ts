@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import type { Hooks } from '../access/hooks.ts'
 import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../access/steps.ts'
 import type { Config } from '../config/config.ts'
 import type { Accounts } from '../services/access/accounts.ts'
@@ -9,12 +10,14 @@ type UserFile = ReadonlyMap<string, unknown>
 export class FileUsers {
   readonly #accounts: Accounts
   readonly #clock: SliceClock
+  readonly #hasHooks: boolean
   #files: readonly UserFile[] = []
   /** The files before they became empty. */
   #beforeEmpty: readonly UserFile[] | undefined = undefined
   #isStopped = false
 
-  constructor(accounts: Accounts, clock: SliceClock) {
+  constructor(accounts: Accounts, clock: SliceClock, { authenticate, exchange }: Hooks) {
+    this.#hasHooks = authenticate !== undefined || exchange !== undefined
     this.#accounts = accounts
     this.#clock = clock
     accounts.isInFiles = (user) => (this.#files.length === 0 ? undefined : has(this.#files, user))
@@ -24,9 +27,9 @@ export class FileUsers {
   configure({ auth, listenerAuth }: Config): void {
     const wereEmpty = this.#beforeEmpty !== undefined
     const before = this.#beforeEmpty ?? this.#files
-    this.#files = [auth, ...(listenerAuth?.values() ?? [])].flatMap((one) =>
-      [one?.users?.users, one?.mosquitto].filter((file) => file !== undefined),
-    )
+    const all = [auth, ...(listenerAuth?.values() ?? [])]
+    this.#accounts.hasExternalUsers = this.#hasHooks || all.some((one) => one?.jwt ?? one?.certificate ?? one?.http)
+    this.#files = all.flatMap((one) => [one?.users?.users, one?.mosquitto].filter((file) => file !== undefined))
     // A full disk, or a program that rewrites a file, leaves it empty. A deletion could not be undone.
     const areEmpty = (this.#accounts.areFilesEmpty = this.#files.every(({ size }) => size === 0))
     this.#beforeEmpty = areEmpty && this.#files.length > 0 ? before : undefined

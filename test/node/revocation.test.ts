@@ -4,7 +4,7 @@ import type { IConnectPacket } from 'mqtt-packet'
 import { beforeEach, expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import type { RunningNode } from '../../src/node.ts'
-import { AuthFiles } from '../support/auth.ts'
+import { AuthFiles, token, tokenKey } from '../support/auth.ts'
 import { startBroker } from '../support/broker.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
 
@@ -233,6 +233,33 @@ test.each(['reload', 'start', 'failed start'])('a %s with an empty or incomplete
   await site.connect(0, as('ann', 'x'))
   expect(site.node.broker.parts.accounts.hasEnded('lamp', undefined)).toBe(false)
   expect(leftOn(site.node).session).toBe(true)
+})
+
+test.each([
+  ['the token user', true],
+  ['a new stored user', false],
+])('a session of an earlier release with a deleted name may be a token user’s; %s connects', async (_, isKept) => {
+  files.write('key.pem', tokenKey)
+  writeUsers()
+  const withTokens = config.replace('auth: {', 'auth: { jwt: { key: key.pem, issuer: i, audience: a },')
+  const first = await nodeOf(files, withTokens)
+  const byToken = {
+    ...kept,
+    username: 'token',
+    password: Buffer.from(await token({ sub: 'lamp', exp: 4_000_000_000 })),
+  }
+  await (await first.connect(0, byToken)).subscribe('inbox', 1)
+  const { sessions } = first.node.broker.parts
+  sessions.get('panel')!.account = undefined
+  sessions.record(sessions.get('panel')!)
+  await first.node.close()
+  const site = await nodeOf(files, withTokens)
+  for (const user of [storedLamp, undefined]) await site.node.stored.change({ users: [['lamp', user]] })
+  await site.connect(0, as('ann', 'x'))
+  expect(leftOn(site.node).session).toBe(true)
+  if (!isKept) await site.node.stored.change({ users: [['lamp', storedLamp]] })
+  await site.connect(0, isKept ? byToken : lamp)
+  expect(site.node.broker.parts.sessions.get('panel')!.subscriptions.size).toBe(isKept ? 1 : 0)
 })
 
 test('a user who moves from a file to the store keeps its session until it is deleted there', async () => {

@@ -171,7 +171,8 @@ export class ConnectHandshake {
 
   #refuses(client: Client, sessionId: string): boolean {
     if (this.#parts.bans.refuses(client)) return true
-    this.#parts.revocation.review(this.#parts.sessions.get(sessionId))
+    const session = this.#parts.sessions.get(sessionId)
+    this.#parts.revocation.review(session, session?.username === client.username ? this.#accountOf(client) : undefined)
     const refusal =
       userNameRefusal(client) ??
       this.#foreignSession(client, sessionId) ??

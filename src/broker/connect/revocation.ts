@@ -95,9 +95,9 @@ export class Revocation {
     if (ended > 0) host.log.info({ sessions: ended }, 'sessions of deleted users were ended')
   }
 
-  /** Ends a session if its user was deleted. */
-  review(session: Session | undefined): void {
-    if (session && this.#parts.accounts.hasEnded(session.username, session.account)) this.#end(session)
+  /** Ends a session if its user was deleted. @param claimant the account of the client that wants it */
+  review(session: Session | undefined, claimant: string | undefined): void {
+    if (session && this.#parts.accounts.hasEnded(session.username, session.account, claimant)) this.#end(session)
   }
 
   #end(session: Session): void {

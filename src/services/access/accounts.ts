@@ -16,6 +16,8 @@ export class Accounts {
   isInFiles: (user: string) => boolean | undefined = () => undefined
   /** Then a user who is missing in them cannot log in, but is not deleted. */
   areFilesEmpty = false
+  /** Tokens, certificates or hooks can vouch for a name too. */
+  hasExternalUsers = false
   readonly #users: Collection<object>
   readonly #removals: Collection<{ readonly removed: true }>
 
@@ -33,8 +35,11 @@ export class Accounts {
     return isOfFile ? inFile + (this.#removals.incarnationOf(user) ?? '') : external
   }
 
-  hasEnded(user: string | undefined, account: string | undefined): boolean {
+  /** @param claimant the account of a client that wants to take over what `account` has left */
+  hasEnded(user: string | undefined, account: string | undefined, claimant = external): boolean {
     if (user === undefined || account === external) return false
+    // It may belong to an external user of that name, so it ends only before a new user would inherit it.
+    if (account === undefined && this.hasExternalUsers && claimant === external) return false
     if (account === undefined)
       return this.#removals.has(user) || (this.#users.wasDeleted(user) && !this.isInFiles(user))
     // Without files, their users have moved to the store.
