@@ -130,6 +130,7 @@ export class AbsentDestinations implements DestinationBacklog {
     for (const { address, filters, why, exists } of absences) {
       if (exists || (mayBeRefused && why !== undefined) || !takes(filters, message.topic)) continue
       const backlog = this.#backlogOf(address)
+      backlog.filters = filters
       if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
       else this.#lose('queue-full', address, message)
     }
@@ -195,7 +196,10 @@ export class AbsentDestinations implements DestinationBacklog {
 
   tick(): void {
     this.#version = -1
-    if (this.#backlogs.size > 0) this.#sendSoon()
+    if (this.#backlogs.size === 0) return
+    // Restored backlogs get their filters.
+    this.#findAbsences()
+    this.#sendSoon()
   }
 
   stop(): void {
@@ -224,6 +228,11 @@ export class AbsentDestinations implements DestinationBacklog {
     for (const [address, definition] of configured) {
       const filters = filtersOf(address, definition)
       wanted.set(address, { filters, node: definition.node, why: whyAbsent(address, definition) })
+    }
+    for (const [address, backlog] of this.#backlogs) {
+      const { filters } = wanted.get(address) ?? backlog
+      backlog.filters = filters
+      if (directory.takesMessages(address)) wanted.set(address, { filters, node: undefined, why: undefined })
     }
     this.#absences = [...wanted].flatMap(([address, absence]): Absence[] => {
       if (!directory.takesMessages(address)) return [{ ...absence, address, exists: false }]

@@ -7,6 +7,8 @@ import { internalQueues } from '../services/stored/stored-sessions.ts'
 export class Backlog extends StoredMessages {
   /** New messages are refused while one before this number waits, so that they do not overtake it. */
   orderedEnd = 0
+  /** Of its destination, as last known. They are needed after a stream has ceased to be pending. */
+  filters: readonly string[] = []
   /** Nothing is sent before this time. */
   retryMs = 0
 

@@ -105,6 +105,30 @@ describe('during a partition', () => {
   })
 
   test.each([
+    ['d', false],
+    ['d', true],
+    ['c', false],
+    ['c', true],
+  ])('no new message overtakes those that %s has kept, restarted: %s', slow, (node, restarts) => {
+    const cluster = split('ab', 'cd')
+    define(cluster, 'd')
+    cluster.send(node, ['kept'])
+    if (restarts) cluster.powerCycle(node)
+    cluster.run(3000)
+    const publisher = cluster.client(node, 'fast')
+    const texts = new Map<number, string>()
+    cluster.heal()
+    for (let left = 50; left > 0; left -= cluster.hostsOf(stream).length) {
+      texts.set(publisher.publish('t/1', `${texts.size}`, 1), `${texts.size}`)
+      cluster.run(5)
+    }
+    cluster.run(2000)
+    const accepted = publisher.acked.filter(({ reason }) => reason < 0x80).map(({ id }) => texts.get(id))
+    expect(read(cluster, 'a').map((line) => line.split(' ')[1])).toEqual(['kept', ...accepted])
+    expect(cluster.send(node, ['after'])).toEqual([0])
+  })
+
+  test.each([
     ['c', 'a', ['c']],
     ['c', undefined, ['c']],
     ['a', 'c', ['a']],
