@@ -69,7 +69,7 @@ export interface SessionContext extends OutboxContext {
   mayGrow(session: Session, bytes: number): boolean
   /** Counts the session's present size for its owner. */
   resized(session: Session): void
-  /** With `overflow: reject`: the queue of the session has grown or shrunk. */
+  /** With `overflow: reject`: the queue of the session has grown or shrunk. Also called for each queued message of a shared subscription. */
   queueChanged(session: LocalSubscriber): void
   /** Calls `pump` of the session once more records are durable. */
   pumpWhenDurable(session: SessionDelivery): void

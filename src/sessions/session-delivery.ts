@@ -140,7 +140,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
-    if (this.context.limits.overflow === 'reject') this.context.queueChanged(this)
+    if (this.context.limits.overflow === 'reject' || delivery.group !== undefined) this.context.queueChanged(this)
     return seq
   }
 

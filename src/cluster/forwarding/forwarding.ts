@@ -346,7 +346,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   hasRoomIn(group: string, durability: Durability): boolean {
     const code = encodeDurability(durability, this.store)
     const queue = this.#pickMember(group, code, noNodes, true)
-    return queue?.reachable === true && !queue.full && !this.#subscriptions.full.rejectsFor(queue, group, kindOf(code))
+    return queue?.reachable === true && !queue.full && !this.#subscriptions.full.isFull(queue, group, kindOf(code))
   }
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
@@ -412,7 +412,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   #pickMember(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
     const group = this.#subscriptions.group(name)
     const { full } = this.#subscriptions
-    const isFull = full.any ? (queue: NodeQueue) => full.rejectsFor(queue, name, kindOf(durabilityCode)) : undefined
+    const isFull = full.any ? (queue: NodeQueue) => full.isFull(queue, name, kindOf(durabilityCode)) : undefined
     return group && pickMember(group, tried, peek, isFull)
   }
 

@@ -12,7 +12,8 @@ import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
-// Messages that they have accepted before are queued above the limit.
+// Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
+// subscriptions whose members are offline and full, so that they prefer another node.
 //
 //   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has room again
 //
@@ -25,7 +26,11 @@ export const Rejects = {
   stored: 2,
   /** The session is persistent, so it is still full while its node is unreachable. */
   whileUnreachable: 4,
+  /** As `memory` and `stored`, but the queue drops messages, and nobody is refused. */
+  dropsMemory: 8,
+  dropsStored: 16,
 } as const
+const dropBits = Rejects.dropsMemory | Rejects.dropsStored
 const allBits = Object.values(Rejects)
 
 const filtersPerFrame = 256
@@ -56,7 +61,7 @@ export class LocalFullSubscriptions {
     this.#soon = soon
     const { sessions } = broker
     sessions.onChange((key) => {
-      if (sessions.limits.overflow === 'reject') this.#updateSoon(key)
+      if (sessions.limits.overflow === 'reject' || this.#sessions.has(key)) this.#updateSoon(key)
     })
     sessions.queueChanged = (session) => {
       if (this.#rejectsOf(session) !== (this.#sessions.get(session.clientId)?.rejects ?? 0))
@@ -89,7 +94,8 @@ export class LocalFullSubscriptions {
       if (before !== undefined) this.#count(before, -1, filters)
       if (rejects === 0) this.#sessions.delete(key)
       else {
-        const full = { rejects, filters: queueingFilters(session!) }
+        const queueing = queueingFilters(session!)
+        const full = { rejects, filters: rejects & dropBits ? queueing.filter(isShared) : queueing }
         this.#sessions.set(key, full)
         this.#count(full, 1, filters)
       }
@@ -135,10 +141,19 @@ export class LocalFullSubscriptions {
 
   #rejectsOf(subscriber: LocalSubscriber | undefined): number {
     if (subscriber === undefined) return 0
+    if (this.#broker.sessions.limits.overflow !== 'reject') return this.#dropsOf(subscriber as Session)
     const rejects =
       (subscriber.rejectsOverflow(1, false) ? Rejects.memory : 0) |
       (subscriber.rejectsOverflow(1, this.#broker.sessions.store.hasDisk) ? Rejects.stored : 0)
     return rejects !== 0 && subscriber.persistent ? rejects | Rejects.whileUnreachable : rejects
+  }
+
+  #dropsOf({ online, outbox }: Session): number {
+    if (online || outbox === undefined) return 0
+    return (
+      (outbox.isFullFor(1, false) ? Rejects.dropsMemory : 0) |
+      (outbox.isFullFor(1, this.#broker.sessions.store.hasDisk) ? Rejects.dropsStored : 0)
+    )
   }
 
   #send(node: NodeId, changes: readonly (readonly [filter: string, rejects: number])[]): void {
@@ -195,6 +210,11 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
   /** Whether the members of a shared subscription on a node are full. */
   rejectsFor(node: P, group: string, kind: number): boolean {
     return applies(this.#byNode.get(node)?.get(group) ?? 0, kind, node)
+  }
+
+  /** Like `rejectsFor`, but also true if they drop messages. */
+  isFull(node: P, group: string, kind: number): boolean {
+    return this.rejectsFor(node, group, kind | (kind === Rejects.memory ? Rejects.dropsMemory : Rejects.dropsStored))
   }
 
   /** Reads a `fullSubscriptions` frame. @throws CorruptRecordError */

@@ -165,6 +165,27 @@ test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
   },
 )
 
+test.each(['drop-oldest', 'drop-newest'] as const)(
+  'a node whose offline members would drop messages is selected last, and refuses nothing: %s',
+  (overflow) => {
+    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
+    const { cluster, offline, send, receive } = setUp(['a', 'b', 'c'], { keeping })
+    offline('b', 'full', '$share/g/t/+')
+    const publisher = cluster.client('a', 'publisher')
+    expect(send(publisher, numbers(2 * limit))).toEqual(numbers(2 * limit))
+    const idle = cluster.client('c', 'idle')
+    cluster.subscribe(idle, '$share/g/t/+', 1)
+    cluster.run(50)
+    send(publisher, numbers(10))
+    cluster.run(50)
+    expect(idle.received.map(({ text }) => text)).toEqual(numbers(10))
+    expect(receive('b', 'full')).toHaveLength(limit)
+    send(publisher, numbers(10))
+    cluster.run(50)
+    expect(idle.received).toHaveLength(15)
+  },
+)
+
 test('the messages of a member whose session ends are queued for a full member', () => {
   const { cluster, offline, send, receive } = setUp(['a'])
   for (const id of ['one', 'two']) offline('a', id, '$share/g/t/+')
