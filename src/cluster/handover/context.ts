@@ -71,6 +71,11 @@ export const refusedTakenOver: SessionDecision = {
   why: 'another client connected with this client id',
 }
 
+export const refusedNoRoom: SessionDecision = {
+  refused: Reason.quotaExceeded,
+  why: 'the disk of this node has no room for the queue of the session; connect to another node',
+}
+
 export const refusedTimeout: SessionDecision = {
   refused: Reason.serverUnavailable,
   why: 'the session could not be moved to this node in time',

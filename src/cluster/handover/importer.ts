@@ -11,6 +11,7 @@ import {
   type HandoverContext,
   HandoverRefusal,
   progressTimeoutMs,
+  refusedNoRoom,
   refusedOtherUser,
   refusedTakenOver,
   refusedTimeout,
@@ -27,6 +28,8 @@ import { FrameType } from '../transport/wire.ts'
 
 /** An import waits for about six commits, one after the other. Imports that run at the same time share them. */
 const maxImports = 512
+/** The part of the free disk space that long queues may take. */
+const roomForQueues = 0.9
 
 interface PendingImport {
   readonly state: ImportStatus
@@ -42,6 +45,8 @@ interface PendingImport {
   /** Set from the state `adopted` on. */
   session: Session | undefined
   heldIds: readonly HeldId[]
+  /** As in the snapshot. */
+  queueBytes: number
   /** The client waits for `released`. Earlier releases do not send it. */
   awaitsRelease: boolean
   /** The nodes that were asked to confirm the new subscriptions. */
@@ -145,6 +150,7 @@ export class SessionImporter {
       imported: undefined,
       session: undefined,
       heldIds: [],
+      queueBytes: 0,
       awaitsRelease: false,
       informedNodes: [],
       directSince: new Map<NodeId, number>(),
@@ -161,6 +167,8 @@ export class SessionImporter {
 
   onSnapshot(pending: PendingImport, snapshot: SessionSnapshot): void {
     pending.state.receive('snapshot')
+    pending.queueBytes = snapshot.queueBytes
+    if (snapshot.queueBytes > 0 && !this.#hasDiskSpace()) return this.#refuseForSpace(pending)
     const { store, broker, topics } = this.#context.parts
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
@@ -172,6 +180,21 @@ export class SessionImporter {
       for (const id of snapshot.incoming) store.message(emptyMessage(topics), false, number, id)
     }
     this.#informNodes(pending)
+  }
+
+  /** A move that fills the disk could not end, and would stop all other clients of this node. */
+  #hasDiskSpace(): boolean {
+    let neededBytes = 0
+    for (const { queueBytes, progress } of this.#imports.values())
+      neededBytes += Math.max(0, queueBytes - progress.bytes)
+    return neededBytes <= (this.#context.parts.store.spareBytes ?? Infinity) * roomForQueues
+  }
+
+  #refuseForSpace(pending: PendingImport): void {
+    const { waiting } = pending
+    pending.waiting = undefined
+    this.fail(pending)
+    waiting?.decide(refusedNoRoom)
   }
 
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */

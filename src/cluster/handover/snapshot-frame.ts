@@ -47,6 +47,8 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly conditions: ReadonlyMap<string, Conditions>
   /** Undefined: no retained messages are left to send. */
   readonly feeds?: FeedProgress | undefined
+  /** The size of a long queue. 0: it is short, or the node is of an earlier release. */
+  readonly queueBytes: number
   /** QoS 2 packet ids that the client has sent and not released. */
   readonly incoming: readonly number[]
   /** The sequence number after the last entry of the queue. */
@@ -62,6 +64,10 @@ export interface SessionSnapshot extends ReceivedSummary {
   /** After these messages, everything of these nodes came directly to the exporting node. */
   readonly directSince: readonly LastReceived[]
 }
+
+/** Shorter queues also move to a disk that is nearly full, so that their clients can empty them. */
+const longQueueBytes = 1024 * 1024
+const noFeeds: FeedProgress = { positions: [], updated: [] }
 
 /** Due times are sent as the time left, since the clocks of two nodes differ. */
 export function writeSessionSnapshot(
@@ -92,10 +98,13 @@ export function writeSessionSnapshot(
   writeRanges(writer, received.ranges)
   // Version 2 would take the empty text for the name of a listener.
   const account = wireVersion >= 3 ? session.account : undefined
-  const feeds = wireVersion >= 3 ? session.retainedProgress : undefined
+  const queueBytes = wireVersion >= 3 && outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : undefined
+  const feeds =
+    wireVersion >= 3 ? (session.retainedProgress ?? (queueBytes === undefined ? undefined : noFeeds)) : undefined
   if ((session.authName ?? account ?? feeds) !== undefined) writer.text(session.authName ?? '')
   if ((account ?? feeds) !== undefined) writer.text(account ?? '')
   if (feeds !== undefined) writeFeeds(writer, feeds)
+  if (queueBytes !== undefined) writer.varint(queueBytes)
 }
 
 function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
@@ -112,8 +121,8 @@ function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress):
   }
 }
 
-function readFeeds(reader: RecordReader): FeedProgress {
-  return {
+function readFeeds(reader: RecordReader): FeedProgress | undefined {
+  const feeds: FeedProgress = {
     positions: reader.list(() => ({
       id: reader.varint(),
       filter: reader.text(),
@@ -122,6 +131,7 @@ function readFeeds(reader: RecordReader): FeedProgress {
     })),
     updated: reader.list(() => [reader.text(), reader.varint()]),
   }
+  return feeds.positions.length > 0 ? feeds : undefined
 }
 
 function writeSubscriptions(writer: RecordWriter, session: Session): void {
@@ -203,5 +213,6 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     authName: (reader.left > 0 && reader.text()) || undefined,
     account: (reader.left > 0 && reader.text()) || undefined,
     feeds: reader.left > 0 ? readFeeds(reader) : undefined,
+    queueBytes: reader.left > 0 ? reader.varint() : 0,
   }
 }
