@@ -79,6 +79,8 @@ export class BanIndex {
       if (banFields.some((field) => example[field] !== undefined && facts[field] === undefined)) continue
       const own = (field: keyof BanTarget) => (example[field] === undefined ? undefined : facts[field])
       if (example.address !== undefined && !(network ??= parseNetwork(facts.address!))) continue
+      // An IPv6 range such as `::/0` includes the mapped addresses, but is not meant for IPv4 clients.
+      if (example.address && bits < 96 && mappedGroups.every((group, at) => network!.groups[at] === group)) continue
       const address = example.address && networkText({ groups: network!.groups, bits })
       const ban = this.byKey.get(banKey({ client: own('client'), user: own('user'), address, tenant: own('tenant') }))
       if (ban && isActiveBan(ban, wallMs) && counts?.(ban) !== false) return ban

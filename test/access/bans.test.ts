@@ -81,3 +81,16 @@ test('connections that are far apart are no loop', () => {
   for (let at = 0; at < 100; at++) loops.ended({ client: 'a' }, { remote: '', reason: '', isOwn: true }, at * 5000)
   expect(loops.list(500_000)).toEqual([])
 })
+
+test.each([
+  ['::/0', '10.0.0.1', false],
+  ['::/64', '::ffff:10.0.0.1', false],
+  ['::/0', '2001:db8::1', true],
+  ['0.0.0.0/0', '10.0.0.1', true],
+  ['0.0.0.0/0', '2001:db8::1', false],
+])('a ban of %s applies to %s: %s', (range, address, applies) => {
+  const index = new BanIndex()
+  const ban: Ban = { address: networkOf(range), reason: '', createdMs: 0 }
+  index.set(banKey(ban), ban)
+  expect(index.find({ address }, 0) === ban).toBe(applies)
+})

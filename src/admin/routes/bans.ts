@@ -10,7 +10,7 @@ import { bind, type Route } from '../route.ts'
 
 const maxBans = 100_000
 const note =
-  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
+  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain, and so does all on a node that is unreachable until the ban has ended'
 
 /** Each node has all bans, and its own loops. @param node the name of this one */
 export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
