@@ -275,9 +275,14 @@ export class SubscribeHandler {
       return tooMany(`a session may have ${most} subscriptions`)
     }
     const { tenant } = session
-    if (tenant === undefined || tenant.subscriptions < tenant.limits.subscriptions) return noRoom()
+    if (tenant === undefined) return noRoom()
+    const why =
+      tenant.subscriptions < tenant.limits.subscriptions
+        ? this.#parts.sessions.tenantShares.refusal(session.owner, 'subscriptions')
+        : `its tenant may have ${tenant.limits.subscriptions} subscriptions`
+    if (why === undefined) return noRoom()
     warnings.subscriptionRefused(session, filter, 'subscriptions')
-    return tooMany(`its tenant may have ${tenant.limits.subscriptions} subscriptions`)
+    return tooMany(why)
   }
 }
 

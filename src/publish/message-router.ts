@@ -338,7 +338,9 @@ export class MessageRouter {
     const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
     if (absence !== undefined) return absence
     const share =
-      message.retain && message.qos > 0 ? retained.shareRefusal(message, publisher?.owner, isPublished) : undefined
+      message.retain && message.qos > 0
+        ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
+        : undefined
     if (share !== undefined) return share
     let match = tree.match(message.topic)
     if (this.#clustered && match.groups.length > 0) match = this.#withoutFullGroups(match, message, durability)

@@ -32,6 +32,6 @@ export function defaultOwner(topicName: string): string {
   return ownerOf(tenantNameOf(topicName), undefined)
 }
 
-function tenantNameOf(topicName: string): string | undefined {
+export function tenantNameOf(topicName: string): string | undefined {
   return hiddenPrefixLength(topicName) === 0 ? undefined : topicName.split('/', 2)[1]
 }

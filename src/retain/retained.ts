@@ -5,8 +5,8 @@ import type { TopicFilter } from '../mqtt/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
 import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
-import { anonymous, type Quota, type Quotas } from '../store/quotas.ts'
-import { defaultOwner, publishingOwner, relayedOwner } from './owners.ts'
+import { anonymous, type Quota, type Quotas, shareUsedUp } from '../store/quotas.ts'
+import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
@@ -77,6 +77,7 @@ export class RetainedStore {
   readonly #setTimes = new SetTimes()
   #quotas: { readonly messages: Quota; readonly bytes: Quota } | undefined = undefined
   #verifiesUsers = (): boolean => false
+  #shareInTenant: Quotas['shareInTenant'] = (limit) => limit
   #bytes = 0
   #lastSerial = 0
 
@@ -88,24 +89,42 @@ export class RetainedStore {
   /** Gives each owner a share of the limits. Call it before the first message. */
   share(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }): void {
     this.#verifiesUsers = () => quotas.verifiesUsers()
+    this.#shareInTenant = (limit, used, own) => quotas.shareInTenant(limit, used, own)
     this.#quotas = {
       messages: quotas.create('limits.retainedMessages', () => limits.retainedMessages),
       bytes: quotas.create('limits.retainedBytes', () => limits.retainedBytes),
     }
   }
 
-  /** Why the share of an owner has no room for a message, although the limits have. Undefined: it has. */
-  shareRefusal(message: Message, owner = publishingOwner(message), isCounted = true): string | undefined {
+  /**
+   * Why the share of an owner has no room for a message, although the limits have. Undefined: it has.
+   * @param ofTenant limits of the tenant
+   */
+  shareRefusal(
+    message: Message,
+    owner = publishingOwner(message),
+    isCounted = true,
+    ofTenant?: RetainedLimits,
+  ): string | undefined {
     const quotas = this.#quotas
     if (quotas === undefined || owner === undefined || message.payloadLength === 0) return undefined
     // Most messages need not be packed and looked up for this.
     const mostBytes = 2 * message.bytes + maxPackingBytes
-    if ((quotas.messages.refusal(owner) ?? quotas.bytes.refusal(owner, mostBytes)) === undefined) return undefined
+    const { name } = message.topic
+    const mayExceed =
+      quotas.messages.refusal(owner) ??
+      quotas.bytes.refusal(owner, mostBytes) ??
+      this.#exceededInTenant(name, owner, true, mostBytes, ofTenant)
+    if (mayExceed === undefined) return undefined
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
     if (this.#refusal(packed, kept) !== undefined) return undefined
     const refusal = this.#shareRefusal(packed, kept, owner)
-    if (refusal === undefined) return undefined
+    if (refusal === undefined) {
+      if (this.#refusal(packed, kept, ofTenant) !== undefined) return undefined
+      const limit = this.#refusal(packed, kept, ofTenant, owner)?.limit
+      return limit && shareUsedUp(owner, `tenants.${tenantNameOf(name)}.${limit}`)
+    }
     const [quota, amount] = refusal
     return isCounted ? quota.refuse(owner, amount) : quota.refusal(owner, amount)
   }
@@ -120,6 +139,25 @@ export class RetainedStore {
     if (kept === undefined && messages.refusal(owner) !== undefined) return [messages, 1]
     const more = message.bytes - (kept?.bytes ?? 0)
     return more > 0 && bytes.refusal(owner, more) !== undefined ? [bytes, more] : undefined
+  }
+
+  /** The limit of a tenant in which the share of an owner has no room. */
+  #exceededInTenant(
+    name: string,
+    owner: string | undefined,
+    isNew: boolean,
+    more: number,
+    limits: RetainedLimits | undefined,
+  ): RetainedRefusal['limit'] | undefined {
+    if (this.#quotas === undefined || owner === undefined || limits === undefined) return undefined
+    if (limits.messages === Infinity && limits.bytes === Infinity) return undefined
+    const volume = this.volume(tenantPrefixOf(name))
+    const messages = this.#quotas.messages.of(owner)
+    const bytes = this.#quotas.bytes.of(owner)
+    return exceeded(messages, bytes, isNew, more, {
+      messages: this.#shareInTenant(limits.messages, volume.messages, messages),
+      bytes: this.#shareInTenant(limits.bytes, volume.bytes, bytes),
+    })
   }
 
   /** Notifies `watcher` of everything that has a stamp, and then of all changes. */
@@ -245,7 +283,9 @@ export class RetainedStore {
     if (share) return { limit: share === this.#quotas!.bytes ? 'retainedBytes' : 'retainedMessages', isQuota: false }
     if (quota === undefined) return undefined
     const volume = this.volume(tenantPrefixOf(name))
-    const ofQuota = exceeded(volume.messages, volume.bytes, isNew, more, quota)
+    const ofQuota =
+      exceeded(volume.messages, volume.bytes, isNew, more, quota) ??
+      this.#exceededInTenant(name, owner, isNew, more, quota)
     return ofQuota && { limit: ofQuota, isQuota: true }
   }
 

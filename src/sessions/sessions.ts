@@ -18,6 +18,7 @@ import type { SessionDelivery } from './session-delivery.ts'
 import { conditionsSize, sessionSize, subscriptionsSize } from './session-size.ts'
 import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
+import { TenantShares } from './tenant-shares.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
 export interface SessionsOptions {
@@ -54,6 +55,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly quotas: Quotas
   /** Sessions with their subscriptions and wills, and the offsets in streams. */
   readonly sessionQuota: Quota
+  readonly tenantShares: TenantShares
   /** The queues of clients. */
   readonly queueQuotas: QueueQuotas
   readsLost = false
@@ -98,6 +100,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.limits = limits
     this.quotas = new Quotas(limits)
     this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
+    this.tenantShares = new TenantShares(this.quotas)
     this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes ?? (() => Infinity))
     this.now = () => clock.now()
     this.seconds = Math.floor(clock.now() / 1000)
@@ -131,7 +134,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#changeListeners.push(listener)
   }
 
-  countSubscriptions({ keptBytes, tenant }: Session, change: number): void {
+  countSubscriptions({ keptBytes, tenant, owner }: Session, change: number): void {
+    if (keptBytes !== 0) this.tenantShares.count(tenant, owner, 0, change)
     if (keptBytes !== 0) this.subscriptions += change
     if (tenant !== undefined) tenant.subscriptions += change
   }
@@ -162,6 +166,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   refuseSession(key: string, username: string | undefined, will: WillPacket | undefined): string | undefined {
     const known = this.#byId.get(key)
     const owner = this.#ownerByName({ clientId: key, username })
+    const ofTenant = known !== undefined ? undefined : this.tenantShares.refuseSession(owner)
+    if (ofTenant !== undefined) return ofTenant
     const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
     // The will of a client that reconnects was published when it left, and its room may have been taken since.
     return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.sessionQuota.refuse(owner, more)
@@ -197,6 +203,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
       subscriptionsSize(session.subscriptions) +
       (session.propertyFilters?.bytes ?? 0) +
       session.retainedFeedBytes
+    if (session.keptBytes !== 0 && owner !== session.owner) {
+      this.#countInTenant(session, session.owner, -1)
+      this.#countInTenant(session, owner, 1)
+    }
     if (bytes !== session.keptBytes || owner !== session.owner) {
       const share = this.sessionQuota.take(owner, bytes)
       if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
@@ -204,6 +214,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
       session.keptBytes = bytes
     }
     session.outbox?.chargeTo(this.queueQuotas, session.owner)
+  }
+
+  #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {
+    this.tenantShares.count(tenant, owner, sessions, sessions * subscriptions.size)
   }
 
   pumpWhenDurable(session: SessionDelivery): void {
@@ -461,12 +475,14 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     if (tenant === undefined) return
     session.tenant = tenant
     tenant.subscriptions += session.subscriptions.size
+    this.#countInTenant(session, session.owner, 1)
   }
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
     if (session.keptBytes !== 0) this.subscriptions -= session.subscriptions.size
     if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
+    if (session.keptBytes !== 0) this.#countInTenant(session, session.owner, -1)
     session.keptBytes = 0
     session.outbox?.chargeTo(this.queueQuotas, undefined)
     this.changed(session)

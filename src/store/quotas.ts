@@ -18,6 +18,16 @@ export function ownerText(owner: string): string {
   return tenant === null ? who : `${who} of tenant ${JSON.stringify(tenant)}`
 }
 
+/** The reason for a refusal. @param key names the total limit */
+export function shareUsedUp(owner: string, key: string): string {
+  return `the share of ${ownerText(owner)} in ${key} is used up`
+}
+
+/** The most that an owner may have of a limit while the others keep what they have. `used` includes `own`. */
+function shareOf(limit: number, used: number, own: number, percent: number): number {
+  return Math.ceil(((limit - used + own) * percent) / 100)
+}
+
 /** The quotas of a node. */
 export class Quotas {
   /** False: all clients are anonymous, so they have nobody to leave room for. */
@@ -46,6 +56,11 @@ export class Quotas {
   /** As `create`, for a quota that is not in `all`: being full is its normal state, or it is not one of the whole node. */
   unlisted(key: string, limit: () => number): Quota {
     return new Quota(key, limit, this.#percentOf)
+  }
+
+  /** The most that a user may have of a limit of its tenant. The tenant has `used`, of which the user has `own`. */
+  shareInTenant(limit: number, used: number, own: number): number {
+    return shareOf(limit, used, own, this.#percentOf(anonymous))
   }
 
   readonly #percentOf = (owner: string): number =>
@@ -115,7 +130,7 @@ export class Quota {
     if (this.used + amount > this.limit) return `${this.key} is reached`
     const isAllowed = this.take(owner, 0).hasRoom(amount)
     this.release(owner, 0)
-    return isAllowed ? undefined : `the share of ${ownerText(owner)} in ${this.key} is used up`
+    return isAllowed ? undefined : shareUsedUp(owner, this.key)
   }
 
   /** `refusal` for a request that is then refused, which is counted. */
@@ -165,7 +180,7 @@ export class Share {
   /** The most that `used` may become while the others keep what they have. */
   get limit(): number {
     const { limit, used } = this.tenant ?? this.quota
-    return Math.ceil(((limit - used + this.used) * this.quota.percentOf(this.owner)) / 100)
+    return shareOf(limit, used, this.used, this.quota.percentOf(this.owner))
   }
 
   /**

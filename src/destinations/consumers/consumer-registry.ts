@@ -7,6 +7,7 @@ import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
+import { anonymous, shareUsedUp } from '../../store/quotas.ts'
 import { checkClient, type Client } from '../../services/client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { type ConsumerFilterParts, ConsumerFilters } from './consumer-filters.ts'
@@ -150,19 +151,23 @@ export class ConsumerRegistry {
     else if (request.create !== undefined) this.#checkTenantLimit(request)
   }
 
-  #checkTenantLimit({ address, client }: AttachRequest): void {
-    const { tenants, events } = this.#parts
+  #checkTenantLimit({ address, client, owner = anonymous }: AttachRequest): void {
+    const { tenants, events, sessions } = this.#parts
     const tenant = topicPrefixOf(address)?.tenant
     const most = tenant === undefined ? undefined : tenants.get(tenant).limits.queues
     if (most === undefined) return
     const isOwn = ([other, { state }]: [string, HostedDestination]) =>
       state.origin === 'client' && other.endsWith(`@${tenant}`)
-    if ([...this.#destinations.hosted].filter(isOwn).length < most) return
+    const created = [...this.#destinations.hosted].filter(isOwn)
+    const ofUser = created.filter(([, { shareOwner }]) => shareOwner === owner).length
+    if (ofUser < sessions.quotas.shareInTenant(most, created.length, ofUser)) return
     events.limitReached(`${tenants.keyOf(tenant!)}.queues`, clientIdOf(client), address)
     throw new MqttError(
       Reason.quotaExceeded,
       'MQTT-3.9.3',
-      `the clients of its tenant may create ${most} queues and streams`,
+      created.length < most
+        ? shareUsedUp(owner, `tenants.${tenant}.queues`)
+        : `the clients of its tenant may create ${most} queues and streams`,
     )
   }
 
