@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import type { Hooks } from '../access/hooks.ts'
 import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../access/steps.ts'
 import type { Config } from '../config/config.ts'
@@ -16,8 +15,8 @@ export class FileUsers {
   #beforeEmpty: readonly UserFile[] | undefined = undefined
   #isStopped = false
 
-  constructor(accounts: Accounts, clock: SliceClock, { authenticate, exchange }: Hooks) {
-    this.#hasHooks = authenticate !== undefined || exchange !== undefined
+  constructor(accounts: Accounts, clock: SliceClock, hooks: Hooks) {
+    this.#hasHooks = hooks.authenticate !== undefined || hooks.exchange !== undefined
     this.#accounts = accounts
     this.#clock = clock
     accounts.isInFiles = (user) => (this.#files.length === 0 ? undefined : has(this.#files, user))
@@ -46,7 +45,7 @@ export class FileUsers {
     for (const file of before.filter((one) => !after.includes(one)))
       for (const [user, entry] of file) {
         if (this.#isStopped) return
-        const remains = wereEmpty ? after.some((one) => isDeepStrictEqual(one.get(user), entry)) : has(after, user)
+        const remains = wereEmpty ? after.some((one) => JSON.stringify(one.get(user)) === JSON.stringify(entry)) : has(after, user)
         if (!remains) this.#accounts.remove(user)
         if (++steps % itemsPerStep === 0) yield
       }

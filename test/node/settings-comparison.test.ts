@@ -55,7 +55,7 @@ function clusterOf(nodes: readonly string[], comparing = nodes) {
   return {
     cluster,
     sent,
-    use(node: string, config: object, hooks?: Hooks): void {
+    use: (node: string, config: object, hooks?: Hooks): void => {
       cluster.machine(node).process.enter(() => exchanges.get(node)!.publish(settingsOf(config, hooks)))
       cluster.run(100)
     },

@@ -13,7 +13,7 @@ function setUp(options: TestClusterOptions = {}) {
   return {
     cluster,
     table: outputs.table('out'),
-    send(texts: readonly string[], retain = false): void {
+    send: (texts: readonly string[], retain = false): void => {
       const sensor = cluster.client('a', 'sensor')
       for (const text of texts) sensor.publish('t/a', text, 0, { retain })
       cluster.run(50)

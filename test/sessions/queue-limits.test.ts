@@ -24,20 +24,20 @@ function setUp(options: TestClusterOptions = {}, nodes = ['a']) {
   return {
     cluster,
     parts: () => cluster.machine(last).broker.parts,
-    offline(id: string, filter: string, username?: string): void {
+    offline: (id: string, filter: string, username?: string): void => {
       const client = cluster.client(last, id, { ...persistent, ...user(username) })
       cluster.subscribe(client, filter, 1)
       client.disconnect()
       cluster.run(50)
     },
     /** @returns the reason codes */
-    send(topic: string, texts: readonly string[]): Set<number> {
+    send: (topic: string, texts: readonly string[]): Set<number> => {
       const from = publisher.acked.length
       for (const text of texts) publisher.publish(topic, text, 1)
       cluster.until(() => publisher.acked.length === from + texts.length)
       return new Set(publisher.acked.slice(from).map(({ reason }) => reason))
     },
-    receive(id: string, node = last, username?: string): string[] {
+    receive: (id: string, node = last, username?: string): string[] => {
       const client = cluster.client(node, id, { ...persistent, ...user(username) })
       cluster.run(3000)
       return client.received.map(({ text }) => text)

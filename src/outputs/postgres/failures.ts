@@ -28,7 +28,7 @@ export function failureOf(error: Error): Retry | Blocked {
 /** An error with a context has occurred in a row, a parameter or a function such as a trigger, and may quote a value. */
 function summaryOf(error: Error): string | undefined {
   if (!(error instanceof pg.DatabaseError) || (error.where === undefined && !isCausedByContent(error))) return undefined
-  return `the database has refused a row (SQLSTATE ${(error as pg.DatabaseError).code})`
+  return `the database has refused a row (SQLSTATE ${error.code})`
 }
 
 function needsOperator(error: unknown): boolean {

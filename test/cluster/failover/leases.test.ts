@@ -42,12 +42,12 @@ function withBacklog<Cluster extends TestCluster>(create: (outputs: SimulatedOut
     stoppedBy: () => outputs.buffers(cluster.machine('a')).stoppedBy,
     /** The nodes that have sent, in their order. */
     turns: () => senders.filter((node, at) => node !== senders[at - 1]).join(''),
-    sendsWithin(ms: number): boolean {
+    sendsWithin: (ms: number): boolean => {
       const before = senders.length
       cluster.run(ms)
       return senders.length > before
     },
-    replace(): void {
+    replace: (): void => {
       const b = cluster.machine('b')
       cluster.until(() => b.cluster.membership.state('a') === 'dead')
       b.process.enter(() => b.cluster.evict('a'))

@@ -12,14 +12,14 @@ function setUp(nodes = ['a', 'b'], options: TestClusterOptions = {}) {
   const cluster = new TestCluster(nodes, { keeping, limits: { queueMessages: limit }, ...options })
   return {
     cluster,
-    offline(node: string, id: string, filter: string, qos: 0 | 1 | 2 = 2, username?: string): void {
+    offline: (node: string, id: string, filter: string, qos: 0 | 1 | 2 = 2, username?: string): void => {
       const client = cluster.client(node, id, { ...persistent, ...(username && { username }) })
       cluster.subscribe(client, filter, qos)
       client.disconnect()
       cluster.run(50)
     },
     /** Publishes one by one. @returns the texts that were accepted */
-    send(publisher: TestClient, texts: readonly string[], qos: 1 | 2 = 1, topic = 't/1'): string[] {
+    send: (publisher: TestClient, texts: readonly string[], qos: 1 | 2 = 1, topic = 't/1'): string[] => {
       return texts.filter((text) => {
         if (publisher.state === 'closed') return false
         const sent = publisher.publish(topic, text, qos)
@@ -27,7 +27,7 @@ function setUp(nodes = ['a', 'b'], options: TestClusterOptions = {}) {
         return publisher.acked.some(({ id, reason }) => id === sent && reason < 0x80)
       })
     },
-    receive(node: string, id: string): string[] {
+    receive: (node: string, id: string): string[] => {
       const client = cluster.client(node, id, persistent)
       cluster.run(500)
       return client.received.map(({ text }) => text)

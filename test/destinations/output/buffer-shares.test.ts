@@ -30,19 +30,19 @@ function setUp(changes: Partial<BufferDefinition> = {}, options: TestClusterOpti
     figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
     fullOwners: () => outputs.buffers(cluster.machine('a')).stored('out')!.fullOwners,
     /** Publishes one by one until a message is refused. @returns the number of accepted ones */
-    fill(node: string, user: string, most = 120): number {
+    fill: (node: string, user: string, most = 120): number => {
       const publisher = client(node, user)
       let count = 0
       for (; count < most && acknowledged(cluster, publisher, 't/a', text(user)) !== refused; count++) cluster.run(30)
       publisher.disconnect()
       return count
     },
-    burst(node: string, user: string, count: number, qos: 0 | 1 = 1): void {
+    burst: (node: string, user: string, count: number, qos: 0 | 1 = 1): void => {
       const publisher = client(node, user)
       for (let n = 0; n < count; n++) publisher.publish('t/a', text(`${user} ${n}`), qos)
       cluster.run(500)
     },
-    moveTo(node: string): void {
+    moveTo: (node: string): void => {
       definition = { ...definition, node }
       for (const machine of cluster.machines.values())
         machine.process.enter(() => outputs.buffers(machine).configure([definition]))

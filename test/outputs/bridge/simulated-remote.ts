@@ -79,7 +79,7 @@ export class SimulatedRemote {
     known?.connection?.close()
     this.sessions.set(clientId, Object.assign(session, { connection }))
     connection.send({ cmd: 'connack', sessionPresent: known !== undefined, reasonCode: 0, returnCode: 0 })
-    for (const [messageId, { text, isReleased }] of (session as RemoteSession).sent)
+    for (const [messageId, { text, isReleased }] of session.sent)
       connection.send(isReleased ? { cmd: 'pubrel', messageId } : publishPacket(messageId, text, true))
     return session
   }
