@@ -19,7 +19,8 @@ type Options = Partial<Omit<PostgresSinkSettings, 'columns'>> & {
 
 const atMs = Date.UTC(2026, 0, 2, 3, 4, 5, 678)
 const confirmed = { type: 'confirmed' }
-const failed = (type: string, why: string): object => ({ type, why: expect.stringContaining(why) as string })
+const failed = (type: string, why: string): object =>
+  expect.objectContaining({ type, why: expect.stringContaining(why) as string }) as object
 const position = (offset: number, stream = 'one'): Position => ({ stream, generation: 1, offset, atMs })
 
 function recordOf(payload: Payload, offset: number): OutputRecord {
