@@ -45,7 +45,9 @@ export class FileUsers {
     for (const file of before.filter((one) => !after.includes(one)))
       for (const [user, entry] of file) {
         if (this.#isStopped) return
-        const remains = wereEmpty ? after.some((one) => JSON.stringify(one.get(user)) === JSON.stringify(entry)) : has(after, user)
+        const remains = wereEmpty
+          ? after.some((one) => JSON.stringify(one.get(user)) === JSON.stringify(entry))
+          : has(after, user)
         if (!remains) this.#accounts.remove(user)
         if (++steps % itemsPerStep === 0) yield
       }

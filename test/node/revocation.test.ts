@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { IConnectPacket } from 'mqtt-packet'
 import { beforeEach, expect, test } from 'vitest'
+import { banKey } from '../../src/access/bans.ts'
 import { adminMethods } from '../../src/admin/methods.ts'
 import type { RunningNode } from '../../src/node.ts'
 import { AuthFiles, token, tokenKey } from '../support/auth.ts'
@@ -277,6 +278,17 @@ test('a user who moves from a file to the store keeps its session until it is de
   expect(leftOn(site.node).session).toBe(true)
   await site.node.stored.change({ users: [['lamp', undefined]] })
   await expect.poll(() => leftOn(site.node)).toEqual(nothing)
+})
+
+test('a ban that ends before its withdrawal is complete withdraws all the same', async () => {
+  const site = await startWith('file')
+  await (await leaveThings(site)).drop()
+  await expect.poll(() => site.node.clients).toBe(0)
+  const { stored } = site.node.broker.bans
+  stored.set(banKey({ user: 'lamp' }), { user: 'lamp', reason: '', createdMs: 0 })
+  stored.delete(banKey({ user: 'lamp' }))
+  await expect.poll(() => leftOn(site.node)).toEqual({ ...nothing, session: true })
+  await expect.poll(() => site.codeOf(0, lamp)).toBe(0)
 })
 
 test('a ban for a reconnect loop withdraws nothing', async () => {

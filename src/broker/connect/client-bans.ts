@@ -41,6 +41,8 @@ export class ClientBans {
   readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
   /** Called before a banned client is disconnected. */
   beforeDisconnect = (_client: Client): void => {}
+  /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
+  #withdrawing = new BanIndex()
   readonly #parts: BanParts
   readonly #log: LogThrottle
   /** The latest refused clients by client id, for `why`. */
@@ -57,8 +59,20 @@ export class ClientBans {
     for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
     this.stored.onChange((key, ban) => {
       this.index.set(key, ban)
-      if (ban) this.#sweepFor(ban)
+      if (!ban) return
+      if (!ban.automatic && isActiveBan(ban, parts.clock.wall()))
+        this.#withdrawing.set(key, { ...ban, expiresMs: undefined })
+      this.#sweepFor(ban)
     })
+  }
+
+  get isEmpty(): boolean {
+    return this.index.byKey.size + this.#withdrawing.byKey.size === 0
+  }
+
+  /** All that the clients of the bans so far have left is withdrawn. */
+  withdrawn(): void {
+    this.#withdrawing = new BanIndex()
   }
 
   /** Bans that have not expired. */
@@ -71,7 +85,7 @@ export class ClientBans {
 
   /** By what CONNECT claims, so that a banned client costs no password hash. @param tenant undefined: not known yet */
   refusesBeforeLogIn(client: Client, tenant?: string): boolean {
-    if (this.index.byKey.size === 0) return false
+    if (this.isEmpty) return false
     const user = client.username || undefined
     const id = client.listener.userNameAsClientId ? user : client.clientId
     return this.#refuses(client, { client: id, user, address: hostOf(client), tenant })
@@ -79,14 +93,14 @@ export class ClientBans {
 
   /** After the log-in, which gives the real user and tenant. */
   refuses(client: Client): boolean {
-    if (this.index.byKey.size > 0 && this.#refuses(client, factsOf(client))) return true
+    if (!this.isEmpty && this.#refuses(client, factsOf(client))) return true
     this.#refusals.delete(client.clientId)
     return false
   }
 
   /** The ban that withdraws what a client has left. One for a reconnect loop does not: nobody has asked for a loss. */
   withdrawing(facts: BanTarget): Ban | undefined {
-    return this.index.find(facts, this.#parts.clock.wall(), (ban) => !ban.automatic)
+    return this.index.find(facts, this.#parts.clock.wall(), (ban) => !ban.automatic) ?? this.#withdrawing.find(facts, 0)
   }
 
   /** The ban of a client that is not connected: by what is known, or by its last refused CONNECT. */
@@ -129,7 +143,7 @@ export class ClientBans {
 
   #refuses(client: Client, facts: BanTarget): boolean {
     const { clock, audit, ledger } = this.#parts
-    const ban = this.index.find(facts, clock.wall())
+    const ban = this.index.find(facts, clock.wall()) ?? this.#withdrawing.find(facts, 0)
     if (!ban) return false
     this.counts.refused++
     ledger.refusal(Reason.banned)

@@ -47,7 +47,7 @@ export class Revocation {
 
   /** Call it when the node has the users and bans of the other nodes. */
   start(): void {
-    if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.index.byKey.size === 0) return
+    if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.isEmpty) return
     this.#isFirst = !this.#parts.accounts.areFilesEmpty
     this.#sweepSoon()
   }
@@ -70,6 +70,7 @@ export class Revocation {
         while (!this.#isStopped && !this.#step(steps)) yield
     }
     this.#isSweeping = this.#isFirst = false
+    this.#steps.bans.withdrawn()
   }
 
   /** @returns whether the steps have ended */
@@ -119,7 +120,7 @@ export class Revocation {
   #withdrawal(by: LeftBy): MqttError | undefined {
     if (this.#hasEnded(by) || this.#parts.accounts.isMissing(by.username, by.account)) return userDeleted
     const { bans, history } = this.#steps
-    if (bans.index.byKey.size === 0) return undefined
+    if (bans.isEmpty) return undefined
     // A session does not keep the address of its client.
     const address = hostOf(by.remote ? by : (history.of(by.client)[0] ?? by))
     const facts = { client: clientIdOf(by.client), user: by.username ?? '', tenant: tenantOf(by.client) ?? '', address }
