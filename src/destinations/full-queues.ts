@@ -8,6 +8,12 @@ interface FullFilter {
   readonly filter: string
 }
 
+/** The buffer of an output on this node, whose shares are counted after the start. */
+interface RestoredBuffer {
+  filters(): readonly string[]
+  isUncounted(): boolean
+}
+
 /** In place of a filter: the buffer is full only for this user. To earlier releases it is a filter that matches no topic. */
 export function filterOfUser(filter: string, user: string): string {
   return `\0${JSON.stringify([filter, user])}`
@@ -22,6 +28,21 @@ export class FullQueues {
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */
   readonly #shares = new Map<string, Map<string, FullFilter>>()
+  readonly #restored = new Map<string, RestoredBuffer>()
+
+  /** The buffer is forgotten when it is found to be counted. */
+  awaitCount(address: string, buffer: RestoredBuffer): void {
+    this.#restored.set(address, buffer)
+  }
+
+  /** Whether a buffer that would get a message on this topic does not know its shares yet. */
+  isUncounted(topic: string): boolean {
+    for (const [address, buffer] of this.#restored) {
+      if (!buffer.isUncounted()) this.#restored.delete(address)
+      else if (buffer.filters().some((filter) => topicMatches(filter, topic))) return true
+    }
+    return false
+  }
 
   /** @param text a filter, or the result of `filterOfUser` */
   set(node: string, address: string, text: string, isFull: boolean): void {

@@ -203,6 +203,12 @@ export class HostedDestination extends InternalSubscriber {
   #connectBuffer(buffer: BufferStream): void {
     buffer.isSpaceShort = () => this.#isSpaceShort()
     buffer.spareBytes = () => (this.#share === undefined ? Infinity : this.#share.limit - this.#share.used)
+    if (buffer.log.messages > 0)
+      this.#context.parts.fullQueues.awaitCount(buffer.address, {
+        filters: () => buffer.definition.filters,
+        isUncounted: () =>
+          this.#share !== undefined && buffer.definition.overflow === 'reject' && buffer.shares.isUncounted,
+      })
     buffer.shares.onFull = (user, isFull) => {
       for (const filter of buffer.definition.filters)
         this.#context.directory.publishFull(topicOfAddress(buffer.address), filterOfUser(filter, user), isFull)

@@ -54,6 +54,7 @@ export class BufferShares {
   #unread: { next: number; readonly end: number } | undefined = undefined
   #confirmed = 0
   #bytesUntilReview = 0
+  #isReviewed = false
   // Messages come in runs from one client.
   #note: string | undefined = undefined
   #user = ''
@@ -74,6 +75,11 @@ export class BufferShares {
     return this.#unread !== undefined && this.#unread.next < this.#unread.end
   }
 
+  /** Whether a user may have used up its share without that being known yet. */
+  get isUncounted(): boolean {
+    return this.#isReviewed ? this.isReading : this.#log.bytes > 0 && this.#quota.percentOf(anonymous) < 100
+  }
+
   isFullFor(message: Message): boolean {
     return this.#full.size > 0 && this.#full.has(this.#userOf(message))
   }
@@ -87,6 +93,7 @@ export class BufferShares {
   /** Begins or ends the counting. Call it regularly. */
   review(): void {
     const log = this.#log
+    this.#isReviewed = true
     const percent = this.#quota.percentOf(anonymous)
     const leastBytes = (this.#limit() * percent * countedFrom) / 100
     this.#bytesUntilReview = percent === 100 ? Infinity : leastBytes / 2

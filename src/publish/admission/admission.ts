@@ -157,6 +157,9 @@ export class Admission {
     const durability = this.#router.durabilityOf(address.topic)
     if (address.kind === 'delayed') return this.#delay(message, publisher, durability)
     if (origins[origin].whenFull === 'skip') return void this.#routePastFull(message, durability)
+    // All overdue messages arrive at the start, and they can wait.
+    if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
+      return noRoom('the shares of the buffer of an output are not counted yet')
     const why = this.#router.refusal(message, undefined, durability)
     if (why !== undefined) return noRoom(why)
     const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)

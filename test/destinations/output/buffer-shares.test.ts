@@ -114,6 +114,20 @@ describe('a buffer that rejects', () => {
     cluster.until(() => table.texts.includes('late'), 60_000)
   })
 
+  test('keeps such delayed messages at a start, before the shares are counted', () => {
+    const { cluster, client, fill, figures, table } = setUp()
+    const count = fill('a', 'eve')
+    const eve = client('a', 'eve')
+    for (let n = 0; n < 40; n++) acknowledged(cluster, eve, '$delayed/1/t/a', text(`late ${n}`))
+    cluster.run(3000)
+    cluster.crash('a', 'power')
+    cluster.restart('a')
+    cluster.run(3000)
+    expect(figures().lagMessages).toBe(count)
+    table.isUp = true
+    cluster.until(() => table.texts.length === count + 40, 60_000)
+  })
+
   test.each<TestClusterOptions>([{ logIns: false }, { limits: { sharePercent: 100 } }])(
     'has no shares with %j',
     (options) => expect(setUp({}, options).fill('a', 'eve')).toBe(100),
