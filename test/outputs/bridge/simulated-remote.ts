@@ -75,7 +75,7 @@ export class SimulatedRemote {
 
   #attach(clientId: string, connection: NonNullable<RemoteSession['connection']>): RemoteSession {
     const known = this.sessions.get(clientId)
-    const session = known ?? { filters: new Set(), held: new Map(), sent: new Map(), connection }
+    const session: RemoteSession = known ?? { filters: new Set(), held: new Map(), sent: new Map(), connection }
     known?.connection?.close()
     this.sessions.set(clientId, Object.assign(session, { connection }))
     connection.send({ cmd: 'connack', sessionPresent: known !== undefined, reasonCode: 0, returnCode: 0 })
