@@ -20,7 +20,7 @@ const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf
   .filter((name) => name.endsWith('.ts'))
   .map((name) => textOf(join('src', name)))
 
-test('the generated reference pages are up to date', async () => {
+test('the generated reference pages are up to date', { tags: ['slow'] }, async () => {
   const check = await run(process.execPath, ['scripts/docs.mjs', '--check'], { cwd: root })
   expect(check).toEqual({ code: 0, out: '', err: '' })
 })

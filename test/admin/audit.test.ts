@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { operatedNode } from './operated.ts'
 

@@ -1,4 +1,4 @@
-// @run alone
+// @run slow alone
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import mqttPacket from 'mqtt-packet'

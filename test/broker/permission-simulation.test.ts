@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { kinds, simulatePermissions, total } from './permission-simulation.ts'
 import { searchSeeds } from '../support/search.ts'

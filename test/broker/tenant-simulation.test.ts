@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { simulateTenants } from './tenant-simulation.ts'
 import { searchSeeds } from '../support/search.ts'

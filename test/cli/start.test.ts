@@ -1,3 +1,4 @@
+// @run slow
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'

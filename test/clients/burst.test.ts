@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { startBroker } from '../support/broker.ts'
 import { Client, versions } from './kit.ts'

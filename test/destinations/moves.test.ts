@@ -1,3 +1,4 @@
+// @run slow
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test, vi } from 'vitest'
 import { clusterControl } from '../../src/admin/cluster-control.ts'

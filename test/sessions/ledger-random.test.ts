@@ -1,3 +1,4 @@
+// @run slow
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import { accountOfNode, accountsOfClients, accountsOfTopics } from '../../src/admin/accounting.ts'

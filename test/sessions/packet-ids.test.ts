@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { PacketIds } from '../../src/sessions/packet-ids.ts'
 import { SeededRandom } from '../support/random.ts'
 
-test('behaves like a set, with few and many entries', () => {
+test('behaves like a set, with few and many entries', { tags: ['slow'] }, () => {
   const random = new SeededRandom(1)
   const [ours, model] = [new PacketIds(), new Set<number>()]
   let most = 0

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import type { Client } from './client.ts'
 import { slowHooks } from './hooks.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { searchSeeds } from '../../support/search.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { Mesh } from './mesh.ts'

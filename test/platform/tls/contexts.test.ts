@@ -1,3 +1,4 @@
+// @run slow
 import { createPrivateKey } from 'node:crypto'
 import { once } from 'node:events'
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls'

@@ -1,3 +1,4 @@
+// @run slow
 import { readFileSync } from 'node:fs'
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'

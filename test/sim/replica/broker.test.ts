@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { Collections } from '../../../src/services/collections.ts'
 import { DurabilityRules } from '../../../src/services/durability.ts'

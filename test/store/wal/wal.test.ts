@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { segmentHead } from '../../../src/store/wal/frame-format.ts'
 import { SimulationRandom } from '../../sim/random.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { once } from 'node:events'
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

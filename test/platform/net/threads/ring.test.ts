@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { createRing, RingReader, RingWriter } from '../../../../src/platform/net/threads/ring.ts'
 import { SeededRandom } from '../../../support/random.ts'
