@@ -10,12 +10,13 @@ import { timeText } from '../platform/host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
 import { openListener } from '../platform/net/listener.ts'
-import type { PendingConnections } from '../platform/net/pending-connections.ts'
+import { minWaitMs, type PendingConnections } from '../platform/net/pending-connections.ts'
 import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
+import type { Client } from '../services/client.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRevoked } from './revoked-certificates.ts'
 
@@ -26,10 +27,15 @@ export interface ClientListenersOptions {
   readonly config: Pick<Config, 'threads' | 'listeners' | 'maxConnections'>
 }
 
+/** Closing sockets that a listener may have in addition to its `maxConnections`, so that a small limit leaves time for refusals. */
+const extraClosingSockets = 64
+
 /** The clients of a listener. */
 interface Clients {
   readonly rules: ListenerRules
   readonly streams: Set<ByteStream>
+  /** Those that the broker has ended and their peers have not closed yet, oldest first. */
+  readonly closing: Set<ByteStream>
   tls: TlsContexts | undefined
   /** With the changes of reloads. */
   listener: Listener
@@ -53,6 +59,9 @@ export class ClientListeners {
   /** Also of closed listeners. */
   readonly #clients: Clients[] = []
   #connections = 0
+  readonly #shares: ConnectionShares
+  /** The streams that have not logged in yet, with their clients, oldest first. */
+  readonly #arriving = new Map<ByteStream, { readonly client: Client; readonly sinceMs: number }>()
   /** The broker divides them into shares. */
   readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
@@ -60,7 +69,11 @@ export class ClientListeners {
 
   constructor(options: ClientListenersOptions) {
     this.#options = options
-    this.#limits = options.broker.parts.connectionShares.limits
+    this.#shares = options.broker.parts.connectionShares
+    this.#shares.onClosed = ({ listener, peer }) => this.#closing(listener, peer as ByteStream)
+    this.#shares.onConnected = ({ peer }) => void this.#arriving.delete(peer as ByteStream)
+    options.pending.freeSocket = () => this.#freeSocket()
+    this.#limits = this.#shares.limits
     this.#limits.maxConnections = options.config.maxConnections ?? Infinity
     this.#limits.maxSockets = maxSockets()
     this.#endedSockets = new EndedSockets(options.host.clock)
@@ -107,7 +120,13 @@ export class ClientListeners {
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
     const { broker, host, pending } = this.#options
     const settings = await settingsOf(listener, host)
-    const clients: Clients = { rules: rulesOf(listener), streams: new Set(), tls: settings.tls, listener }
+    const clients: Clients = {
+      rules: rulesOf(listener),
+      streams: new Set(),
+      closing: new Set(),
+      tls: settings.tls,
+      listener,
+    }
     this.#clients.push(clients)
     const server = await openListener({
       ...listener,
@@ -129,13 +148,30 @@ export class ClientListeners {
   ): StreamEvents {
     // Its handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return dropped(stream)
-    if (streams.size >= (maxConnections ?? Infinity))
+    if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
-    if (this.#connections >= this.#limits.maxConnections)
+    if (this.#shares.count >= this.#limits.maxConnections)
       return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
     streams.add(stream)
     this.#connections++
-    return this.#options.broker.accept(stream, durability, rules)
+    const client = this.#options.broker.accept(stream, durability, rules)
+    this.#arriving.set(stream, { client, sinceMs: this.#options.host.clock.now() })
+    return client
+  }
+
+  /** Destroys a socket that is closing, or else one that has stalled before CONNECT or in an AUTH exchange. A password check waits for the broker. */
+  #freeSocket(): boolean {
+    if (this.#clients.some(({ closing }) => destroyOldest(closing))) return true
+    const latestMs = this.#options.host.clock.now() - minWaitMs
+    for (const [stream, { client, sinceMs }] of this.#arriving) {
+      if (sinceMs > latestMs) break
+      // Each is examined once.
+      this.#arriving.delete(stream)
+      if (client.state === 'connecting' && client.authenticationMethod === undefined) continue
+      stream.destroy()
+      return true
+    }
+    return false
   }
 
   #refuse(stream: ByteStream, setting: string, why: string): StreamEvents {
@@ -143,7 +179,17 @@ export class ClientListeners {
     return dropped(stream)
   }
 
-  #ended(stream: ByteStream, { streams }: Clients): void {
+  #closing(rules: ListenerRules, stream: ByteStream): void {
+    this.#arriving.delete(stream)
+    const clients = this.#clients.find((one) => one.rules === rules)
+    if (!clients?.streams.has(stream)) return
+    const most = Math.min(rules.maxConnections ?? Infinity, this.#limits.maxConnections) + extraClosingSockets
+    if (clients.closing.add(stream).size > most) destroyOldest(clients.closing)
+  }
+
+  #ended(stream: ByteStream, { streams, closing }: Clients): void {
+    closing.delete(stream)
+    this.#arriving.delete(stream)
     if (streams.delete(stream) && --this.#connections === 0) for (const end of this.#whenEmpty) end()
   }
 
@@ -245,6 +291,15 @@ export class ClientListeners {
       this.#whenEmpty.add(end)
     })
   }
+}
+
+/** False: there is none. */
+function destroyOldest(streams: Set<ByteStream>): boolean {
+  const [oldest] = streams
+  if (oldest === undefined) return false
+  streams.delete(oldest)
+  oldest.destroy()
+  return true
 }
 
 function dropped(stream: ByteStream): StreamEvents {

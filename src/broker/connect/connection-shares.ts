@@ -9,12 +9,15 @@ import type { Access } from './authentication.ts'
 type QuotaOwner = readonly [Quota, owner: string]
 
 /**
- * Gives each user a share of the limits for connections. The listeners enforce the totals before the log-in, when the user is not
- * known yet.
+ * Enforces the limits for connections, and gives each user a share of them. A connection counts from its log-in until the broker ends it:
+ * other sockets have no owner, and would take the room that the shares leave.
  */
 export class ConnectionShares {
   /** Of the whole node. */
   readonly limits = { maxConnections: Infinity, maxSockets: Infinity }
+  onConnected = (_client: Client): void => {}
+  /** The broker has ended a connection. Its socket may still be open. */
+  onClosed = (_client: Client): void => {}
   readonly #quotas: Quotas
   readonly #tenants: Tenants
   readonly #access: Access
@@ -33,10 +36,20 @@ export class ConnectionShares {
     ]
   }
 
+  /** The connections of all listeners. */
+  get count(): number {
+    return this.#users.size
+  }
+
+  countOf(listener: ListenerRules): number {
+    return this.#byScope.get(listener)?.used ?? 0
+  }
+
   /** Why the user of a client may not have a further connection. */
   refusal(client: Client): string | undefined {
     for (const [quota, owner] of this.#claimsOf(client, this.#userOf(client))) {
-      if (quota === this.#byScope.get(client.listener) && this.#hasNoUsers(client.listener)) continue
+      const hasShares = quota !== this.#byScope.get(client.listener) || !this.#hasNoUsers(client.listener)
+      if (!hasShares && quota.used < quota.limit) continue
       const why = quota.refuse(owner)
       if (why !== undefined) return why
     }
@@ -47,12 +60,14 @@ export class ConnectionShares {
     const user = this.#userOf(client)
     this.#users.set(client, user)
     for (const [quota, owner] of this.#claimsOf(client, user)) quota.take(owner, 1)
+    this.onConnected(client)
   }
 
   /** Call it while the client has its session. */
   closed(client: Client): void {
     const user = this.#users.get(client)
     if (this.#users.delete(client)) for (const [quota, owner] of this.#claimsOf(client, user)) quota.release(owner, 1)
+    this.onClosed(client)
   }
 
   #userOf({ username }: Client): string | undefined {

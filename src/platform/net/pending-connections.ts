@@ -48,7 +48,7 @@ const settings: Partial<Record<ConnectionRefusalReason, string>> = {
 export const plainBytes = 4096
 export const tlsBytes = 131_072
 /** After this time a pending connection may be closed to make room for new ones. */
-const minWaitMs = 1000
+export const minWaitMs = 1000
 /** For WebSocket framing around the CONNECT packet. */
 const framingBytes = 1024
 
@@ -60,6 +60,7 @@ const framingBytes = 1024
  *
  * At the memory limit, the oldest connection is closed if it is older than a second, otherwise the one that needs more
  * memory. So idle connections cannot block new clients, and under load the accepted ones can still complete.
+ * At the limit of open files, sockets that are closing give way first, and then the oldest pending connection.
  */
 export class PendingConnections {
   readonly refused: Record<ConnectionRefusalReason | ConnectionFailure, number> = {
@@ -74,6 +75,8 @@ export class PendingConnections {
     'not-accepted': 0,
   }
   limits: PendingConnectionLimits
+  /** Closes a socket that the broker has ended, or whose log-in has stalled. False: there is none. */
+  freeSocket = (): boolean => false
   readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
   /** Oldest first. */
@@ -123,10 +126,13 @@ export class PendingConnections {
   track<S extends Closable>(socket: S, source: PeerAddress, bytes: number): PendingConnection<S> {
     const { maxSockets } = this.#options
     const connection = new PendingConnection(socket, source, bytes, this)
-    if (++this.#sockets > maxSockets) {
+    if (++this.#sockets > maxSockets && !this.freeSocket()) {
       const why = `${maxSockets} connections are open, the most that the limit of open files allows`
-      this.refuse(connection, 'too-many-connections', why)
-      return connection
+      const [oldest] = this.#waiting
+      // A handshake needs round trips, but CONNECT follows it at once.
+      const givesWay = oldest && (oldest.timer === undefined || connection.openedMs - oldest.openedMs >= minWaitMs)
+      this.refuse(givesWay ? oldest : connection, 'too-many-connections', why)
+      if (!givesWay) return connection
     }
     this.#waiting.add(connection)
     this.#bytes += bytes
