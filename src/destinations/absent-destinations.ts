@@ -267,7 +267,7 @@ export class AbsentDestinations implements DestinationBacklog {
     let backlog = this.#backlogs.get(address)
     if (backlog === undefined) {
       this.#backlogs.set(address, (backlog = new Backlog(address, this.#context)))
-      if (recovered) backlog.restore(recovered)
+      if (recovered) backlog.resume(recovered)
       else if (this.#context.queues.store.hasDisk) backlog.save()
       this.#context.log.warn({ address }, 'messages are kept until their queue or stream exists')
     }
@@ -275,10 +275,8 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   #restore(sessions: readonly RecoveredSession[]): void {
-    for (const session of sessions) {
-      const backlog = this.#backlogOf(session.clientId.slice(internalQueues.backlog.prefix.length), session)
-      backlog.orderedEnd = backlog.next
-    }
+    for (const session of sessions)
+      this.#backlogOf(session.clientId.slice(internalQueues.backlog.prefix.length), session)
   }
 
   #send(): void {

@@ -2,12 +2,16 @@ import { Message } from '../mqtt/message.ts'
 import { markRetained } from '../mqtt/sender-note.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
+import type { RecoveredSession } from '../store/port.ts'
+
+/** U+0000 is not allowed in filters. */
+const separator = '\0'
 
 /** Accepted messages that wait on this node until a node has their queue or stream. */
 export class Backlog extends StoredMessages {
   /** New messages are refused while one before this number waits, so that they do not overtake it. */
   orderedEnd = 0
-  /** Of its destination, as last known. They are needed after a stream has ceased to be pending. */
+  /** Of its destination, as last known. They are needed after a stream has ceased to be pending, so each message has them as its note. */
   filters: readonly string[] = []
   /** Nothing is sent before this time. */
   retryMs = 0
@@ -18,7 +22,14 @@ export class Backlog extends StoredMessages {
 
   /** @returns true when the message was added to the store's record, which the caller must then complete */
   add(message: Message): boolean {
-    return this.addMessage(message, 0)
+    return this.addMessage(message, 0, this.filters.join(separator) || undefined)
+  }
+
+  /** The restored messages stay before all new ones. */
+  resume(recovered: RecoveredSession): void {
+    this.restore(recovered)
+    this.orderedEnd = this.next
+    this.filters = this.copyOf(this.next - 1, true)?.note?.split(separator) ?? []
   }
 
   /** May wait for the disk. Undefined: it is damaged. */

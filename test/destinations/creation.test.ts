@@ -128,6 +128,23 @@ describe('during a partition', () => {
     expect(cluster.send(node, ['after'])).toEqual([0])
   })
 
+  test('no new message overtakes those that a node has kept if it restarts after the stream was pending', slow, () => {
+    const cluster = split('ab', 'cd')
+    define(cluster, 'd')
+    cluster.send('c', ['kept'])
+    // It learns of the stream and cannot pass the message on.
+    separate(cluster, 'c', 'd').heal()
+    cluster.partition(['c'], ['d'])
+    cluster.run(20_000)
+    expect([cluster.hostsOf(stream), cluster.machine('c').broker.destinations.pending.filters]).toEqual([['d'], []])
+    cluster.powerCycle('c')
+    cluster.run(8000)
+    expect(cluster.send('c', ['early'])).toEqual([0x97])
+    heal(cluster)
+    cluster.send('c', ['after'])
+    expect(read(cluster, 'a')).toEqual(['0 kept', '1 after'])
+  })
+
   test.each([
     ['c', 'a', ['c']],
     ['c', undefined, ['c']],
