@@ -8,6 +8,7 @@ import type { Senders } from './output/senders.ts'
 import { type Channel, ChannelKind } from '../services/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
+import type { FormerHosts } from './creation/former-hosts.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
 import { StreamVotes } from './creation/stream-votes.ts'
 import type { DeadLetters } from './dead-letters.ts'
@@ -69,6 +70,7 @@ export class Destinations {
   readonly directory: Directory
   readonly moves: Moves
   readonly pending: PendingStreams
+  readonly formerHosts: FormerHosts
   /** The name of this node; empty without a cluster. */
   readonly self: string
   readonly outputNodes: OutputNodes
@@ -114,6 +116,7 @@ export class Destinations {
     this.self = channel.self
     this.directory = new Directory(channel, parts.fullQueues)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
+    this.formerHosts = votes.formerHosts
     const { cluster, store, clock, host } = parts
     this.pending = new PendingStreams({ cluster, store, clock, log: host.log }, votes, this.directory, (...stream) =>
       this.declare(...stream, 'api'),
@@ -186,6 +189,7 @@ export class Destinations {
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
     if (range || origin === 'configuration') this.#context.earlyMessages.created(address)
     const hosted = this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false, ...range }, [])
+    this.formerHosts.end(address)
     this.#reserveOffsets(hosted)
     return hosted
   }
@@ -197,6 +201,7 @@ export class Destinations {
     // Another part may go on using offsets.
     if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
+    if (hosted?.state.isRetired === false && outputOfAddress(address) === undefined) this.formerHosts.deleted(address)
     hosted?.delete()
     this.#context.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)
@@ -223,7 +228,7 @@ export class Destinations {
   /** The node that creates a destination. All nodes select the same one, so that it is not created twice. */
   creatorOf(address: string): string {
     const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node
-    return named ?? this.#candidates(address)[0]!
+    return this.formerHosts.of(address)[0] ?? named ?? this.#candidates(address)[0]!
   }
 
   /** Undefined: the node is not reachable. @throws MqttError */
@@ -406,13 +411,20 @@ export class Destinations {
     for (const [address, definition] of this.configured) {
       if (this.hosted.has(address) || this.moves.has(address)) continue
       const { node } = definition
+      const [former] = this.directory.nodesOf(address).length > 0 ? [] : this.formerHosts.of(address)
+      // At once, because messages for it can come with the first link.
+      if (former !== undefined && this.formerHosts.isOnlyHere(address)) {
+        this.declare(address, definition, 'configuration')
+        continue
+      }
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
       if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
       else if (this.#needsVote(address)) this.#votes.mayBeCreatedBy(address, node)
-      const isOwn = ready && (node ?? this.self) === this.self
+      const isOwn = ready && (former ?? node ?? this.self) === this.self
       const isMissing = isOwn && !this.#wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
       // The nodes before this one may not have the destination in their configuration.
-      const waitMs = isMissing && node === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
+      const waitMs =
+        isMissing && (former ?? node) === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (!this.#hasHeldFor(address, isMissing, waitMs) && !alone) continue
       if (!this.#needsVote(address)) this.declare(address, definition, 'configuration')
       else if (!this.#votes.has(address))

@@ -16,6 +16,7 @@ export const ChannelKind = {
   inventory: 12,
   outputStates: 15,
   settings: 20,
+  deletions: 27,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

@@ -45,7 +45,8 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     // The node that has it moves it. A node of an earlier release gets a second part of a queue instead.
     if (nodes.length > 0 && named !== undefined && (this.kind === 'stream' || destinations.moves.reaches(named)))
       return nodes
-    const last = named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
+    const [former] = nodes.length === 0 ? destinations.formerHosts.of(this.addressOf(name)) : []
+    const last = former ?? named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
   }
 
@@ -87,12 +88,17 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   /** @returns the number of its messages */
-  delete(name: string): Promise<number> {
+  async delete(name: string): Promise<number> {
     this.#refuseConfigured(name)
-    return this.change(name, ({ address, messages }) => {
-      this.broker.destinations.delete(address)
+    const { destinations } = this.broker
+    const count = await this.change(name, ({ address, messages }) => {
+      destinations.delete(address)
       return messages
     })
+    // So the next request can create it on any node.
+    await new Promise<void>((resolve) => destinations.formerHosts.whenTried(resolve))
+    await this.#effective(undefined)
+    return count
   }
 
   /** Adds a message without publishing it. For a tenant, the topic is as its clients see it. */

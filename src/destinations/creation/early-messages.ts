@@ -15,7 +15,8 @@ const maxRows = 1_000_000
  * A node that does not know a new queue or stream yet may keep a message for it, and also send the message to its node for another
  * subscriber. So the destination remembers the messages of each node until that one has nothing more for it, and takes each once.
  *
- *   row   ADDRESS NODE          the node may still have kept messages
+ *   row   ADDRESS               see `FormerHosts`
+ *         ADDRESS NODE          the node may still have kept messages
  *         ADDRESS NODE SERIAL   the hash of a message; a serial can come again after a restart with a wrong clock
  */
 export class EarlyMessages {
@@ -35,8 +36,9 @@ export class EarlyMessages {
       },
     }))
     for (const key of this.#rows.keys()) {
-      const [address, node, serial] = key.split('\0') as [string, string, string?]
-      if (serial === undefined) this.#awaited.set(address, (this.#awaited.get(address) ?? new Set<string>()).add(node))
+      const [address, node, serial] = key.split('\0') as [string, string?, string?]
+      if (node !== undefined && serial === undefined)
+        this.#awaited.set(address, (this.#awaited.get(address) ?? new Set<string>()).add(node))
     }
   }
 

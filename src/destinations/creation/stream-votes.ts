@@ -5,6 +5,7 @@ import { skipsWaiting, type Store } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Directory } from '../remote/directory.ts'
+import { FormerHosts } from './former-hosts.ts'
 import { type RangeRow, type StreamRange, StreamRanges } from './stream-ranges.ts'
 import { voterKey, Voters } from './voters.ts'
 
@@ -66,6 +67,7 @@ const rowsPerFrame = 500
 export class StreamVotes {
   readonly channel: Channel
   readonly ranges: StreamRanges
+  readonly formerHosts: FormerHosts
   /** Gets announced keys that contain a space. */
   onAnnounced = (_node: string, _key: string, _value: number): void => {}
   readonly #parts: VoteParts
@@ -90,6 +92,7 @@ export class StreamVotes {
       },
       announced: (node, key, value) => this.#announced(node, key, value),
     }))
+    this.formerHosts = new FormerHosts(cluster, store, () => clock.now())
     this.#voters = new Voters(channel, store.table('stream-voter', numberCodec))
     this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
     this.ranges = new StreamRanges(store.table('stream-ranges', jsonCodec<StreamRange>()), (row) => {
@@ -99,7 +102,9 @@ export class StreamVotes {
 
   /** Call it after the cluster was restored, and before the first link. */
   restore(): void {
-    if (!this.#parts.cluster.alone) this.#voters.restore()
+    if (this.#parts.cluster.alone) return
+    this.#voters.restore()
+    this.formerHosts.restore()
   }
 
   /** Whether a vote on the stream has begun here, and has not ended. */
@@ -130,6 +135,7 @@ export class StreamVotes {
   request(address: string, isNamed: boolean, then: Decided): void {
     const known = this.#ballots.get(address)
     if (known) return void known.waiting.push(then)
+    if (this.formerHosts.isOnlyHere(address) && this.#directory.nodesOf(address).length === 0) return then(undefined)
     const why = this.obstacle(address, isNamed)
     if (why !== undefined || this.channel.nodes().length === 0) return then(why)
     const endMs = this.#parts.clock.now() + ballotMs
@@ -142,6 +148,7 @@ export class StreamVotes {
 
   tick(nowMs: number): void {
     const { alone, ready } = this.#parts.cluster
+    this.formerHosts.tick(nowMs, ready)
     if (alone || !ready) return
     if (!this.#voters.isAdmitted && !this.has(admission))
       this.request(admission, false, (why) => why === undefined && this.#voters.admit())
@@ -203,10 +210,13 @@ export class StreamVotes {
     else store.whenDurable(store.sync(), send)
   }
 
-  /** Why a node that reaches these nodes must not create the stream. */
+  /** Why a node must not create the stream. @param reached that node, and those that it reaches */
   #objection(address: string, reached: readonly string[], isNamed: boolean): string | undefined {
     const [host] = this.#directory.nodesOf(address)
     if (host !== undefined) return `node ${host} has it`
+    const former = this.formerHosts.of(address)
+    if (former.length > 0 && !former.includes(reached[0]!))
+      return `node ${former[0]} has deleted it, and must create it until all nodes know that`
     const creators = this.#creators.get(address) ?? []
     const absent = creators.find((node) => this.#parts.cluster.isMember(node) && !reached.includes(node))
     if (absent !== undefined) return `node ${absent} is not reachable, and may have created it`
