@@ -40,6 +40,11 @@ export function banTargetText({ client, user, address, tenant }: BanTarget): str
     .join(', ')
 }
 
+/** The address in `ADDRESS:PORT`. */
+export function hostOf(remote: string): string {
+  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
+}
+
 export function isActiveBan({ expiresMs = Infinity }: Ban, wallMs: number): boolean {
   return expiresMs > wallMs
 }

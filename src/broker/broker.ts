@@ -149,7 +149,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#subscribing = new SubscribeHandler(parts, consuming)
     const presence = (this.#presence = new Presence(parts, admission))
     presence.configure(options.presence)
-    const revocation = (this.revocation = new Revocation(parts, { admission, bans, wills, history: this.disconnects }))
+    const revocation = (this.revocation = new Revocation(parts, { admission, bans, wills }))
     this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, revocation, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
@@ -213,7 +213,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
-    const { cluster } = this.parts
+    const { cluster, pastBans } = this.parts
+    pastBans.restore(recovered)
     const internal: RecoveredSession[] = []
     // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
     const all = cluster.alone ? recovered.sessions : [...recovered.sessions]

@@ -16,6 +16,7 @@ import { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
 import { AckGate } from '../services/ack-gate.ts'
 import { Accounts } from '../services/access/accounts.ts'
+import { PastBans } from '../services/access/past-bans.ts'
 import { ClientAudit } from '../services/access/audit.ts'
 import type { Access } from './connect/authentication.ts'
 import { ConnectionShares } from './connect/connection-shares.ts'
@@ -154,6 +155,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     tenants,
     collections,
     accounts: new Accounts(collections),
+    pastBans: new PastBans(collections, clock),
     ledger,
     events,
     activity,

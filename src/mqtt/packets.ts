@@ -36,6 +36,8 @@ export interface WillPacket {
   readonly expirySeconds: number
   /** Encoded MQTT 5 properties that are forwarded unchanged. */
   readonly properties: Uint8Array | undefined
+  /** From where and when it was left, for bans. The broker adds it to an accepted will; earlier releases did not. */
+  readonly left?: { readonly remote: string; readonly atMs: number } | undefined
 }
 
 export interface ConnectPacket {

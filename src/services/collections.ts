@@ -25,6 +25,7 @@ const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
   'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
   'removed-users': {},
+  'past-bans': { rank: (ban) => (ban as Ban).createdMs },
 }
 
 /** What copies rows to other nodes. */

@@ -13,6 +13,7 @@ import type { TimingWheel } from '../sessions/wheel.ts'
 import type { Store } from '../store/port.ts'
 import type { AckGate } from './ack-gate.ts'
 import type { Accounts } from './access/accounts.ts'
+import type { PastBans } from './access/past-bans.ts'
 import type { ClientAudit } from './access/audit.ts'
 import type { SessionPermissions } from './access/authorization.ts'
 import type { Client } from './client.ts'
@@ -65,6 +66,7 @@ export interface BrokerServices {
   readonly gate: AckGate
   // Permissions and limits.
   readonly accounts: Accounts
+  readonly pastBans: PastBans
   readonly identities: ClientIdentities
   readonly permissions: SessionPermissions
   readonly audit: ClientAudit

@@ -115,6 +115,8 @@ export interface Recovered {
   readonly sessions: Iterable<RecoveredSession>
   /** Includes empty messages with a stamp, which record that a topic was cleared. Can be iterated once. */
   readonly retained: Iterable<PackedRetained>
+  /** Monotonic time of the last record. */
+  readonly stoppedMs?: number
 }
 
 /** The state of the broker, which checkpoints write to the index. */

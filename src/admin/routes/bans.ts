@@ -10,7 +10,8 @@ import { bind, type Route } from '../route.ts'
 
 const maxBans = 100_000
 const note =
-  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain, and so does all on a node that is unreachable until the ban has ended'
+  'wills, delayed messages and open transactions are withdrawn; sessions, queued messages and retained messages remain'
+const addressNote = `${note}, and so do wills that a release before store format 7 has stored or moved, because they have no address`
 
 /** Each node has all bans, and its own loops. @param node the name of this one */
 export function banRoutes({ bans, parts }: Broker, node: string): readonly Route[] {
@@ -36,11 +37,11 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
         throw new AdminProblem(409, 'too-many-bans', `there are ${maxBans} bans: remove some, or use ranges`)
-      stored.set(key, ban)
+      bans.add(ban)
       const item = itemOf(ban)
       host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
       await collections.confirmed()
-      return { ...item, note }
+      return { ...item, note: target.address === undefined ? note : addressNote }
     },
     delete: async ({ body: { exact, ...target } }) => {
       const [key, wallMs] = [keyOf(target), clock.wall()]

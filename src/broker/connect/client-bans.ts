@@ -4,6 +4,7 @@ import {
   banKey,
   type BanTarget,
   banTargetText,
+  hostOf,
   isActiveBan,
   maxBannedName,
   networkOf,
@@ -19,7 +20,7 @@ import type { BrokerServices } from '../../services/services.ts'
 
 type BanParts = Pick<
   BrokerServices,
-  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger'
+  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger' | 'pastBans'
 >
 
 /** Clients cause these, so they have a limit of their own. */
@@ -57,17 +58,31 @@ export class ClientBans {
     this.#log = new LogThrottle(parts.clock)
     this.stored = parts.collections.of<Ban>('bans')
     for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
-    this.stored.onChange((key, ban) => {
+    this.stored.onChange((key, ban, before) => {
       this.index.set(key, ban)
+      // Earlier releases do not record their bans.
+      for (const one of [before, ban]) if (one) parts.pastBans.note(one)
       if (!ban) return
       if (!ban.automatic && isActiveBan(ban, parts.clock.wall()))
         this.#withdrawing.set(key, { ...ban, expiresMs: undefined })
       this.#sweepFor(ban)
     })
+    parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepFor(ban))
   }
 
   get isEmpty(): boolean {
     return this.index.byKey.size + this.#withdrawing.byKey.size === 0
+  }
+
+  get withdrawsNothing(): boolean {
+    return this.isEmpty && this.#parts.pastBans.isEmpty
+  }
+
+  /** Adds the ban of an operator. */
+  add(ban: Ban): void {
+    // First, so that the other nodes need not record it themselves.
+    this.#parts.pastBans.begin(ban)
+    this.stored.set(banKey(ban), ban)
   }
 
   /** All that the clients of the bans so far have left is withdrawn. */
@@ -88,7 +103,7 @@ export class ClientBans {
     if (this.isEmpty) return false
     const user = client.username || undefined
     const id = client.listener.userNameAsClientId ? user : client.clientId
-    return this.#refuses(client, { client: id, user, address: hostOf(client), tenant })
+    return this.#refuses(client, { client: id, user, address: hostOf(client.remote), tenant })
   }
 
   /** After the log-in, which gives the real user and tenant. */
@@ -99,8 +114,13 @@ export class ClientBans {
   }
 
   /** The ban that withdraws what a client has left. One for a reconnect loop does not: nobody has asked for a loss. */
-  withdrawing(facts: BanTarget): Ban | undefined {
-    return this.index.find(facts, this.#parts.clock.wall(), (ban) => !ban.automatic) ?? this.#withdrawing.find(facts, 0)
+  withdrawing(facts: BanTarget, leftMs: number | undefined): Ban | undefined {
+    const { clock, pastBans } = this.#parts
+    return (
+      this.index.find(facts, clock.wall(), (ban) => !ban.automatic) ??
+      this.#withdrawing.find(facts, 0) ??
+      pastBans.since(facts, leftMs)
+    )
   }
 
   /** The ban of a client that is not connected: by what is known, or by its last refused CONNECT. */
@@ -133,6 +153,7 @@ export class ClientBans {
     if (nowMs < this.#cleanUpDueMs) return
     this.#cleanUpDueMs = nowMs + cleanUpMs
     const wallMs = this.#parts.clock.wall()
+    this.#parts.pastBans.trim()
     let left = 5000
     for (const [key, ban] of this.index.byKey) {
       if (isActiveBan(ban, wallMs - cleanUpMs)) continue
@@ -211,7 +232,10 @@ export class ClientBans {
 
   #disconnectIfBanned(client: Client): void {
     const facts = factsOf(client)
-    const ban = this.index.find(facts, this.#parts.clock.wall())
+    const { clock, pastBans } = this.#parts
+    // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
+    const ban =
+      this.index.find(facts, clock.wall()) ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
     if (!ban) return
     this.counts.disconnected++
     this.#report(client, facts, ban, 'a banned client is disconnected')
@@ -223,9 +247,5 @@ export class ClientBans {
 
 function factsOf(client: Client): BanTarget {
   const { clientId, username = '', topicPrefix } = client
-  return { client: clientId, user: username, address: hostOf(client), tenant: topicPrefix?.tenant ?? '' }
-}
-
-export function hostOf({ remote }: Pick<Client, 'remote'>): string {
-  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
+  return { client: clientId, user: username, address: hostOf(client.remote), tenant: topicPrefix?.tenant ?? '' }
 }

@@ -270,7 +270,7 @@ export class ConnectHandshake {
   /** Gives the session to the client. @returns the position of its record in the store */
   #assign(session: Session, client: Client, packet: ConnectPacket, present: boolean): Lsn {
     const { limits, permissions, throttle, sessions, cluster } = this.#parts
-    session.will = packet.will
+    session.will = packet.will && this.#parts.wills.accepted(session, client, packet.will)
     session.username = client.username
     session.account = this.#accountOf(client)
     session.authName = client.listener.authName

@@ -4,20 +4,17 @@ import { MqttError, Reason } from '../../mqtt/reason.ts'
 import type { Admission } from '../../publish/admission/admission.ts'
 import { checkClient } from '../../services/client.ts'
 import type { BrokerServices } from '../../services/services.ts'
-import { type LeftBy, userDeleted } from '../../services/stored/stored-publisher.ts'
-import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import { banFactsOf, type LeftBy, userDeleted } from '../../services/stored/stored-publisher.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { DisconnectHistory } from '../monitoring/disconnects.ts'
-import { type ClientBans, hostOf } from './client-bans.ts'
+import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
 
-type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections'>
+type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans'>
 
 interface RevocationSteps {
   readonly admission: Admission
   readonly bans: ClientBans
   readonly wills: Wills
-  readonly history: DisconnectHistory
 }
 
 /**
@@ -40,14 +37,15 @@ export class Revocation {
     this.#parts = parts
     this.#steps = steps
     steps.admission.withdrawal = (by) => this.#withdrawal(by)
-    steps.bans.beforeDisconnect = ({ session, remote }) => steps.wills.review(session!, remote)
+    steps.bans.beforeDisconnect = ({ session }) => steps.wills.review(session!)
     parts.accounts.onEnd(() => this.#sweepSoon())
     steps.bans.stored.onChange((_key, ban) => ban && !ban.automatic && this.#sweepSoon())
+    parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepSoon())
   }
 
   /** Call it when the node has the users and bans of the other nodes. */
   start(): void {
-    if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.isEmpty) return
+    if (!this.#parts.sessions.quotas.verifiesUsers() && this.#steps.bans.withdrawsNothing) return
     this.#isFirst = !this.#parts.accounts.areFilesEmpty
     this.#sweepSoon()
   }
@@ -119,12 +117,8 @@ export class Revocation {
 
   #withdrawal(by: LeftBy): MqttError | undefined {
     if (this.#hasEnded(by) || this.#parts.accounts.isMissing(by.username, by.account)) return userDeleted
-    const { bans, history } = this.#steps
-    if (bans.isEmpty) return undefined
-    // A session does not keep the address of its client.
-    const address = hostOf(by.remote ? by : (history.of(by.client)[0] ?? by))
-    const facts = { client: clientIdOf(by.client), user: by.username ?? '', tenant: tenantOf(by.client) ?? '', address }
-    const ban = bans.withdrawing(facts)
+    const { bans } = this.#steps
+    const ban = bans.withdrawsNothing ? undefined : bans.withdrawing(banFactsOf(by), by.leftMs)
     return ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`)
   }
 }

@@ -16,7 +16,17 @@ import type { BrokerServices } from '../../services/services.ts'
 
 type WillParts = Pick<
   BrokerServices,
-  'now' | 'observer' | 'topics' | 'audit' | 'sessions' | 'store' | 'wheel' | 'cluster' | 'collections'
+  | 'now'
+  | 'observer'
+  | 'topics'
+  | 'audit'
+  | 'sessions'
+  | 'store'
+  | 'wheel'
+  | 'cluster'
+  | 'collections'
+  | 'pastBans'
+  | 'clock'
 >
 
 /** A will that is no longer in its session. */
@@ -63,24 +73,28 @@ export class Wills {
     })
   }
 
+  /** The form in which a session keeps the will of its client. */
+  accepted({ clientId: client }: Session, { username, remote }: Client, will: WillPacket): WillPacket {
+    return { ...will, left: { remote, atMs: this.#parts.pastBans.leftMs({ client, username, remote }) } }
+  }
+
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
   publish(session: Session, will: WillPacket): void {
     const message = this.#messageOf(will, session).keep()
     const { publishers } = this.#steps.admission
     const key = String(++this.#lastNumber)
+    const by = this.#leftBy(session, will)
     let isDecided = false
     this.#check(publishers.offline(session), message, (result) => {
       isDecided = true
-      const refusal = this.#decide(leftBy(session), message, result, (topic) =>
-        publishers.rememberOffline(session, topic),
-      )
+      const refusal = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, by, topic))
       if (refusal) this.#refuse(session, message, refusal)
       this.#due.delete(key)
     })
     if (isDecided) return
     // The session is recorded without its will, so a crash would lose it before the hook has answered.
     const { topic } = this.#steps.admission.address('will', message.topic) as Address
-    this.#due.set(key, { will, publisher: publishers.rememberOffline(session, topic) })
+    this.#due.set(key, { will, publisher: publishers.rememberOffline(session, by, topic) })
   }
 
   /** False: the node has started, and does not know the subscriptions and users of the others yet. */
@@ -105,15 +119,23 @@ export class Wills {
     })
   }
 
-  /** Removes the will of a session if its client is banned. @param remote of its connection */
-  review(session: Session, remote = ''): void {
-    const refusal = session.will && this.#steps.admission.withdrawal(leftBy(session, remote))
+  /** Removes the will of a session if its client is banned. */
+  review(session: Session): void {
+    const refusal = session.will && this.#steps.admission.withdrawal(this.#leftBy(session, session.will))
     if (!refusal) return
     this.#refuse(session, this.#messageOf(session.will!, session), refusal)
     session.will = undefined
     session.willDueMs = Infinity
     this.#parts.sessions.changed(session)
     this.#parts.sessions.record(session)
+  }
+
+  #leftBy({ clientId: client, username, account, endDueMs, expirySeconds }: Session, { left }: WillPacket): LeftBy {
+    const { clock } = this.#parts
+    // Of a will from an earlier release, at most the end of its connection is known.
+    const endedMs = endDueMs - expirySeconds * 1000 + clock.wall() - clock.now()
+    const leftMs = left?.atMs ?? (Number.isFinite(endedMs) ? endedMs : clock.wall())
+    return { client, username, account, remote: '', willRemote: left?.remote, leftMs }
   }
 
   #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {
@@ -149,8 +171,4 @@ export class Wills {
     const expiresAtMs = expirySeconds < 0 ? Infinity : now() + expirySeconds * 1000
     return new Message(topics.named(topic), qos, retain, payload, 0, payload.length, properties, expiresAtMs, session)
   }
-}
-
-function leftBy({ clientId: client, username, account }: Session, remote = ''): LeftBy {
-  return { client, username, account, remote }
 }

@@ -1,7 +1,7 @@
 import type { ClientInfo, HookResult } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/permissions.ts'
 import type { Topic } from '../../mqtt/topic.ts'
-import type { StoredPublisher } from '../../services/stored/stored-publisher.ts'
+import type { LeftBy, StoredPublisher } from '../../services/stored/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -9,7 +9,7 @@ import { type Client, clientInfo } from '../../services/client.ts'
 import type { Permitted } from './permission-checks.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
-export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner'>
+export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner' | 'pastBans'>
 
 /** The client that a message is published for. Its `rights` are always the current ones. */
 export interface MessagePublisher extends Permitted {
@@ -59,6 +59,7 @@ export class Publishers {
       username,
       account,
       remote,
+      leftMs: this.#parts.pastBans.leftMs({ client: clientId, username, remote }),
       version,
       authName,
       ...this.#identityOf(session, holder, topic),
@@ -66,12 +67,12 @@ export class Publishers {
   }
 
   /** As `remember`, for the will of a session. */
-  rememberOffline(session: Session, topic: Topic): StoredPublisher {
-    const { clientId: client, username, rights, authName, account } = session
+  rememberOffline(session: Session, by: LeftBy, topic: Topic): StoredPublisher {
+    const { username, rights, authName } = session
     const isVerified = username !== undefined && this.#parts.sessions.quotas.verifiesUsers()
     const groups = rights instanceof ClientPermissions ? rights.basis.subject.groups : []
     const holder = isVerified ? { user: username, groups } : undefined
-    return { client, username, account, remote: '', version: 5, authName, ...this.#identityOf(session, holder, topic) }
+    return { ...by, version: 5, authName, ...this.#identityOf(session, holder, topic) }
   }
 
   #identityOf(

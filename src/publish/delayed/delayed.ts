@@ -14,7 +14,12 @@ import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './d
 import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
 import { internalQueues } from '../../services/stored/stored-sessions.ts'
-import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../services/stored/stored-publisher.ts'
+import {
+  dated,
+  ownerOfPublisher,
+  parsePublisher,
+  type StoredPublisher,
+} from '../../services/stored/stored-publisher.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
 const ownersPerTurn = 1000
@@ -116,7 +121,10 @@ export class DelayedMessages extends StoredMessages {
   add(message: Message, publisher: StoredPublisher | undefined): boolean {
     this.#moveOldest()
     const { unixSeconds } = parseStoredTopic(message.topic)
-    return this.#append(message, publisher, { arrival: this.next, unixSeconds })
+    return this.#append(message, publisher && dated(publisher, this.#context.clock.wall()), {
+      arrival: this.next,
+      unixSeconds,
+    })
   }
 
   #append(message: Message, publisher: StoredPublisher | undefined, note: ScheduleNote): boolean {

@@ -11,7 +11,12 @@ import { convertTransactions } from '../format-4.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
-import { parsePublisher, type StoredPublisher, type PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import {
+  dated,
+  parsePublisher,
+  type StoredPublisher,
+  type PublishVerdict,
+} from '../../services/stored/stored-publisher.ts'
 import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
@@ -98,6 +103,12 @@ export class LocalTransactions {
     })
   }
 
+  #dated(note: string | undefined): string | undefined {
+    // Only the note of an earlier release needs to be parsed.
+    if (!note || note.includes('"leftMs":')) return note
+    return JSON.stringify(dated(parsePublisher(note)!, this.#context.clock.wall()))
+  }
+
   #isOpen(transaction: Transaction): boolean {
     return this.byKey.get(transaction.key) === transaction && transaction.current.phase === 'open'
   }
@@ -156,7 +167,7 @@ export class LocalTransactions {
     if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
       transaction.change({ needsCount: true })
     if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
-    if (transaction.add(message, request.publisher)) this.#lsn = record(message)
+    if (transaction.add(message, this.#dated(request.publisher))) this.#lsn = record(message)
     this.#count(transaction)
     this.#wait(transaction)
     return TransactionOutcome.open
@@ -173,7 +184,7 @@ export class LocalTransactions {
     if (!isComplete) return void this.#abort(transaction)
     this.#lsn = transaction.change({})
     for (const { message, note } of halves)
-      if (transaction.add(message, note)) this.#lsn = this.#context.store.endMessage(message)
+      if (transaction.add(message, this.#dated(note))) this.#lsn = this.#context.store.endMessage(message)
     this.#count(transaction)
     this.#wait(transaction)
   }

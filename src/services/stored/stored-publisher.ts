@@ -1,5 +1,6 @@
+import { type BanTarget, hostOf } from '../../access/bans.ts'
 import { MqttError, Reason } from '../../mqtt/reason.ts'
-import { tenantOf } from '../../sessions/client-key.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../../store/quotas.ts'
 
 /** Who has sent a delayed or half message. Stored with it as JSON, so that its permissions can be checked when it is published. */
@@ -9,7 +10,12 @@ export interface StoredPublisher {
   readonly username: string | undefined
   /** See `Accounts`. */
   readonly account?: string | undefined
+  /** Empty for a will, as hooks get it. */
   readonly remote: string
+  /** Of the connection that has left the will. */
+  readonly willRemote?: string | undefined
+  /** See `PastBans.leftMs`. Undefined: an earlier release has stored it. */
+  readonly leftMs?: number | undefined
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
   readonly verifiedBy?: 'file' | 'other' | undefined
@@ -22,7 +28,12 @@ export interface StoredPublisher {
 }
 
 /** Who has left a will or a stored message. */
-export type LeftBy = Pick<StoredPublisher, 'client' | 'username' | 'account' | 'remote'>
+export type LeftBy = Pick<StoredPublisher, 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'leftMs'>
+
+/** What a ban is compared with. */
+export function banFactsOf({ client, username = '', remote, willRemote = remote }: LeftBy): BanTarget {
+  return { client: clientIdOf(client), user: username, address: hostOf(willRemote), tenant: tenantOf(client) ?? '' }
+}
 
 export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted')
 
@@ -32,6 +43,11 @@ export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 /** Undefined: an operator or an earlier release has stored the message. */
 export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
   return text ? (JSON.parse(text) as StoredPublisher) : undefined
+}
+
+/** A node of an earlier release sends no time with a message, so its arrival counts. */
+export function dated(publisher: StoredPublisher, wallMs: number): StoredPublisher {
+  return publisher.leftMs === undefined ? { ...publisher, leftMs: wallMs } : publisher
 }
 
 /** Whose share of a quota the message uses. */

@@ -60,7 +60,7 @@ export interface HeadRecord {
 }
 
 const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32 } as const
-const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16 } as const
+const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16, left: 32 } as const
 
 export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: number): void {
   const { username, will, authName, account } = head
@@ -76,7 +76,7 @@ export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: num
   writer.f64(head.endDueMs + offsetMs)
   writer.f64(head.willDueMs + offsetMs)
   if (username !== undefined) writer.text(username)
-  if (will) writeWill(writer, will)
+  if (will) writeWill(writer, will, true)
   if (sentTo !== undefined) writer.varint(sentTo)
   if (authName !== undefined) writer.text(authName)
   if (account !== undefined) writer.text(account)
@@ -102,15 +102,20 @@ export function readHead(reader: RecordReader): HeadRecord {
   }
 }
 
-export function writeWill(writer: RecordWriter, will: WillPacket): void {
+/** @param withLeft only for readers of store format 7 or wire version 3 */
+export function writeWill(writer: RecordWriter, will: WillPacket, withLeft = false): void {
   const { payload, properties, expirySeconds } = will
+  const left = withLeft ? will.left : undefined
   const has = (will.retain ? WillHas.retain : 0) | (properties ? WillHas.properties : 0)
-  writer.u8(will.qos | has | (expirySeconds >= 0 ? WillHas.expiry : 0))
+  writer.u8(will.qos | has | (expirySeconds >= 0 ? WillHas.expiry : 0) | (left ? WillHas.left : 0))
   writer.text(will.topic)
   writer.f64(will.delaySeconds)
   if (expirySeconds >= 0) writer.f64(expirySeconds)
   if (properties) writer.block(properties, 0, properties.length)
   writer.block(payload, 0, payload.length)
+  if (!left) return
+  writer.text(left.remote)
+  writer.f64(left.atMs)
 }
 
 export function readWill(reader: RecordReader): WillPacket {
@@ -123,6 +128,7 @@ export function readWill(reader: RecordReader): WillPacket {
     expirySeconds: has & WillHas.expiry ? reader.f64() : -1,
     properties: has & WillHas.properties ? ownBlock(reader) : undefined,
     payload: ownBlock(reader),
+    left: has & WillHas.left ? { remote: reader.text(), atMs: reader.f64() } : undefined,
   }
 }
 

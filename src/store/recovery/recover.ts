@@ -49,7 +49,7 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   dirtySessions.dirtyTopics = replay.dirtyTopics
   replay.losses.report()
   const sessions = takeSessions(replay.sessions, stoppedMs, offsetMs)
-  const recovered = { sessions, retained: retainedOf(replay, offsetMs) }
+  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs }
   return { log, indexEnd, replay, dirtySessions, time, recovered }
 }
 

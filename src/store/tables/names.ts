@@ -73,6 +73,8 @@ export const tableNumbers = {
   bans: 85,
   /** Names that were removed from a file of users. */
   'removed-users': 120,
+  /** When each target was last banned. */
+  'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
   'retained-feeds': 100,
   /** Wills that are due, and wait for the answer of a hook. */
@@ -84,7 +86,7 @@ export const tableNumbers = {
 } as const
 
 /** Each is a `LargeTable`. Their positions in this list are on the wire. */
-export const largeTables = ['stored-users', 'stored-rules', 'bans', 'removed-users'] as const
+export const largeTables = ['stored-users', 'stored-rules', 'bans', 'removed-users', 'past-bans'] as const
 
 export type TableName = keyof typeof tableNumbers
 

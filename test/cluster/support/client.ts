@@ -25,6 +25,8 @@ export interface SessionOptions {
   readonly acks?: boolean
   readonly receiveMaximum?: number
   readonly username?: string
+  /** `ADDRESS:PORT`. Default: the client id. */
+  readonly remote?: string
   /** Of QoS 1. */
   readonly will?: { readonly topic: string; readonly payload: string; readonly delaySeconds?: number }
 }
@@ -59,14 +61,23 @@ export class TestClient {
     readonly id: string,
     broker: Broker,
     ways: ClientEnvironment,
-    { clean = true, expirySeconds = 0, version = 5, acks = true, will, username, receiveMaximum }: SessionOptions = {},
+    {
+      clean = true,
+      expirySeconds = 0,
+      version = 5,
+      acks = true,
+      will,
+      username,
+      receiveMaximum,
+      remote = id,
+    }: SessionOptions = {},
   ) {
     this.#version = version
     this.acks = acks
     this.#parser = mqttPacket.parser({ protocolVersion: version })
     this.#parser.on('packet', (packet: Packet) => this.#packet(packet as Any))
     this.#stream = broker.accept({
-      remote: id,
+      remote,
       write: (bytes, written) => {
         const copy = Buffer.from(bytes)
         ways.later(() => {
