@@ -293,7 +293,8 @@ class BrokerNode implements RunningNode {
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node.channel, clock)
     collections.isCurrent = this.#sync === undefined
-    this.#fileUsers = new FileUsers(broker.parts.accounts, clock, hooks)
+    this.#fileUsers = new FileUsers(broker.parts, clock, hooks)
+    parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
     broker.restore(parts.recovered)
     const { remoteKeys } = parts.access
@@ -343,6 +344,7 @@ class BrokerNode implements RunningNode {
   async start(): Promise<void> {
     const { listeners, admin } = this.#config
     try {
+      if (this.#parts.role === 'node') this.#fileUsers.check(this.#config)
       await this.#parts.cluster?.start()
       const caughtUp = this.#catchUp()
       if (this.#parts.role === 'node') await caughtUp
@@ -352,7 +354,10 @@ class BrokerNode implements RunningNode {
       // The other nodes of a cluster also ask nodes that have no admin listener.
       this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
       // Last, so that a start that fails deletes nobody.
-      void caughtUp.then(() => this.broker.revocation.start())
+      void caughtUp.then(() => {
+        this.#fileUsers.start()
+        this.broker.revocation.start()
+      })
     } catch (error) {
       // Mosquitto may still have the port, and writes its file again when it stops.
       if (this.broker.sessions.mostOnline === 0) this.#parts.discardImport?.()
@@ -469,6 +474,7 @@ class BrokerNode implements RunningNode {
 
   readonly reload = async (next: Config): Promise<void> => {
     // Reads all files first: on an error nothing has changed.
+    this.#fileUsers.check(next)
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
     this.redefine(next, () => {
@@ -513,6 +519,7 @@ class BrokerNode implements RunningNode {
 
   /** What a reload of this configuration would do to clients. */
   effectsOf(next: Config, stored = this.#stored.view): Promise<ReloadEffects> {
+    this.#fileUsers.check(next)
     const { auth, listenerAuth, tenants } = next
     const policySet = policySetOf(next, this.#hooks, stored)
     const judge = this.#parts.access.judge(next, stored.users)

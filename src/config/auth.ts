@@ -27,6 +27,8 @@ export interface AuthConfig {
   readonly stored: boolean
   /** Users of Mosquitto's password_file, which is read-only. */
   readonly mosquitto: ReadonlyMap<string, PasswordUser> | undefined
+  /** For the path of each file of users that is not empty: whether it ends with a line feed. */
+  readonly fileEndings: ReadonlyMap<string, boolean>
   /** Mosquitto's acl_file. */
   readonly acl: Policy | undefined
   readonly jwt: JwtSettings | undefined
@@ -112,6 +114,7 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     users: users === undefined ? undefined : yield* reader.users(users),
     stored: auth.stored ?? (users ?? mosquitto?.password_file) !== undefined,
     mosquitto: mosquitto?.password_file === undefined ? undefined : yield* reader.mosquitto(mosquitto.password_file),
+    fileEndings: reader.fileEndings,
     acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
     jwt: jwt && jwtOf(jwt, reader),
     certificate: certificate?.user,
@@ -199,6 +202,7 @@ function httpOf(http: NonNullable<FileAuth['http']>, reader: SecretReader): Http
 /** Opens the files of the section. Messages never contain their content. */
 class SecretReader {
   readonly warnings: Problem[] = []
+  readonly fileEndings = new Map<string, boolean>()
   readonly #file: ParsedFile
   readonly #section: KeyPath
   readonly #readFile: ReadFile
@@ -281,6 +285,8 @@ class SecretReader {
     const warnings: LineError[] = []
     const read = yield* parse(pieces, faults, warnings)
     const source = besideFile(this.#file.source, name)
+    const last = pieces.findLast((piece) => piece !== '')
+    if (last !== undefined && !path.includes('acl_file')) this.fileEndings.set(source, last.endsWith('\n'))
     for (const error of faults) this.#problems.push({ source, column: 1, ...error })
     for (const warning of warnings) this.warnings.push({ source, column: 1, ...warning })
     return read

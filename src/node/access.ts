@@ -38,6 +38,8 @@ export class NodeAccess {
   /** The broker reads its members on each use. */
   readonly access: Access = { logIns: undefined, audit: undefined }
   readonly remoteKeys: RemoteKeys
+  /** Called before a weak hash is replaced in the users file. */
+  onRehash: (user: string, hash: string) => void = () => {}
   readonly #host: LogInHost
   readonly #hasher: OpenHasher
   readonly #file: AuditFile | undefined
@@ -62,6 +64,7 @@ export class NodeAccess {
       hasher,
       storedUsers,
       rehashed: new Map(),
+      onRehash: (user, hash) => this.onRehash(user, hash),
       remoteKeys: this.remoteKeys,
       check: new PasswordCheck(hasher, digests, host.random),
       // Created on first use: only SCRAM needs it.

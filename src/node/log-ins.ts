@@ -28,6 +28,7 @@ export interface LogInHost extends Host {
   readonly decoyKey: Bytes
   /** Hashes that have replaced weak ones: new → old. */
   readonly rehashed: Map<string, string>
+  onRehash?(user: string, hash: string): void
   readonly storedUsers?: Collection<StoredUser>
   /** The keys of a JWKS URL. */
   readonly remoteKeys?: RemoteKeys
@@ -83,7 +84,10 @@ export async function getJwks({ url, ca }: JwksSource): Promise<PostAnswer> {
 function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInHost): Authenticator {
   const table = new PasswordTable(users)
   const rehashing = new Rehashing(host, table, (hashes) => {
-    for (const hash of hashes.values()) host.rehashed.set(hash.new, hash.old)
+    for (const [user, hash] of hashes) {
+      host.rehashed.set(hash.new, hash.old)
+      host.onRehash?.(user, hash.new)
+    }
     // A deleted file is not created again.
     return changeOwned(file, (text) =>
       text === undefined ? undefined : inSlices(withHashes(text, hashes), host.clock),

@@ -118,6 +118,20 @@ export class NodeStoredAccess implements StoredAccess {
     return named.has(tenant) || others ? undefined : `tenant: "${tenant}" is not in "tenants" of the configuration`
   }
 
+  reuseFault(users: NonNullable<AccessChanges['users']>): string | undefined {
+    const { accounts } = this.#node.broker.parts
+    const [node] = accounts.earlierNodes()
+    if (node === undefined) return undefined
+    const deleted = new Set<string>()
+    for (const [name, user] of users) {
+      const exists = this.users.has(name)
+      if (!user && exists) deleted.add(name)
+      else if (user && (exists ? deleted.has(name) : accounts.generationOf(name) !== undefined))
+        return `name: "${name}" belonged to a deleted user, and node ${node} may run an earlier release, which cannot tell the two apart: upgrade all nodes first, or choose another name`
+    }
+    return undefined
+  }
+
   async secretsOf(password: string): Promise<Pick<StoredUser, 'password' | 'scram'>> {
     const { hasher, random } = this.#host
     const hash = await hashPassword(hasher, random, Buffer.from(password))
@@ -131,10 +145,12 @@ export class NodeStoredAccess implements StoredAccess {
     // Changes of other nodes can arrive between two slices, and must not be overwritten.
     const [userRows, ruleRows] = [rowsOf(this.users, users), rowsOf(this.rules, rules)]
     await this.#check(changes, slices)
-    const { store, memory } = this.#node.broker.parts
+    const { store, memory, accounts } = this.#node.broker.parts
     if ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value))
       throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit is reached')
-    await write(this.users, users, userRows, slices, (name) => this.users.delete(name))
+    await write(this.users, users, userRows, slices, (name) =>
+      isInFile(this.#config.auth, name) ? accounts.moveToFile(name) : this.users.delete(name),
+    )
     await write(this.rules, rules, ruleRows, slices, (id) => this.rules.retire(id, changes.successors?.get(id)))
     this.#apply()
     await this.#collections.confirmed()
@@ -157,6 +173,8 @@ export class NodeStoredAccess implements StoredAccess {
       const why = entries.some(([, value]) => value) ? this.unused(kind) : undefined
       if (why !== undefined) throw new AccessChangeError('conflict', why)
     }
+    const reuse = this.reuseFault(users)
+    if (reuse !== undefined) throw new AccessChangeError('conflict', reuse)
     for (const [name, user] of users) {
       const fault = this.userFault(name, user)
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)

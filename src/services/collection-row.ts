@@ -22,6 +22,8 @@ import {
 const msDigits = 10
 const stampDigits = msDigits + 4
 const deleted = '~'
+/** Follows the stamp in the id of an incarnation that an earlier release has created after a deletion. */
+const earlierMark = '!'
 const rowStart = /^[0-9a-z]{14}[{~]/
 
 /** Empty lists at the end are left out. The first incarnation has no value here. */
@@ -98,10 +100,16 @@ export function joinRows(a: string, b: string, rules: MergeRules): string {
   const next = stampText(successorOf(stampOf(later)))
   const [first, second] = [entryOf(earlier, rules), entryOf(later, rules)]
   // An earlier release does not say what it has changed, so its row counts as a change of the other one.
-  if (!hasHistory(later))
-    return rowOf(next, hasValue(later) ? withValue(first, valueOfRow(later)!, stamp, rules) : withoutValue(first))
+  if (!hasHistory(later)) {
+    const marked = hasValue(earlier) ? stamp : stamp + earlierMark
+    return rowOf(next, hasValue(later) ? withValue(first, valueOfRow(later)!, marked, rules) : withoutValue(first))
+  }
   const joined = joinEntries(first, second, rules)
   return rowOf('', joined) === rowOf('', joinEntries(second, second, rules)) ? later : rowOf(next, joined)
+}
+
+export function isOfEarlierRelease(incarnation: string | undefined): boolean {
+  return incarnation?.[stampDigits] === earlierMark
 }
 
 function hasHistory(row: string): boolean {

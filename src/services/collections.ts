@@ -34,6 +34,8 @@ export interface CollectionCopier {
   changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void
   /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
   whenApplied(then: () => void): void
+  /** The members, reachable or not, that are not known to keep the accounts of sessions. */
+  earlierNodes(): readonly string[]
 }
 
 /** Objects by key that every node has completely and may change: users, rules and bans. */
@@ -145,10 +147,10 @@ export class Collection<T extends object> {
   /**
    * As `delete`, for values whose key follows from their content, so that a change gives them another key.
    * @param successor the key of the changed value. It is deleted too if another node deletes `key` concurrently
+   * @param next what `successorOf` gives for the deleted incarnations
    */
-  retire(key: string, successor?: string): void {
+  retire(key: string, successor?: string, next = successor && this.incarnationOf(successor)): void {
     const entry = this.#entry(key)
-    const next = successor === undefined ? undefined : this.incarnationOf(successor)
     const notes = entry.incarnations.map(({ id }): EndNote => (next === undefined ? [id] : [id, successor!, next]))
     if (notes.length > 0) this.#write(key, this.#nextStamp(key), withoutValue(entry, notes))
   }
@@ -174,10 +176,19 @@ export class Collection<T extends object> {
     return isEnded(entry, incarnation) || entry.incarnations.findIndex(({ id }) => id === incarnation) > 0
   }
 
-  /** Whether the key has had an incarnation that has ended or lost. */
+  /** Whether the key has had an incarnation that has lost, or has ended without a successor. */
   wasDeleted(key: string): boolean {
-    const { ended, incarnations } = this.#entry(key)
-    return ended.length > 0 || incarnations.length > 1
+    const entry = this.#entry(key)
+    return lastDeletedIn(entry) !== undefined || entry.incarnations.length > 1
+  }
+
+  /** The newest incarnation that has ended without a successor. */
+  lastDeleted(key: string): string | undefined {
+    return lastDeletedIn(this.#entry(key))
+  }
+
+  successorOf(key: string, incarnation: string): string | undefined {
+    return successorIn(this.#entry(key), incarnation)
   }
 
   /** Called for each later change, also one of another node. */
@@ -236,4 +247,12 @@ export class Collection<T extends object> {
   #valueOf(row: string | undefined): T | undefined {
     return valueOfRow(row) as T | undefined
   }
+}
+
+function lastDeletedIn(entry: CollectionEntry): string | undefined {
+  return entry.ended.findLast((id) => successorIn(entry, id) === undefined)
+}
+
+function successorIn({ notes }: CollectionEntry, incarnation: string): string | undefined {
+  return notes.find((note) => note.length === 3 && note[0] === incarnation)?.[2]
 }

@@ -179,7 +179,7 @@ test('each use is checked, also before a sweep has reached it', async () => {
   const client = await site.connect(0, lamp)
   expect(site.node.broker.sessions.get('panel')!.subscriptions.size).toBe(0)
   expect(await client.publish('$tx/1/$commit', '', { qos: 1, messageId: 2 }).expect('puback')).toMatchObject({
-    reasonCode: 0x87,
+    reasonCode: 0x83,
   })
   await watcher.expectQuiet()
 })

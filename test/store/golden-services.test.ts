@@ -8,6 +8,7 @@ import { loadConfig } from '../../src/config/config.ts'
 import { defaultStore } from '../../src/config/store.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { startAdministered } from '../cli/administered.ts'
+import { passwordLine } from '../node/kit.ts'
 import { eventually, scriptedRemote } from '../outputs/bridge/kit.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
@@ -39,20 +40,21 @@ test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'servic
 /** With which the remote broker knows the session of the bridge. */
 const bridgeClientIds: Record<string, string> = {
   'state-6': 'godwit-cloud-ce200d07d9c4',
-  'state-7': 'godwit-cloud-ee02637fd52d',
+  'state-7': 'godwit-cloud-fdcfe6ffa79f',
 }
 
-async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}) {
+async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}, fileUser = 'filed') {
   const remote = await scriptedRemote()
   remote.granted = () => 2
   const file = {
-    auth: { stored: true },
+    auth: { mosquitto: { password_file: 'passwd' } },
     permissions: [{ effect: 'deny', who: 'everybody', actions: ['publish'], topics: ['secret'] }],
     presence: true,
     outputs: { copy: { filter: 'raw/#', to: 'topic', topic: "'copy/' + levels[1]" } },
     bridges: { cloud: { url: remote.url, out: ['up/#'], in: filters.map((filter) => ({ filter, qos: 2 })) } },
   }
-  const readFile = (): string => JSON.stringify(file)
+  const readFile = (name: string): string =>
+    name.endsWith('passwd') ? passwordLine(fileUser, 'secret') : JSON.stringify(file)
   const loaded = loadConfig({ flags: { config: 'godwit.yaml' }, env: {}, readFile })
   const { auth, permissions, presence, outputs, destinations } = loaded
   const store = { ...defaultStore, segmentBytes: 16_384 }
@@ -79,7 +81,8 @@ async function startSite(data: string, filters: readonly string[], hooks: Hooks 
 async function makeServices(to: string): Promise<void> {
   const data = temporaryFolder()
   const filters = ['down/#', 'removed/#']
-  const { site, run } = await startSite(data, filters)
+  const { site, run, connect: logIn } = await startSite(data, filters)
+  await (await logIn('filed', { username: 'filed' })).disconnect()
   for (const user of ['ann', 'deleted', 'banned']) await run(`users add ${user} --group staff`)
   await run('users rm deleted --yes')
   await run('acl set allow publish,retain,will,subscribe,receive # $events/# --group staff')
@@ -112,11 +115,12 @@ async function makeServices(to: string): Promise<void> {
 }
 
 /** @returns the client id of the bridge */
-async function expectServices(golden: string, hasWill: boolean): Promise<string> {
+async function expectServices(golden: string, isFormat7: boolean): Promise<string> {
   const data = temporaryFolder()
   cpSync(golden, data, { recursive: true })
-  const { site, remote, connect, answerTo } = await startSite(data, ['down/#'])
-  if (hasWill) await eventually(() => site.node.broker.parts.retained.get('state/a')?.payloadLength).toBe(16)
+  const { site, remote, connect, answerTo } = await startSite(data, ['down/#'], {}, 'other')
+  if (isFormat7) await eventually(() => site.node.broker.parts.accounts.generationOf('filed')).toBeDefined()
+  if (isFormat7) await eventually(() => site.node.broker.parts.retained.get('state/a')?.payloadLength).toBe(16)
   expect([await answerTo('deleted', 'a'), await answerTo('banned', 'a'), await answerTo('ann', 'loop')]).toEqual([
     0x86, 0x8a, 0x8a,
   ])

@@ -29,6 +29,7 @@ export class Revocation {
   readonly #steps: RevocationSteps
   #isDue = false
   #isSweeping = false
+  #isInStep = false
   #isStopped = false
   /** The first sweep finds the users who were removed from a file while this node was stopped. */
   #isFirst = false
@@ -73,11 +74,14 @@ export class Revocation {
 
   /** @returns whether the steps have ended */
   #step(steps: Steps<void>): boolean {
+    this.#isInStep = true
     try {
       return steps.next().done === true
     } catch (err) {
       this.#parts.host.log.error({ err }, 'not all that a revoked client has left was removed; it is not published')
       return true
+    } finally {
+      this.#isInStep = false
     }
   }
 
@@ -116,7 +120,10 @@ export class Revocation {
   }
 
   #withdrawal(by: LeftBy): MqttError | undefined {
-    if (this.#hasEnded(by) || this.#parts.accounts.isMissing(by.username, by.account)) return userDeleted
+    const { accounts } = this.#parts
+    // The files may be filled again before the message is due.
+    const mayReturn = this.#isInStep && accounts.areFilesEmpty
+    if (this.#hasEnded(by) || (!mayReturn && accounts.isMissing(by.username, by.account))) return userDeleted
     const { bans } = this.#steps
     const ban = bans.withdrawsNothing ? undefined : bans.withdrawing(banFactsOf(by), by.leftMs)
     return ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`)

@@ -15,6 +15,8 @@ import { CollectionDigest } from './digest.ts'
 
 const Frame = { root: 0, askSums: 1, sums: 2, askRows: 3, rows: 4, answered: 5, changes: 6, applied: 7 } as const
 
+/** Announced by the releases that keep accounts. */
+const accountsKey = 'accounts'
 const tickMs = 250
 const confirmTicks = 4
 /** A node that does not answer for this long is given up. */
@@ -53,6 +55,7 @@ export class CollectionSync implements CollectionCopier {
   readonly #channel: Channel
   readonly #digest = new CollectionDigest()
   readonly #peers = new Map<string, SyncPeer>()
+  readonly #withAccounts = new Set<string>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
   #unsent: CollectionRow[] = []
   #pull: RunningPull | undefined = undefined
@@ -75,7 +78,11 @@ export class CollectionSync implements CollectionCopier {
         this.#sendRoots()
       },
       unlinked: (node) => this.#unlink(node),
+      announced: (node, key, value) => {
+        if (key === accountsKey) this.#withAccounts[value === 0 ? 'delete' : 'add'](node)
+      },
     })
+    this.#channel.announce(accountsKey, 1)
     this.stop = clock.every(tickMs, () => this.#tick())
   }
 
@@ -110,6 +117,11 @@ export class CollectionSync implements CollectionCopier {
         wanted.every(({ node, peer, frames }) => peer.applied >= frames || this.#peers.get(node) !== peer),
       then,
     )
+  }
+
+  earlierNodes(): readonly string[] {
+    const { self } = this.#channel
+    return this.#channel.members().flatMap(({ node }) => (node === self || this.#withAccounts.has(node) ? [] : node))
   }
 
   #wait(isOver: () => boolean, then: () => void): void {

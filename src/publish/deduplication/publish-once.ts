@@ -11,7 +11,7 @@ import type { BrokerServices } from '../../services/services.ts'
 
 export type PublishOnceParts = Pick<
   BrokerServices,
-  'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities'
+  'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
 >
 
 const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
@@ -21,6 +21,7 @@ export class PublishOnce {
   readonly deduplication: Deduplication
   readonly #parts: PublishOnceParts
   readonly #steps: PublishSteps
+  readonly #scopes = new WeakMap<Client, string>()
 
   constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
@@ -28,9 +29,19 @@ export class PublishOnce {
     this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
   }
 
-  /** Each tenant and user has separate message ids. A user name that is not verified counts as none. */
-  readonly scopeOf = (client: Client): string =>
-    JSON.stringify([client.topicPrefix?.tenant, this.#parts.identities.holderOf(client)?.user])
+  /**
+   * Each tenant and user has separate ids of messages, producers and transactions. A user name that is not verified counts as none.
+   * A name that a deleted user had is followed by its generation; other scopes are those of earlier releases.
+   */
+  readonly scopeOf = (client: Client): string => {
+    let scope = this.#scopes.get(client)
+    if (scope !== undefined) return scope
+    const user = this.#parts.identities.holderOf(client)?.user
+    const generation = user === undefined ? undefined : this.#parts.accounts.generationOf(user)
+    scope = JSON.stringify([client.topicPrefix?.tenant, user, ...(generation === undefined ? [] : [generation])])
+    this.#scopes.set(client, scope)
+    return scope
+  }
 
   /** Undefined: the message is not deduplicated. */
   keyOf(from: Client, message: Message): string | undefined {

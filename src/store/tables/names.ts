@@ -73,6 +73,8 @@ export const tableNumbers = {
   bans: 85,
   /** Names that were removed from a file of users. */
   'removed-users': 120,
+  /** The users of files who have logged in on this node. */
+  'file-users': 121,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
