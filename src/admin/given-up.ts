@@ -16,7 +16,7 @@ const wordings: Record<HoldingKind, Wording> = {
   stream: [...messages, ({ name }) => `in the stream ${name}`],
   'output-buffer': ['unsent message', 'unsent messages', ({ name }) => `in the output buffer ${name}`],
   'kept-messages': [...messages, ({ name }) => `kept until ${name} exists`],
-  'pending-streams': ['pending stream', 'pending streams'],
+  'pending-streams': ['pending queue or stream', 'pending queues and streams'],
   'delayed-messages': ['delayed message', 'delayed messages'],
   'dead-letters': ['dead letter', 'dead letters'],
   transactions: ['open transaction', 'open transactions'],

@@ -26,7 +26,7 @@ const destinationSummary = z.object({
   state: z
     .enum(['active', 'full', 'moved', 'pending'])
     .describe(
-      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: a new stream waits for a majority of the nodes, and its messages are kept.',
+      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: it is new and waits for a majority of the nodes, and its messages are kept.',
     ),
   filter: z.string().optional(),
   messages: int.describe('Including those in flight.'),

@@ -59,7 +59,7 @@ const retryMs = 5000
  * Configured queues and streams that no known node has: their node has not started, is not known here, or was removed. Nothing
  * subscribes for them, so their messages would be acknowledged and dropped.
  *
- *   PUBLISH ─▶ refused; for a pending stream it is kept
+ *   PUBLISH ─▶ refused; for a pending one it is kept
  *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
  */
 export class AbsentDestinations implements DestinationBacklog {
@@ -117,7 +117,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /**
-   * Keeps a message that is published here: one for a pending stream, or one that cannot be refused.
+   * Keeps a message that is published here: one for a pending destination, or one that cannot be refused.
    * @returns true when the message was added to the store's record, which must not have begun before
    */
   keepPublished(message: Message, mayBeRefused: boolean): boolean {
@@ -336,8 +336,8 @@ function takes(filters: readonly string[], { name }: Topic): boolean {
   return filters.some((filter) => topicMatches(filter, name))
 }
 
-function whyAbsent(address: string, { node, kind }: Definition): string {
-  const majority = kind === 'stream' ? ', or too few nodes are reachable to create it' : ''
+function whyAbsent(address: string, { node }: Definition): string {
+  const majority = ', or too few nodes are reachable to create it'
   return node === undefined
     ? `${address} does not exist yet: no node has created it, or its node has been down since this one joined${majority}`
     : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration${majority}`

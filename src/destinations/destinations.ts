@@ -180,14 +180,14 @@ export class Destinations {
     this.#createConfigured()
   }
 
-  /** Creates a destination on this node, or changes it. A new stream must have been granted by `StreamVotes`. */
+  /** Creates a destination on this node, or changes it. In a cluster, a new one must have been granted by `StreamVotes`. */
   declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
     if (known) return known
     const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
-    if (range || origin === 'configuration') this.#context.earlyMessages.created(address)
+    this.#context.earlyMessages.created(address)
     const hosted = this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false, ...range }, [])
     this.formerHosts.end(address)
     this.#reserveOffsets(hosted)
@@ -287,7 +287,7 @@ export class Destinations {
 
   readonly #attachHere: Attach = (consumer, request, attached) => {
     const { address } = request
-    if (this.hosted.has(address) || this.moves.has(address) || !this.#needsVote(address))
+    if (this.hosted.has(address) || this.moves.has(address) || this.#parts.cluster.alone)
       return this.#attachNow(consumer, request, attached)
     this.checkRequest(request)
     this.#definitionFor(request)
@@ -301,10 +301,6 @@ export class Destinations {
       ),
     )
     return later
-  }
-
-  #needsVote(address: string): boolean {
-    return address.startsWith('$stream/') && !this.#parts.cluster.alone
   }
 
   /** @throws MqttError */
@@ -419,14 +415,14 @@ export class Destinations {
       }
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
       if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
-      else if (this.#needsVote(address)) this.#votes.mayBeCreatedBy(address, node)
+      else if (!alone) this.#votes.mayBeCreatedBy(address, node)
       const isOwn = ready && (former ?? node ?? this.self) === this.self
       const isMissing = isOwn && !this.#wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
       // The nodes before this one may not have the destination in their configuration.
       const waitMs =
         isMissing && (former ?? node) === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (!this.#hasHeldFor(address, isMissing, waitMs) && !alone) continue
-      if (!this.#needsVote(address)) this.declare(address, definition, 'configuration')
+      if (alone) this.declare(address, definition, 'configuration')
       else if (!this.#votes.has(address))
         this.#votes.request(address, node !== undefined, (why) => {
           if (why === undefined && this.configured.get(address) === definition)
@@ -466,7 +462,7 @@ export class Destinations {
     return definition?.node !== this.self && !this.#channel.knowsAll()
   }
 
-  /** Two nodes have a destination after it was created on both sides of a partition, or by an earlier release for the setting `node`. */
+  /** Two nodes have a destination after an evicted node has returned with it, or an earlier release has created a second part. */
   #resolveRank(hosted: HostedDestination): void {
     const { destination, state } = hosted
     const isOutranked = this.directory.isOutranked(destination.address, state)

@@ -80,8 +80,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     const address = this.addressOf(name)
     const stored = parseField('filter', () => withTenantFilter(address, definition))
     const { destinations, parts } = this.broker
-    if (stored.kind === 'queue' || parts.cluster.alone || destinations.hosted.has(address))
-      destinations.declare(address, stored, 'api')
+    if (parts.cluster.alone || destinations.hosted.has(address)) destinations.declare(address, stored, 'api')
     else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
     await this.#effective(destinations.hosted.get(address))
     return this.show(name)
@@ -133,7 +132,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       throw new AdminProblem(
         409,
         'pending',
-        `the stream ${name} waits for a majority of the nodes: try again afterwards`,
+        `the ${this.kind} ${name} waits for a majority of the nodes: try again afterwards`,
       )
     if (hosted === undefined) throw missing(this.kind, name)
     return hosted

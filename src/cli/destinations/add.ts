@@ -47,7 +47,7 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   const { node, state } = await client.call(routes.set, { ...settings, name })
   if (state === 'pending')
-    return note(io, `stream ${name} waits for a majority of the nodes; until then its messages are kept`)
+    return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
   note(
     io,
     `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name.split('@')[0]!}`,

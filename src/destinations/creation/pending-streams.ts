@@ -2,12 +2,12 @@ import type { Log } from '../../host.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { topicOfAddress } from '../address.ts'
-import type { StreamDefinition } from '../definition.ts'
+import type { ClientDefinition } from '../definition.ts'
 import type { Directory } from '../remote/directory.ts'
 import type { StreamVotes, VoteParts } from './stream-votes.ts'
 
 export interface PendingStream {
-  readonly definition: StreamDefinition
+  readonly definition: ClientDefinition
   /** Unix time. */
   readonly createdSeconds: number
 }
@@ -23,7 +23,7 @@ interface PendingFilter {
 const overlapMs = 5000
 
 /**
- * Streams that the admin API has defined without a majority. The node announces `ADDRESS FILTER`, and each node that knows of it
+ * Streams and queues that the admin API has defined without a majority. The node announces `ADDRESS FILTER`, and each node that knows of it
  * keeps the messages (`AbsentDestinations`). The stream is created as soon as possible, unless the other side has done that.
  */
 export class PendingStreams {
@@ -36,13 +36,13 @@ export class PendingStreams {
   readonly #parts: VoteParts & { readonly log: Log }
   readonly #votes: StreamVotes
   readonly #directory: Directory
-  readonly #create: (address: string, definition: StreamDefinition) => void
+  readonly #create: (address: string, definition: ClientDefinition) => void
 
   constructor(
     parts: VoteParts & { readonly log: Log },
     votes: StreamVotes,
     directory: Directory,
-    create: (address: string, definition: StreamDefinition) => void,
+    create: (address: string, definition: ClientDefinition) => void,
   ) {
     this.#parts = parts
     this.#votes = votes
@@ -68,7 +68,7 @@ export class PendingStreams {
   }
 
   /** Creates a stream on this node, or lets it wait. @param then called when one of the two has happened */
-  define(address: string, definition: StreamDefinition, then: () => void): void {
+  define(address: string, definition: ClientDefinition, then: () => void): void {
     const { clock, log } = this.#parts
     this.#votes.request(address, false, (why) => {
       this.#remove(address)
@@ -76,7 +76,7 @@ export class PendingStreams {
       else {
         this.own.set(address, { definition, createdSeconds: Math.floor(clock.wall() / 1000) })
         this.#announce(address, 1)
-        log.warn({ address, why }, 'a stream cannot be created yet: its messages are kept')
+        log.warn({ address, why }, 'a queue or stream cannot be created yet: its messages are kept')
       }
       then()
     })
@@ -102,7 +102,7 @@ export class PendingStreams {
     const foundMs = this.#foundMs.get(address)
     if (foundMs !== undefined) return nowMs - foundMs >= overlapMs ? this.#remove(address) : undefined
     this.#foundMs.set(address, nowMs)
-    this.#parts.log.warn({ address, node }, 'another node has created a pending stream: its settings apply')
+    this.#parts.log.warn({ address, node }, 'another node has created a pending queue or stream: its settings apply')
   }
 
   #remove(address: string): void {

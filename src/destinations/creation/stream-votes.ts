@@ -9,7 +9,7 @@ import { FormerHosts } from './former-hosts.ts'
 import { type RangeRow, type StreamRange, StreamRanges } from './stream-ranges.ts'
 import { voterKey, Voters } from './voters.ts'
 
-// A stream is created on one side of a partition only.
+// A stream is created on one side of a partition only. So is a queue, and the buffer of an output.
 //
 //   creator                                  each reachable node
 //   announces a claim
@@ -63,7 +63,7 @@ const anyMajority = ''
 const ballotMs = 5000
 const rowsPerFrame = 500
 
-/** Decides whether this node may create a stream. */
+/** Decides whether this node may create a destination. */
 export class StreamVotes {
   readonly channel: Channel
   readonly ranges: StreamRanges
