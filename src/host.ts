@@ -137,6 +137,8 @@ export interface Disk {
   makeFolder(folder: string): void
   /** Opens a file for reading and writing. `create`: creates it; it must not exist yet. */
   open(name: string, create: boolean): DiskFile
+  /** How many files the log may keep open. Default: 32. */
+  readonly maxOpenFiles?: number | undefined
   /** Calls `read` with an existing file, also when the process has no file descriptors left. For blocking reads only. */
   withSpareFile?<T>(name: string, read: (file: DiskFile) => T): T
   remove(name: string): void

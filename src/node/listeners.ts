@@ -6,6 +6,7 @@ import { addressUrl, type Listener } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
 import type { Host, ByteStream, StreamEvents } from '../host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
+import { extraStoreFiles } from '../platform/descriptors.ts'
 import { timeText } from '../platform/host.ts'
 import { EndedSockets } from '../platform/net/ended-sockets.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../platform/net/listen-options.ts'
@@ -72,10 +73,10 @@ export class ClientListeners {
     this.#shares = options.broker.parts.connectionShares
     this.#shares.onClosed = ({ listener, peer }) => this.#closing(listener, peer as ByteStream)
     this.#shares.onConnected = ({ peer }) => void this.#arriving.delete(peer as ByteStream)
+    options.pending.otherFiles = extraStoreFiles
     options.pending.freeSocket = () => this.#freeSocket()
     this.#limits = this.#shares.limits
     this.#limits.maxConnections = options.config.maxConnections ?? Infinity
-    this.#limits.maxSockets = maxSockets()
     this.#endedSockets = new EndedSockets(options.host.clock)
     const { threads = 'auto', listeners } = options.config
     const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
@@ -152,6 +153,7 @@ export class ClientListeners {
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
     if (this.#shares.count >= this.#limits.maxConnections)
       return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
+    this.#limits.maxSockets = maxSockets() - extraStoreFiles()
     streams.add(stream)
     this.#connections++
     const client = this.#options.broker.accept(stream, durability, rules)

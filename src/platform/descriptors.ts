@@ -20,6 +20,19 @@ export function withSpareDescriptor<T>(run: () => T): T {
   }
 }
 
+/** The part of the reserve of `maxSockets` that is meant for the store. */
+export const reservedStoreFiles = 32
+let storeFiles = 0
+
+export function countStoreFile(change: 1 | -1): void {
+  storeFiles += change
+}
+
+/** The open files of stores beyond their reserve. Clients can have so many sockets less. */
+export function extraStoreFiles(): number {
+  return Math.max(0, storeFiles - reservedStoreFiles)
+}
+
 /** An import opens several files at once. */
 const descriptorsOfImport = 16
 

@@ -78,16 +78,21 @@ export function garbageCollector(): () => void {
 /** File descriptors for the store, reloads, links and the log. */
 const reserve = 512
 
-let socketLimit: number | undefined
+let fileLimit: number | undefined
 
 /** Most sockets of clients at the same time: the limit of open files, less a reserve. */
 export function maxSockets(): number {
-  return (socketLimit ??= readSocketLimit())
+  return maxFiles() - Math.min(reserve, Math.floor(maxFiles() / 2))
 }
 
-function readSocketLimit(): number {
-  const maxFiles = fileLimitOfLinux() ?? reportedFileLimit()
-  return typeof maxFiles === 'number' ? maxFiles - Math.min(reserve, Math.floor(maxFiles / 2)) : Infinity
+/** The limit of open files; Infinity if there is none, or it is not known. */
+export function maxFiles(): number {
+  return (fileLimit ??= readFileLimit())
+}
+
+function readFileLimit(): number {
+  const limit = fileLimitOfLinux() ?? reportedFileLimit()
+  return typeof limit === 'number' ? limit : Infinity
 }
 
 /** A report needs 1 MB of memory, so Linux is asked directly. */

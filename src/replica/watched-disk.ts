@@ -85,6 +85,10 @@ export class WatchedDisk implements Disk {
     return watched ? this.#watch(file, watched) : file
   }
 
+  get maxOpenFiles(): number | undefined {
+    return this.local.maxOpenFiles
+  }
+
   withSpareFile<T>(name: string, read: (file: DiskFile) => T): T {
     if (this.local.withSpareFile) return this.local.withSpareFile(name, read)
     const file = this.local.open(name, false)

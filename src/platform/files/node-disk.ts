@@ -19,10 +19,13 @@ import {
 import { join } from 'node:path'
 import type { Disk, DiskError, DiskFile } from '../../host.ts'
 import { attempt } from '../attempt.ts'
-import { reserveDescriptor, withSpareDescriptor } from '../descriptors.ts'
+import { countStoreFile, reserveDescriptor, reservedStoreFiles, withSpareDescriptor } from '../descriptors.ts'
+import { maxFiles } from '../process.ts'
 import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, rename } from './file-system.ts'
 import { Volume } from './volume.ts'
 
+/** For systems that report no limit of open files, or one that they do not grant. */
+const mostOpenFiles = process.platform === 'linux' ? Infinity : 2048
 const retryMs = 100
 
 /** A folder of the file system. New files and folders are accessible only to their owner. */
@@ -42,6 +45,10 @@ export class NodeDisk implements Disk {
     reserveDescriptor()
   }
 
+  get maxOpenFiles(): number {
+    return Math.max(reservedStoreFiles, Math.min(Math.floor(maxFiles() / 4), mostOpenFiles))
+  }
+
   list(folder: string): string[] {
     const entries = ifPresent(() => readdirSync(join(this.#root, folder), { withFileTypes: true })) ?? []
     return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort()
@@ -54,7 +61,9 @@ export class NodeDisk implements Disk {
   open(name: string, create: boolean): DiskFile {
     const descriptor = openSync(join(this.#root, name), create ? 'wx+' : this.#mode, 0o600)
     try {
-      return new NodeFile(descriptor, fstatSync(descriptor).size)
+      const file = new NodeFile(descriptor, fstatSync(descriptor).size)
+      countStoreFile(1)
+      return file
     } catch (error) {
       closeSync(descriptor)
       throw error
@@ -195,6 +204,7 @@ class NodeFile implements DiskFile {
 
   // Asynchronous: closing a removed file frees its pages, which takes 10 ms for a log segment.
   #close(): void {
+    countStoreFile(-1)
     close(this.#descriptor, () => undefined)
   }
 

@@ -77,6 +77,8 @@ export class PendingConnections {
   limits: PendingConnectionLimits
   /** Closes a socket that the broker has ended, or whose log-in has stalled. False: there is none. */
   freeSocket = (): boolean => false
+  /** Open files that take the place of sockets. */
+  otherFiles = (): number => 0
   readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
   /** Oldest first. */
@@ -124,7 +126,7 @@ export class PendingConnections {
 
   /** Counts an accepted socket, which may be refused at once. Call `closed` at its end. */
   track<S extends Closable>(socket: S, source: PeerAddress, bytes: number): PendingConnection<S> {
-    const { maxSockets } = this.#options
+    const maxSockets = this.#options.maxSockets - this.otherFiles()
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets && !this.freeSocket()) {
       const why = `${maxSockets} connections are open, the most that the limit of open files allows`

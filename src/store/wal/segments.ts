@@ -35,7 +35,7 @@ export class Segment {
 export const logFolder = 'log'
 const ending = '.seg'
 const draftName = `${logFolder}/new`
-const maxOpenFiles = 32
+const defaultOpenFiles = 32
 
 /**
  * The files of the log, in the order of their lsns. A segment ends where the next one begins, even if its file is
@@ -71,6 +71,22 @@ export class Segments {
       const file = disk.open(`${logFolder}/${name}`, false)
       this.add(first, first + file.size)
       file.close()
+    }
+  }
+
+  /**
+   * Opens all files, or as many of the newest as the disk allows. A blocking read cannot wait for a file descriptor, and so needs
+   * none. Blocks.
+   */
+  openAll(): void {
+    const { maxOpenFiles = 0 } = this.#disk
+    for (const segment of this.#all.slice(Math.max(0, this.#all.length - maxOpenFiles))) {
+      try {
+        this.use(segment)
+        this.release(segment)
+      } catch {
+        // Its first read tries again, and reports the error.
+      }
     }
   }
 
@@ -201,7 +217,7 @@ export class Segments {
   #opened(segment: Segment, file: DiskFile): void {
     segment.file = file
     this.#open.push(segment)
-    if (this.#open.length <= maxOpenFiles) return
+    if (this.#open.length <= (this.#disk.maxOpenFiles ?? defaultOpenFiles)) return
     const idle = this.#open.find(({ users }) => users === 0)
     if (idle && idle !== segment) this.#close(idle)
   }

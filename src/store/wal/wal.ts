@@ -80,6 +80,7 @@ export class WriteAheadLog implements GroupCommitSource {
       segments.close()
       throw error
     }
+    segments.openAll()
     const { end, unsynced } = replayed
     if (end < floor) log.warn({ end, floor }, 'the log ends before what is known of it')
     const cache = (this.#cache = new WalReadCache(cacheBytes))
