@@ -2,6 +2,7 @@ import { parseSenderNote } from '../mqtt/sender-note.ts'
 import { topicMatches } from '../mqtt/topic.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
 import { outputOfAddress, topicOfAddress } from './address.ts'
+import { BufferRooms, isFilterOfRoom } from './output/buffer-rooms.ts'
 
 interface FullFilter {
   readonly address: string
@@ -25,6 +26,7 @@ export class FullQueues {
   any = false
   /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
   dropsAll = false
+  readonly rooms = new BufferRooms()
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */
   readonly #shares = new Map<string, Map<string, FullFilter>>()
@@ -44,9 +46,10 @@ export class FullQueues {
     return false
   }
 
-  /** @param text a filter, or the result of `filterOfUser` */
+  /** @param text a filter, or the result of `filterOfUser` or `filterOfRoom` */
   set(node: string, address: string, text: string, isFull: boolean): void {
     const key = `${node}\0${address}\0${text}`
+    if (isFilterOfRoom(text)) return this.rooms.set(key, address, text, isFull)
     const [filter, user] = text.startsWith('\0') ? (JSON.parse(text.slice(1)) as [string, string]) : [text]
     const queues = user === undefined ? this.#queues : (this.#shares.get(user) ?? new Map<string, FullFilter>())
     if (isFull) queues.set(key, { address, filter })

@@ -6,6 +6,7 @@ import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
+import { filterOfRoom } from './output/buffer-rooms.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { destinationKey, filtersOf, topicOfAddress } from './address.ts'
@@ -61,6 +62,8 @@ export class HostedDestination extends InternalSubscriber {
   #isOfClient = false
   #isFull = false
   #usedMs: number
+  /** What the nodes were told about the shares of its buffer. */
+  #rooms: ReadonlySet<string> = new Set()
 
   /** @param sessions those of its logs */
   constructor(address: string, state: DestinationState, context: HostContext, sessions: readonly RecoveredSession[]) {
@@ -144,12 +147,14 @@ export class HostedDestination extends InternalSubscriber {
     this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition))
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
+    this.#announceRooms()
   }
 
   /** The definition is deleted first. After a crash, a start deletes what is left. */
   delete(): void {
     this.#setFull(false)
     this.#subscribeTo([])
+    this.#announceRooms()
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)
     // Newer rows may have replaced those of its readers.
@@ -209,10 +214,26 @@ export class HostedDestination extends InternalSubscriber {
         isUncounted: () =>
           this.#share !== undefined && buffer.definition.overflow === 'reject' && buffer.shares.isUncounted,
       })
+    buffer.shares.onRooms = () => this.#announceRooms()
     buffer.shares.onFull = (user, isFull) => {
       for (const filter of buffer.definition.filters)
         this.#context.directory.publishFull(topicOfAddress(buffer.address), filterOfUser(filter, user), isFull)
     }
+  }
+
+  #announceRooms(): void {
+    const buffer = this.destination
+    if (!(buffer instanceof BufferStream)) return
+    const { directory, parts } = this.#context
+    const { address, definition, shares } = buffer
+    const refuses = definition.overflow === 'reject' && this.subscriptions.size > 0 && this.state.arrival === undefined
+    if (refuses) parts.fullQueues.rooms.exact.set(address, shares)
+    else parts.fullQueues.rooms.exact.delete(address)
+    const rooms = refuses ? shares.rooms : []
+    const before = this.#rooms
+    this.#rooms = new Set(rooms.flatMap((room) => definition.filters.map((filter) => filterOfRoom(filter, room))))
+    for (const text of this.#rooms) if (!before.has(text)) directory.publishFull(address, text, true)
+    for (const text of before) if (!this.#rooms.has(text)) directory.publishFull(address, text, false)
   }
 
   /** Leaves a margin, because space is freed only at the end of a turn. */

@@ -202,7 +202,8 @@ export class PublishHandler {
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
     const durability = isStored ? this.router.durability(message.topic, from.durability) : 'memory'
-    if (this.#full || limits.overflow === 'reject' || this.#clustered || fullQueues.any || message.retain) {
+    const mayLackRoom = this.#full || fullQueues.any || message.bytes > fullQueues.rooms.smallBytes
+    if (mayLackRoom || limits.overflow === 'reject' || this.#clustered || message.retain) {
       const why = this.router.refusal(message, session, durability)
       if (why !== undefined) return this.refusals.reject(from, message, packetId, why)
     }

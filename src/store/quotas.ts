@@ -100,6 +100,10 @@ export class Quota {
     return this.#shares.size
   }
 
+  get shares(): Iterable<Share> {
+    return this.#shares.values()
+  }
+
   of(owner: string): number {
     return this.#shares.get(owner)?.used ?? 0
   }

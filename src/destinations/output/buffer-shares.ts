@@ -3,6 +3,7 @@ import { parseSenderNote } from '../../mqtt/sender-note.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import { anonymous, ownerOf, type Quota, type Quotas, type Share } from '../../store/quotas.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
+import type { ShareRoom } from './buffer-rooms.ts'
 
 /** What one user has in a span. */
 interface SpanPart {
@@ -27,6 +28,10 @@ const partsPerSpan = 64
 const smallUsers = '$\0'
 /** The counting begins when the backlog is this part of the largest share. */
 const countedFrom = 1 / 32
+/** Messages of the usual sizes are never checked, however small the buffer is. */
+const leastSmallBytes = 2048
+/** Other nodes learn the room of the users that have at least this part of the largest share. */
+const announcedFrom = 1 / 8
 /** A node of an earlier release refuses nobody, so the excess needs an end. */
 const maxExcessBytes = 256 * 1024 * 1024
 
@@ -41,13 +46,17 @@ const maxExcessBytes = 256 * 1024 * 1024
 export class BufferShares {
   /** A user has used up its share, or has room again. */
   onFull = (_user: string, _isFull: boolean): void => {}
-  /** What other nodes have accepted before they knew that a share was used up. It takes no room from the other users. */
+  /** The result of `rooms` may have changed. */
+  onRooms = (): void => {}
+  /** What was accepted beyond a share, for example by other nodes before they knew that it was used up. It takes no room from the other users. */
   excessBytes = 0
   readonly #log: MessageLog
   readonly #quota: Quota
   readonly #limit: () => number
   /** The users without room, with the size of their share at that moment. */
   readonly #full = new Map<string, { readonly share: Share; readonly bytes: number }>()
+  /** By user: the size of what did not fit beside its unsent messages. */
+  readonly #refusedBytes = new Map<string, number>()
   readonly #older: MessageSpan[] = []
   readonly #newer: MessageSpan[] = []
   /** The offsets that are not read yet. Undefined: nothing is counted. */
@@ -55,6 +64,9 @@ export class BufferShares {
   #confirmed = 0
   #bytesUntilReview = 0
   #isReviewed = false
+  /** A message up to this size is accepted while any of the share is left. */
+  #smallBytes = Infinity
+  #bytesUntilRooms = 0
   // Messages come in runs from one client.
   #note: string | undefined = undefined
   #user = ''
@@ -66,9 +78,10 @@ export class BufferShares {
     this.#quota = quotas.unlisted('maxBytes', () => limit() + this.excessBytes)
   }
 
-  /** The owners whose share is used up. */
+  /** The owners whose share is used up, or too full for their messages. */
   get fullOwners(): string[] {
-    return Array.from(this.#full.values(), ({ share }) => share.owner)
+    const users = new Set([...this.#full.keys(), ...this.#refusedBytes.keys()])
+    return Array.from(users, (user) => ownerOf(undefined, user || undefined))
   }
 
   get isReading(): boolean {
@@ -80,14 +93,64 @@ export class BufferShares {
     return this.#isReviewed ? this.isReading : this.#log.bytes > 0 && this.#quota.percentOf(anonymous) < 100
   }
 
-  isFullFor(message: Message): boolean {
-    return this.#full.size > 0 && this.#full.has(this.#userOf(message))
+  isFullFor(message: Message, refuses: boolean): boolean {
+    if (this.#full.size > 0 && this.#full.has(this.#userOf(message))) return true
+    // With a higher QoS the size was checked before the acknowledgement, or the message cannot be refused.
+    return (
+      message.qos === 0 &&
+      refuses &&
+      sizeOf(message) > this.#smallBytes &&
+      !this.admits(this.#userOf(message), sizeOf(message), false)
+    )
+  }
+
+  /** Whether so much fits in the share of a user. @param waits as in `BufferRooms.refusal` */
+  admits(user: string, bytes: number, waits: boolean): boolean {
+    if (bytes <= this.#roomOf(user)) return true
+    if (!this.#hasUnsent(user)) return waits
+    this.#refusedBytes.set(user, bytes)
+    return false
+  }
+
+  #roomOf(user: string): number {
+    const owner = ownerOf(undefined, user || undefined)
+    const { limit, used } = this.#quota.take(owner, 0)
+    this.#quota.release(owner, 0)
+    return limit - used
+  }
+
+  #hasUnsent(user: string): boolean {
+    return this.#quota.of(ownerOf(undefined, user || undefined)) > 0
+  }
+
+  /** For other nodes. The figures are rounded up, so that they rarely change. Empty: there are no shares. */
+  get rooms(): ShareRoom[] {
+    const small = this.#smallBytes
+    if (small === Infinity) return []
+    const roomFor = (user: string | null, bytes: number): ShareRoom => [
+      user,
+      Math.max(0, Math.ceil(bytes / small)) * small,
+      small,
+    ]
+    const { limit, used, shares } = this.#quota
+    const rooms = [roomFor(null, ((limit - used) * this.#quota.percentOf(anonymous)) / 100)]
+    for (const share of shares)
+      if (share.used >= (small / countedFrom) * announcedFrom && share.owner !== smallUsers)
+        rooms.push(roomFor(userOfOwner(share.owner), share.limit - share.used))
+    return rooms
   }
 
   /** Call it after a message was appended. @param refuses false: the buffer makes room instead */
   added(message: Message, refuses: boolean): void {
-    if (this.#unread !== undefined) this.#count(this.#newer, message, this.#log.end - 1, refuses)
-    else if ((this.#bytesUntilReview -= sizeOf(message)) <= 0) this.review()
+    const bytes = sizeOf(message)
+    const offset = this.#log.end - 1
+    // The next message may come before a large one could be read again.
+    if (bytes > this.#smallBytes) this.#unread ??= { next: this.#confirmed, end: offset }
+    if (this.#unread === undefined) return (this.#bytesUntilReview -= bytes) <= 0 ? this.review() : undefined
+    this.#count(this.#newer, message, offset, refuses)
+    if ((this.#bytesUntilRooms -= bytes) > 0) return
+    this.#bytesUntilRooms = this.#smallBytes
+    this.onRooms()
   }
 
   /** Begins or ends the counting. Call it regularly. */
@@ -97,6 +160,8 @@ export class BufferShares {
     const percent = this.#quota.percentOf(anonymous)
     const leastBytes = (this.#limit() * percent * countedFrom) / 100
     this.#bytesUntilReview = percent === 100 ? Infinity : leastBytes / 2
+    // A power of two, because the limit follows the free space of the disk.
+    this.#smallBytes = percent === 100 ? Infinity : 2 ** Math.floor(Math.log2(Math.max(leastSmallBytes, leastBytes)))
     if (percent === 100 || log.bytes < leastBytes) return this.reset()
     const { bytes } = log.sizeFrom(this.#confirmed)
     if (bytes >= leastBytes) this.#unread ??= { next: this.#confirmed, end: log.end }
@@ -140,7 +205,7 @@ export class BufferShares {
 
   *#messagesOf(share: Share): Generator<readonly [number, Message] | undefined> {
     const log = this.#log
-    const user = (JSON.parse(share.owner) as [null, string | null])[1] ?? ''
+    const user = userOfOwner(share.owner)
     for (const { end, parts } of [...this.#older, ...this.#newer]) {
       const part = parts.get(user)
       if (part === undefined || part.bytes === 0) continue
@@ -173,7 +238,9 @@ export class BufferShares {
     const { share } = this.#add(span, user, bytes, offset)
     if (this.#full.has(user)) this.excessBytes = Math.min(this.excessBytes + bytes, maxExcessBytes)
     else if (refuses && share.isFull) {
-      this.#full.set(user, { share: this.#quota.take(share.owner, 0), bytes: share.used })
+      const excess = bytes > this.#smallBytes ? Math.min(bytes, Math.max(0, share.used - share.limit)) : 0
+      this.excessBytes = Math.min(this.excessBytes + excess, maxExcessBytes)
+      this.#full.set(user, { share: this.#quota.take(share.owner, 0), bytes: share.used - excess })
       this.onFull(user, true)
     }
   }
@@ -206,6 +273,8 @@ export class BufferShares {
     let excess = 0
     for (const { share, bytes } of this.#full.values()) excess += Math.max(0, share.used - bytes)
     this.excessBytes = Math.min(excess, maxExcessBytes)
+    for (const [user, bytes] of this.#refusedBytes)
+      if (!this.#hasUnsent(user) || bytes <= this.#roomOf(user)) this.#refusedBytes.delete(user)
     for (const [user, { share }] of this.#full) {
       if (share.used > 0 && share.isFull) continue
       this.#full.delete(user)
@@ -218,4 +287,8 @@ export class BufferShares {
     if (sender !== this.#note) this.#user = parseSenderNote((this.#note = sender)).user
     return this.#user
   }
+}
+
+function userOfOwner(owner: string): string {
+  return (JSON.parse(owner) as [null, string | null])[1] ?? ''
 }

@@ -49,10 +49,13 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
     this.shares = new BufferShares(this.log, context.quotas, () => this.#sharedBytes)
+    let confirmed = 0
     this.trim = context.tasks.create(() => {
       const reads = this.shares.update(this.#confirmed, this.#refuses)
       if (this.#removeOldest() || reads) this.trim()
       this.sizeChanged()
+      if (this.#confirmed !== confirmed) this.shares.onRooms()
+      confirmed = this.#confirmed
     })
   }
 
@@ -73,7 +76,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   }
 
   override isFullFor(message: Message): boolean {
-    return this.shares.isFullFor(message)
+    return this.shares.isFullFor(message, this.#refuses)
   }
 
   append(message: Message): boolean {
@@ -106,6 +109,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   tick(): void {
     this.arrivals.check()
     this.shares.review()
+    this.shares.onRooms()
     if (this.log.messages > 0) this.trim()
   }
 

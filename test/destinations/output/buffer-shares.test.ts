@@ -128,6 +128,64 @@ describe('a buffer that rejects', () => {
     cluster.until(() => table.texts.length === count + 40, 60_000)
   })
 
+  describe.each(['a', 'b'])('with the size of what arrives on node %s', (node) => {
+    const large = (count: number): string => 'x'.repeat(count * 1000 - 3)
+
+    test.each([
+      [0, 51, refused],
+      [0, 49, 0],
+      [45, 54, refused],
+      [30, 22, refused],
+      [30, 19, 0],
+    ])('after %i kB, a message of %i kB gets the code %i', (before, size, code) => {
+      const { cluster, client, fill, figures } = setUp()
+      cluster.run(1000)
+      fill(node, 'eve', before)
+      expect(acknowledged(cluster, client(node, 'eve'), 't/a', large(size)) ?? 0).toBe(code)
+      cluster.run(300)
+      expect([figures().lagMessages, fill(node, 'ann', 20)]).toEqual([before + (code === 0 ? 1 : 0), 20])
+    })
+
+    test.each([0, 1] as const)('large messages with QoS %i in one turn leave the others their room', (qos) => {
+      const { cluster, client, fill, figures } = setUp()
+      cluster.run(1000)
+      const eve = client(node, 'eve')
+      for (let n = 0; n < 3; n++) eve.publish('t/a', large(48), qos)
+      cluster.run(2000)
+      expect([figures().lagMessages, fill(node, 'ann', 20)]).toEqual([node === 'b' && qos === 1 ? 3 : 1, 20])
+    })
+
+    test('a large delayed message waits for the unsent ones, also if it exceeds the whole share', () => {
+      const { cluster, client, fill, figures, table } = setUp()
+      fill(node, 'eve', 30)
+      acknowledged(cluster, client(node, 'eve'), '$delayed/1/t/a', large(60))
+      cluster.run(3000)
+      expect(figures().lagMessages).toBe(30)
+      table.isUp = true
+      cluster.until(() => table.texts.length === 31, 60_000)
+    })
+
+    test.each([
+      [[60], 0],
+      [[40], 40],
+      [[30, 30, 30], 30],
+    ])('of transactions of %j kB, %i kB are committed', (sizes, committed) => {
+      const { cluster, client, figures, table } = setUp()
+      cluster.run(1000)
+      const eve = client(node, 'eve')
+      for (const [id, size] of sizes.entries())
+        for (let n = 0; n < size; n++) acknowledged(cluster, eve, `$tx/${id}/t/a`, text(`${id} ${n}`))
+      for (const id of sizes.keys()) eve.publish(`$tx/${id}/$commit`, '', 1)
+      cluster.run(1000)
+      expect(figures().lagMessages).toBe(committed)
+      if (sizes.length === 1) return
+      table.isUp = true
+      cluster.until(() => figures().lagMessages === 0, 60_000)
+      cluster.run(300)
+      expect(acknowledged(cluster, eve, '$tx/1/$commit', '') ?? 0).toBe(0)
+    })
+  })
+
   test.each<TestClusterOptions>([{ logIns: false }, { limits: { sharePercent: 100 } }])(
     'has no shares with %j',
     (options) => expect(setUp({}, options).fill('a', 'eve')).toBe(100),
