@@ -1,4 +1,5 @@
 import type { Steps } from '../../access/steps.ts'
+import type { BufferRooms } from '../../destinations/output/buffer-rooms.ts'
 import { Message } from '../../mqtt/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
@@ -46,7 +47,10 @@ interface TransactionContext extends RecentKeysContext, StoredContext {
     message: Message,
     then: (verdict: PublishVerdict) => void,
   ): void
-  hasRoomFor(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>): boolean
+  /** A half message as it is published, with its publisher and sender. */
+  sentBy(half: Message, producer: Pick<TransactionState, 'client' | 'scope'>, publisher: string | undefined): Message
+  hasRoomFor(message: Message): boolean
+  readonly fullQueues: { readonly rooms: Pick<BufferRooms, 'reserve'> }
   publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, publisher: string | undefined): Lsn
   sendCheck(message: Message): void
   /** Whether a drain is moving the transaction with this key to another node. */
@@ -193,6 +197,7 @@ export class LocalTransactions {
   remove(transaction: Transaction): void {
     const { key, current } = transaction
     this.#context.wheel.cancel(transaction)
+    transaction.freeRoom?.()
     this.byKey.delete(key)
     this.byScope.remove(current.scope)
     this.countQuota.release(current.scope, 1)
@@ -281,16 +286,21 @@ export class LocalTransactions {
   #commit(transaction: Transaction, count: number): TransactionOutcome {
     const context = this.#context
     if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
-    const distinct = new Set<string | number>()
+    // Only their topics, sizes and senders remain valid.
+    const distinct = new Map<string | number, Message>()
     for (let seq = 0; seq < transaction.next; seq++) {
-      const message = transaction.message(seq)
-      if (!message || message.expiresAtMs <= context.clock.now())
+      const copy = transaction.copyOf(seq, true)
+      if (!copy || copy.message.expiresAtMs <= context.clock.now())
         return this.#abort(transaction, TransactionOutcome.incomplete)
-      if (!context.hasRoomFor(message, transaction.current)) return TransactionOutcome.noRoom
-      distinct.add(context.deduplication.keyOf(message, transaction, scopeOf) ?? seq)
+      const message = context.sentBy(copy.message, transaction.current, copy.note)
+      if (!context.hasRoomFor(message)) return TransactionOutcome.noRoom
+      const key = context.deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
+      if (!distinct.has(key)) distinct.set(key, message)
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
       return this.#abort(transaction, TransactionOutcome.incomplete)
+    transaction.freeRoom = context.fullQueues.rooms.reserve(distinct.values())
+    if (transaction.freeRoom === undefined) return TransactionOutcome.noRoom
     context.wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.

@@ -17,6 +17,7 @@ import type { PublishSteps } from '../publish-steps.ts'
 import { MovableKind } from '../transfer/movable.ts'
 import type { StateTransfer } from '../transfer/state-transfer.ts'
 import type { BrokerServices } from '../../services/services.ts'
+import type { FullQueues } from '../../destinations/full-queues.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
 import { parsePublisher, userDeleted } from '../../services/stored/stored-publisher.ts'
 
@@ -33,7 +34,7 @@ export type TransactionalParts = Pick<
   | 'tenants'
   | 'wheel'
   | 'gate'
-> & { readonly senders: Senders }
+> & { readonly senders: Senders; readonly fullQueues: FullQueues }
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
@@ -109,8 +110,8 @@ export class PublishTransactional {
       deduplication: once.deduplication,
       authorize: (origin, publisher, message, then) =>
         steps.admission.authorizeStored(origin, publisher, message, then),
-      hasRoomFor: (half, producer) =>
-        !store.full && steps.refusal(this.#sentBy(half, producer), undefined) === undefined,
+      sentBy: (half, producer, note) => this.#sentBy(half, producer, note),
+      hasRoomFor: (message) => !store.full && steps.refusal(message, undefined) === undefined,
       publish: (half, producer, note) => this.#deliver(half, producer, note),
       sendCheck: (message) => void steps.admission.submit('tx-check', message),
       isMoving: (key) => transfer.isMoving(key),
@@ -254,20 +255,20 @@ export class PublishTransactional {
   }
 
   #deliver(half: Message, producer: Producer, note: string | undefined): Lsn {
-    const { senders } = this.#parts
-    const message = this.#sentBy(half, producer).keep()
-    const publisher = senders.areNoted ? parsePublisher(note) : undefined
-    if (publisher) senders.note(message, { clientId: publisher.client, username: publisher.username })
+    const message = this.#sentBy(half, producer, note).keep()
     this.#parts.observer.published?.(message, clientIdOf(producer.client))
     return this.#steps.route(message, undefined, 0)
   }
 
   /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
-  #sentBy(half: Message, { client, scope }: Producer): Message {
-    const { sessions, tenants } = this.#parts
+  #sentBy(half: Message, { client, scope }: Producer, note: string | undefined): Message {
+    const { sessions, tenants, senders } = this.#parts
     const tenant = tenantOf(client)
     const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant), owner: scope }
-    return withTopic(half, half.topic, half.expiresAtMs, publisher)
+    const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
+    const stored = senders.areNoted ? parsePublisher(note) : undefined
+    if (stored) senders.note(message, { clientId: stored.client, username: stored.username })
+    return message
   }
 }
 

@@ -39,6 +39,8 @@ export class Transaction extends StoredMessages implements Timed {
   tick = -1
   /** Its part of `limits.transactionBytesTotal`. */
   countedBytes = 0
+  /** Frees the room in buffers that it holds from its commit until it is published. */
+  freeRoom: (() => void) | undefined = undefined
   readonly #states: Table<TransactionState>
   readonly #timedOut: (transaction: Transaction) => void
 

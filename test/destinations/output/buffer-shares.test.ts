@@ -132,7 +132,7 @@ describe('a buffer that rejects', () => {
     const large = (count: number): string => 'x'.repeat(count * 1000 - 3)
 
     test.each([
-      [0, 51, refused],
+      [0, 53, refused],
       [0, 49, 0],
       [45, 54, refused],
       [30, 22, refused],
@@ -169,13 +169,14 @@ describe('a buffer that rejects', () => {
       [[60], 0],
       [[40], 40],
       [[30, 30, 30], 30],
-    ])('of transactions of %j kB, %i kB are committed', (sizes, committed) => {
+    ])('of simultaneous commits of %j kB, %i kB are committed', (sizes, committed) => {
       const { cluster, client, figures, table } = setUp()
       cluster.run(1000)
       const eve = client(node, 'eve')
       for (const [id, size] of sizes.entries())
         for (let n = 0; n < size; n++) acknowledged(cluster, eve, `$tx/${id}/t/a`, text(`${id} ${n}`))
-      for (const id of sizes.keys()) eve.publish(`$tx/${id}/$commit`, '', 1)
+      const others = sizes.map((_, id) => cluster.client(node, `other-${id}`, { username: 'eve' }))
+      for (const [id, other] of others.entries()) other.publish(`$tx/${id}/$commit`, '', 1)
       cluster.run(1000)
       expect(figures().lagMessages).toBe(committed)
       if (sizes.length === 1) return
