@@ -25,6 +25,9 @@ test('a ban from a node of an earlier release is recorded, but not one for a rec
 test('only the answer to a ban of an address names the wills that have none', async () => {
   const { node } = await startBroker()
   const { bans } = adminMethods(() => node.api)
-  expect((await bans.add({ user: 'ann' })).note).toMatch(/retained messages remain$/)
-  expect((await bans.add({ address: '192.0.2.1' })).note).toMatch(/wills .* have no address$/)
+  expect(await bans.add({ user: 'ann' })).toHaveProperty('note', expect.stringMatching(/retained messages remain$/))
+  expect(await bans.add({ address: '192.0.2.1' })).toHaveProperty(
+    'note',
+    expect.stringMatching(/wills .* have no address$/),
+  )
 })
