@@ -1,15 +1,7 @@
 import type { Stamp } from '../mqtt/stamp.ts'
 import { attempt } from '../platform/attempt.ts'
-import {
-  type CollectionEntry,
-  type EndNote,
-  type Incarnation,
-  joinEntries,
-  type MergeRules,
-  noEntry,
-  withoutValue,
-  withValue,
-} from './collection-entry.ts'
+import type { CollectionEntry, EndNote, Incarnation, MergeRules } from './collection-entry.ts'
+import { joinEntries, noEntry, withoutValue, withValue } from './collection-entry.ts'
 
 // An entry as one text: a stamp of milliseconds (10 digits of base 36) and a counter (4 digits), then
 //
