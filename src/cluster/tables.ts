@@ -9,6 +9,7 @@ import type { NodeId } from './transport/peers.ts'
 export type ReceivedNote =
   | { readonly kind: 'ranges'; readonly floors: readonly LastReceived[]; readonly ranges: readonly SerialRange[] }
   | { readonly kind: 'serials'; readonly node: NodeId; readonly serials: readonly number[] }
+  | { readonly kind: 'runs'; readonly node: NodeId; readonly text: string }
   | { readonly kind: 'direct-since'; readonly node: NodeId; readonly serial: number }
   | { readonly kind: 'records-direct' }
   | { readonly kind: 'subscriptions-merged' }

@@ -11,6 +11,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, RecoveredSession } from '../store/port.ts'
+import type { Client } from './client.ts'
 
 export interface RemoteAckListener {
   /** All nodes have confirmed. */
@@ -93,6 +94,8 @@ export interface BrokerSide {
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
   readonly backlog: DestinationBacklog
+  /** `resume` starts those of these subscriptions of a connected client that read a queue or stream. */
+  readonly consuming: { resume(client: Client, filters: Iterable<string>): void }
   /** Users are verified, so a session belongs to its user. */
   readonly requiresLogIn: boolean
   /** The durability of messages that come through no listener. */

@@ -24,6 +24,9 @@ const maxQos1Updates = 1000
 /** Retained messages that one call of `pump` looks at before other clients are served. */
 const stepsPerTurn = 1000
 
+/** Bytes after which one call of `queueNext` ends. */
+const queuedBytesPerTurn = 1024 * 1024
+
 /** Most markers that wait for one client. */
 const maxMarkers = 1000
 
@@ -41,10 +44,12 @@ interface RetainedFeed {
   position: FeedPosition
   /** Its position is stored, and it continues after a restart or on another node. */
   readonly isDurable: boolean
-  readonly isResumed: boolean
+  isResumed: boolean
+  /** Its messages go to the queue, without a client. */
+  isQueued?: true
   readonly delivery: Delivery<LocalSubscriber>
   /** Yields undefined when the search should continue in another turn. */
-  readonly messages: Iterator<Message | undefined, void>
+  messages: Iterator<Message | undefined, void>
 }
 
 /**
@@ -203,12 +208,47 @@ export class RetainedFeeds {
       const next = feed.messages.next()
       if (next.done === true) this.#close([this.#feeds.shift()!])
       else if (next.value === undefined) return this.#continueLater()
-      else if (feed.isResumed && this.#mayHaveSent(feed, next.value)) continue
-      // No Local compares client ids, not connections [MQTT-3.8.3-3].
-      else if (feed.delivery.own === undefined && isPublishedBy(session.clientId, next.value)) continue
-      // It may have expired since the search began [MQTT-3.3.2-5].
-      else if (next.value.expiresAtMs > nowMs) this.#deliver(next.value, feed.delivery)
+      else if (this.#isDue(feed, next.value, nowMs)) this.#deliver(next.value, feed.delivery)
     }
+  }
+
+  /**
+   * Adds the next few messages of the durable feeds to the queue of the offline session, for a node that takes only the queue.
+   * @returns false if none were left
+   */
+  queueNext(retained: RetainedSource): boolean {
+    const nowMs = this.#context.now()
+    const { store, ledger } = this.#context
+    if (this.#durableFeeds === 0) return false
+    this.#feeds = this.#feeds.filter(({ isDurable }) => isDurable)
+    const feed = this.#feeds[0]!
+    if (!feed.isQueued) {
+      // The open search would skip topics that another node has written during a partition, although the session never got them.
+      const { filter, after } = feed.position
+      feed.messages = retained.matching(parseFilter(filter).filter, nowMs, searchStride, after)
+      feed.isResumed = feed.isQueued = true
+    }
+    for (let steps = 0, bytes = 0; steps < stepsPerTurn && bytes < queuedBytesPerTurn; steps++) {
+      const { done, value: message } = feed.messages.next()
+      if (done === true) this.#close([this.#feeds.shift()!])
+      if (message === undefined) break
+      if (!this.#isDue(feed, message, nowMs)) continue
+      bytes += message.bytes
+      message.persistent = store.hasDisk && !store.full
+      ledger.topics.of(message.topic).copies++
+      this.#current = message
+      if (this.#session.deliverUnfiltered(message, feed.delivery, true, false)) store.endMessage(message)
+      this.#current = undefined
+    }
+    return true
+  }
+
+  #isDue(feed: RetainedFeed, message: Message, nowMs: number): boolean {
+    if (feed.isResumed && this.#mayHaveSent(feed, message)) return false
+    // No Local compares client ids, not connections [MQTT-3.8.3-3].
+    if (feed.delivery.own === undefined && isPublishedBy(this.#session.clientId, message)) return false
+    // It may have expired since the search began [MQTT-3.3.2-5].
+    return message.expiresAtMs > nowMs
   }
 
   /** Messages with QoS 0 leave no record, and must not arrive twice. */

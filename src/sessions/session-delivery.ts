@@ -90,8 +90,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return this.deliverUnfiltered(message, delivery, retain)
   }
 
-  /** `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already. */
-  deliverUnfiltered(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+  /**
+   * `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already.
+   * @param isLimited false: the message already belongs to the client, so it is queued above the limits
+   */
+  deliverUnfiltered(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean, isLimited = true): boolean {
     if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
     const { ledger } = this.context
     ledger.copies++
@@ -100,7 +103,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // A hook may have delayed the message [MQTT-3.3.2-5].
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
-    if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain)
+    if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain, isLimited)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#holdPublisher(message)) return this.#drop('congested', message)
@@ -116,14 +119,19 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   /** `deliver` for QoS 1 and 2. A separate method keeps `deliver` small enough for V8 to inline it. */
-  #deliverToOutbox(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+  #deliverToOutbox(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    retain: boolean,
+    isLimited: boolean,
+  ): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
     const connection = this.#connected()
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
     let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
-    if (seq === PushResult.waits) seq = this.#enqueue(outbox, message, qos, delivery, retain)
+    if (seq === PushResult.waits) seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited)
     if (seq === PushResult.kept) this.retainedFeeds?.queued(message, qos)
     if (seq <= PushResult.kept) return false
     const { store } = this.context
@@ -134,9 +142,19 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return true
   }
 
-  #enqueue(outbox: Outbox, message: Message, qos: 1 | 2, delivery: Delivery<LocalSubscriber>, retain: boolean): number {
+  #enqueue(
+    outbox: Outbox,
+    message: Message,
+    qos: 1 | 2,
+    delivery: Delivery<LocalSubscriber>,
+    retain: boolean,
+    isLimited: boolean,
+  ): number {
     const full =
-      outbox.isFullFor(qos, message.persistent) && !this.#holdPublisher(message) && !this.#exceeds(outbox, message)
+      isLimited &&
+      outbox.isFullFor(qos, message.persistent) &&
+      !this.#holdPublisher(message) &&
+      !this.#exceeds(outbox, message)
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)

@@ -161,6 +161,11 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).resume(progress, retained)
   }
 
+  /** See `RetainedFeeds.queueNext`. */
+  queueRetained(retained: RetainedSource): boolean {
+    return this.retainedFeeds?.queueNext(retained) ?? false
+  }
+
   get retainedProgress(): FeedProgress | undefined {
     return this.retainedFeeds?.progress
   }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { convertClusterState } from '../../src/cluster/format-4.ts'
+import { encodeRuns } from '../../src/cluster/handover/serial-set.ts'
 import { ReceivedMessages } from '../../src/cluster/handover/received-messages.ts'
 import { NoteTable } from '../../src/cluster/handover/session-notes.ts'
 import { clusterTables, rowKey } from '../../src/cluster/tables.ts'
@@ -78,9 +79,9 @@ test('converts the notes of sessions that still exist', () => {
     ['b', 0, 17],
     ['c', 3, 9],
   ])
-  expect(filter.received.singles()).toEqual([
-    ['b', [20, 22, 27]],
-    ['c\0$share/g/a b', [8]],
+  expect(filter.received.runs()).toEqual([
+    ['b', encodeRuns([20, 20, 22, 22, 27, 27])],
+    ['c\0$share/g/a b', encodeRuns([8, 8])],
   ])
   expect(notes.takeRecovered(2)).toBeDefined()
   expect([...exports]).toEqual([

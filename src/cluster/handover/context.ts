@@ -76,6 +76,13 @@ export const refusedNoRoom: SessionDecision = {
   why: 'the disk of this node has no room for the queue of the session; connect to another node',
 }
 
+export function refusedUnmerged(node: NodeId): SessionDecision {
+  return {
+    refused: Reason.quotaExceeded,
+    why: `the session is merged into one on node ${node}, whose disk has no room for the rest of the queue; connect to that node`,
+  }
+}
+
 export const refusedTimeout: SessionDecision = {
   refused: Reason.serverUnavailable,
   why: 'the session could not be moved to this node in time',

@@ -118,16 +118,25 @@ export class DuplicateFilter {
   accept(session: Session, { qos, serial, origin = this.#parts.self }: Message, group?: string): boolean {
     const received = this.#sessions.get(session)?.received
     if (received === undefined || qos === 0 || serial === 0) return true
+    received.makeRoomFor(session.pending)
     if (group !== undefined) return received.add(`${origin}\0${group}`, serial, qos === 2)
     // `HandoverContext.isDirect` drops relayed copies of these.
     if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(origin) ?? Infinity)) return true
     return received.add(origin, serial, qos === 2)
   }
 
+  /**
+   * `accept` for a message without a serial, such as a retained one, by its place in the queue of another session. That queue is
+   * offered again after an interruption.
+   */
+  acceptEntry(session: Session, node: NodeId, epoch: number, seq: number): boolean {
+    return this.#sessions.get(session)?.received.add(`${node}\0\0${epoch}`, seq + 1, true) ?? true
+  }
+
   /** Everything that is recorded for the session, for the node that it moves to. */
   summaryOf(session: Session): ReceivedSummary {
     const received = this.#sessions.get(session)?.received
-    return received ? { ranges: received.ranges(), singles: received.singles() } : nothingReceived
+    return received ? { ranges: received.ranges(), runs: received.runs() } : nothingReceived
   }
 
   /** See `ReceivedMessages.floors`. */

@@ -5,7 +5,8 @@ import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
 import { ExportStatus } from './states.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
-import type { HandoverContext } from './context.ts'
+import { type HandoverContext, mergeVersion } from './context.ts'
+import { longQueueBytes } from './disk-room.ts'
 
 /** Limits of what was sent and not yet reported as received. */
 const windowEntries = 2048
@@ -19,6 +20,8 @@ export interface ExportProgress {
   readonly confirmed: boolean
   /** Nodes that the receiver could not reach, and so may not know them. */
   readonly uninformed: readonly NodeId[]
+  /** In a merge: the receiver has room for so many more bytes. */
+  readonly roomBytes: number
 }
 
 /**
@@ -47,6 +50,12 @@ export class ExportedSession {
   #receivedEntries = 0
   #receivedBytes = 0
   #isFetching = false
+  #isScheduled = false
+  /** No entry is sent after so many bytes. Infinity: the queue does not wait for room. */
+  #allowedBytes = Infinity
+  #isPaused = false
+  /** The receiver does not continue the retained messages of the session, so they are sent as part of the queue. */
+  readonly #queuesRetained: boolean
   readonly #entries: EntryWriter
   readonly #context: HandoverContext
   /** `complete` was sent: the receiver may own the session from now on. */
@@ -66,6 +75,18 @@ export class ExportedSession {
     this.#entries = new EntryWriter(context.parts.peers.self)
     this.#next = session.outbox?.head ?? 0
     this.progressMs = context.now
+    this.#queuesRetained = isOffer || context.parts.peers.version(to) < mergeVersion
+  }
+
+  /** A long queue is sent only as far as the receiver reports room for it. */
+  awaitRoom(): void {
+    const { outbox, retainedProgress } = this.session
+    if ((outbox?.bytes ?? 0) >= longQueueBytes || retainedProgress !== undefined) this.#allowedBytes = 0
+  }
+
+  /** The receiver has no room for the rest of the queue. */
+  get isPaused(): boolean {
+    return this.#isPaused
   }
 
   /** `complete` was sent. This stays true after the export has ended. */
@@ -73,7 +94,9 @@ export class ExportedSession {
     return this.completedTo >= 0
   }
 
-  progress(entries: number, bytes: number): void {
+  progress({ entries, bytes, roomBytes }: ExportProgress): void {
+    if (this.#allowedBytes !== Infinity) this.#allowedBytes = bytes + roomBytes
+    this.#isPaused = this.#allowedBytes === bytes
     this.#receivedEntries = entries
     this.#setReceivedBytes(bytes)
     this.progressMs = this.#context.now
@@ -110,10 +133,25 @@ export class ExportedSession {
       else if (!this.#send(this.#next)) return
       else this.#next++
     }
+    if (this.#queuesRetained && this.#queueRetained()) return
     if (this.state.is('fenced')) this.#complete()
   }
 
+  /** Adds some retained messages to the queue, and continues in the next turn. False if none were left. */
+  #queueRetained(): boolean {
+    if (this.#isScheduled) return true
+    const { broker, clock } = this.#context.parts
+    if (!this.session.queueRetained(broker().retained)) return false
+    this.#isScheduled = true
+    clock.endOfTurn(() => {
+      this.#isScheduled = false
+      this.pump()
+    })
+    return true
+  }
+
   get #isWindowFull(): boolean {
+    if (this.#sentBytes >= this.#allowedBytes) return true
     const entries = this.#sentEntries - this.#receivedEntries
     return entries >= windowEntries || this.#sentBytes - this.#receivedBytes >= windowBytes
   }

@@ -230,9 +230,10 @@ export class SessionExporter {
     exported.pump()
   }
 
-  onProgress(exported: ExportedSession, { entries, bytes, confirmed, uninformed }: ExportProgress): void {
-    this.progressMs = this.#context.now
-    exported.progress(entries, bytes)
+  onProgress(exported: ExportedSession, progress: ExportProgress): void {
+    const { confirmed, uninformed } = progress
+    exported.progress(progress)
+    if (!exported.isPaused) this.progressMs = this.#context.now
     this.#context.exportWindow.resume()
     if (confirmed && exported.state.is('sending')) this.fence(exported, uninformed)
   }

@@ -17,6 +17,7 @@ import {
   refusedOtherUser,
   refusedTakenOver,
   refusedUnknownOwner,
+  refusedUnmerged,
   type WaitingClient,
 } from './context.ts'
 import type { ExportProgress } from './exported-session.ts'
@@ -60,7 +61,8 @@ import { FrameType } from '../transport/wire.ts'
 //
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
 // lower claim sends `offer` and `offeredState` instead of `snapshot`, and continues as in sending. The other node adds the subscriptions
-// and each `entry` to its own session, and answers `complete` with `committed`. Late messages are relayed with `offer` alone.
+// and each `entry` to its own session, and answers `complete` with `committed`. Its `progress` says for how much its disk has room.
+// Late messages are relayed with `offer` alone.
 
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
@@ -72,6 +74,7 @@ function readProgress(reader: RecordReader): ExportProgress {
     bytes: reader.varint(),
     confirmed: reader.u8() === 1,
     uninformed: reader.left > 0 ? reader.list(() => reader.text()) : [],
+    roomBytes: reader.left > 0 ? reader.varint() : Infinity,
   }
 }
 
@@ -232,6 +235,7 @@ export class Handover implements ClusterModule {
     const session = this.#context.sessions.get(request.clientId)
     const exported = session && this.#exporter.bySession(session)
     if (exported) {
+      if (exported.isPaused) return decide(refusedUnmerged(exported.to))
       if (exported.isComplete || exported.isOffer) return this.#retryLater(waiting)
       this.#exporter.preempt(exported)
     }

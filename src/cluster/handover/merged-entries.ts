@@ -9,7 +9,7 @@ export type MergedEntry = Pick<TransferredEntry, 'message' | 'entry' | 'options'
 
 /**
  * Adds an entry of another queue to the session, unless it has received the message.
- * @param packetId the id of the entry in another session of the client; 0: it has none
+ * @param packetId the id of the entry in another session of the client; 0: it is a late message, to which the limits of the queue apply
  */
 export function mergeEntry(session: Session, merged: MergedEntry, packetId: number, context: HandoverContext): void {
   const { message, entry, options } = merged
@@ -21,7 +21,7 @@ export function mergeEntry(session: Session, merged: MergedEntry, packetId: numb
     const holdsId = packetId !== 0 && (entry & Entry.qos2) !== 0 && state !== Entry.waiting
     if (isNew) context.counts.mergedMessages++
     if (holdsId && continueFlight(session, isNew ? merged : undefined, packetId, context)) return
-    if (isNew) append(session, merged, context)
+    if (isNew) append(session, merged, packetId === 0, context)
   })
 }
 
@@ -35,14 +35,20 @@ export function copyOf(from: Session, seq: number, { parts, sessions }: Handover
   return copy && { entry, message: copy.message.keep(sessions.slab), options: noOptions }
 }
 
-function append(session: Session, { message, entry, options }: MergedEntry, { parts }: HandoverContext): void {
+function append(
+  session: Session,
+  { message, entry, options }: MergedEntry,
+  isLimited: boolean,
+  { parts }: HandoverContext,
+): void {
   const qos = entry & Entry.qos2 ? 2 : 1
   message.persistent = parts.store.hasDisk
   const delivery = new MergedDelivery(session).add(
     packGrant({ qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }),
   )
   delivery.subscriptionIds = options.subscriptionIds as number[] | undefined
-  if (session.deliverUnfiltered(message, delivery, (entry & Entry.retain) !== 0)) parts.store.endMessage(message)
+  if (session.deliverUnfiltered(message, delivery, (entry & Entry.retain) !== 0, isLimited))
+    parts.store.endMessage(message)
 }
 
 /**
@@ -83,5 +89,5 @@ function continueFlight(
 function protect(session: Session, seq: number, context: HandoverContext): void {
   if ((session.outbox!.entryOf(seq) & (Entry.stateBits | Entry.qos2)) !== (Entry.waiting | Entry.qos2)) return
   const copy = copyOf(session, seq, context)
-  if (copy) append(session, copy, context)
+  if (copy) append(session, copy, false, context)
 }

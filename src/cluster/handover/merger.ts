@@ -5,7 +5,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
-import { readEntry } from './entry-frame.ts'
+import { readEntry, type TransferredEntry } from './entry-frame.ts'
 import { hasEnded, isLater, mayBeResumed } from './epochs.ts'
 import {
   confirmTimeoutMs,
@@ -17,12 +17,16 @@ import {
 } from './context.ts'
 import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { mayStillGet } from '../forwarding/subscriptions.ts'
+import { longQueueBytes, mergeRoomBytes } from './disk-room.ts'
 import { copyOf, mergeEntry } from './merged-entries.ts'
 import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
+
+/** More than the window of an export. */
+const maxRoomBytes = 2 ** 30
 
 /** The queue of an older session on another node, which is merged into the client's session here. */
 interface OfferedSession {
@@ -37,6 +41,11 @@ interface OfferedSession {
   readonly progress: TransferProgress
   /** Set when the live nodes know the merged subscriptions: the other nodes. */
   uninformed?: readonly NodeId[]
+  /** What the last `progress` has reported as received. */
+  reported: Pick<TransferProgress, 'entries' | 'bytes'>
+  /** The last `progress` has reported that there is no room. */
+  isPaused: boolean
+  wasPaused: boolean
 }
 
 interface MergerEffects {
@@ -150,6 +159,7 @@ export class SessionMerger {
       writeOfferedState(writer, session, this.#context),
     )
     this.#context.sessions.pauseTimers(session)
+    if (!this.#isEarlierRelease(node)) exported.awaitRoom()
     this.#exporter.add(exported)
     // It ignores the state, and so does not confirm it.
     if (this.#isEarlierRelease(node) && exported.state.is('sending')) this.#exporter.fence(exported, [])
@@ -175,7 +185,17 @@ export class SessionMerger {
     if (isRelayed) this.#context.filterRelayed(session, epoch)
     else this.#context.duplicates.beginForMerge(session)
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
-    const offer: OfferedSession = { from, id, session, isRelayed, epoch, progress }
+    const offer: OfferedSession = {
+      from,
+      id,
+      session,
+      isRelayed,
+      epoch,
+      progress,
+      reported: { entries: 0, bytes: 0 },
+      isPaused: false,
+      wasPaused: false,
+    }
     this.#offers.set(transferKey(from, id), offer)
   }
 
@@ -221,9 +241,17 @@ export class SessionMerger {
     const { session, isRelayed, epoch } = offer
     const entry = readEntry(reader, peers.self, topics, this.#context.now)
     if (!this.#isOpen(offer)) return this.#refuse(offer)
-    if (!isRelayed) mergeEntry(session, entry, packetIdOf(entry.seq), this.#context)
+    if (!isRelayed) this.#mergeOffered(offer, entry)
     else if (this.#isMissing(session, entry.message, epoch)) mergeEntry(session, entry, 0, this.#context)
     offer.progress.received(entry.message)
+  }
+
+  #mergeOffered({ session, from }: OfferedSession, entry: TransferredEntry): void {
+    const { duplicates, parts } = this.#context
+    const merge = () => mergeEntry(session, entry, packetIdOf(entry.seq), this.#context)
+    if (entry.message.serial !== 0) return merge()
+    const epoch = this.#context.claimsOf(session.clientId).find(({ node }) => node === from)?.epoch ?? 0
+    parts.store.atomically(() => duplicates.acceptEntry(session, from, epoch, entry.seq) && merge())
   }
 
   /** Copies entry `seq` of the queue of another session on this node. @param isFor only messages that it accepts */
@@ -238,13 +266,33 @@ export class SessionMerger {
     return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)
   }
 
-  #sendProgress({ from, id, progress, uninformed }: OfferedSession): void {
+  /** Late messages do not wait: the limits of the queue apply to them. */
+  #roomBytes({ session, isRelayed }: OfferedSession): number {
+    const bytes = isRelayed ? Infinity : mergeRoomBytes(session, this.#context) / Math.max(1, this.#offers.size)
+    return Math.ceil(Math.min(bytes, maxRoomBytes))
+  }
+
+  #sendProgress(offer: OfferedSession): void {
+    const { from, id, session, progress, uninformed } = offer
+    const { entries, bytes } = progress
+    const roomBytes = this.#roomBytes(offer)
+    offer.isPaused = roomBytes === 0
+    if (offer.isPaused && !offer.wasPaused && bytes >= longQueueBytes) {
+      offer.wasPaused = true
+      this.#context.parts.log.warn(
+        { clientId: session.clientId, node: from },
+        'the merge of a session waits for disk space; the rest of its queue stays on the other node',
+      )
+    }
+    // An earlier release ignores the room, and stops when its window is full.
+    if (!offer.isPaused || !this.#isEarlierRelease(from) || bytes < longQueueBytes) offer.reported = { entries, bytes }
     this.#context.send(from, FrameType.progress, id, (writer) => {
-      writer.varint(progress.entries)
-      writer.varint(progress.bytes)
+      writer.varint(offer.reported.entries)
+      writer.varint(offer.reported.bytes)
       writer.u8(uninformed ? 1 : 0)
       writer.varint(uninformed?.length ?? 0)
       for (const node of uninformed ?? []) writer.text(node)
+      writer.varint(roomBytes)
     })
   }
 
@@ -275,8 +323,13 @@ export class SessionMerger {
   }
 
   tick(): void {
-    for (const offer of [...this.#offers.values()])
-      if (offer.progress.changedMs < this.#context.now - progressTimeoutMs) this.#refuse(offer)
+    for (const offer of [...this.#offers.values()]) {
+      if (offer.isPaused && this.#isOpen(offer)) {
+        // The reports keep the offer open on both nodes.
+        offer.progress.changedMs = this.#context.now
+        offer.progress.report()
+      } else if (offer.progress.changedMs < this.#context.now - progressTimeoutMs) this.#refuse(offer)
+    }
     for (const session of [...this.#superseded.keys()]) this.#retry(session)
     this.#endFilters()
   }

@@ -44,10 +44,10 @@ export function readOfferedState(reader: RecordReader): OfferedState {
  */
 export function mergeOfferedState(session: Session, state: OfferedState, context: HandoverContext): Lsn {
   const { sessions, heldIds, now, parts } = context
-  return parts.store.atomically(() => {
-    const added = state.subscriptions.filter(([filter, grant]) =>
-      addSubscription(session, filter, grant, state, context),
-    )
+  const added: string[] = []
+  const lsn = parts.store.atomically(() => {
+    for (const [filter, grant] of state.subscriptions)
+      if (addSubscription(session, filter, grant, state, context)) added.push(filter)
     if (added.length > 0) context.duplicates.subscriptionsMerged(session, parts.forwarding.serial)
     heldIds.merge(session, state.heldIds)
     if (!session.online && now + state.endLeftMs > session.endDueMs) {
@@ -59,6 +59,9 @@ export function mergeOfferedState(session: Session, state: OfferedState, context
     session.epoch = movedEpoch(session.epoch)
     return sessions.record(session)
   })
+  // A client that waits for CONNACK starts all its subscriptions afterwards.
+  if (session.connection?.state === 'connected') parts.broker().consuming.resume(session.connection, added)
+  return lsn
 }
 
 /** False if a subscription of the session covers this one. */

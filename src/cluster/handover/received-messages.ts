@@ -1,14 +1,19 @@
 import type { ReceivedNote } from '../tables.ts'
+import { decodeRuns, type SerialPage, SerialSet } from './serial-set.ts'
 import type { SessionNotes } from './session-notes.ts'
-import type { ReceivedSummary, LastReceived, ReceivedSerials, SerialRange } from './snapshot-frame.ts'
+import type { ReceivedSummary, LastReceived, ReceivedRuns, SerialRange } from './snapshot-frame.ts'
 import type { NodeId } from '../transport/peers.ts'
 
-export const nothingReceived: ReceivedSummary = { ranges: [], singles: [] }
+export const nothingReceived: ReceivedSummary = { ranges: [], runs: [] }
 
-/** Serials that are remembered for one session at most; then the oldest are forgotten. */
-const maxSerials = 65_536
-/** Serials of one node in one note. Few long notes need less memory than many short ones. */
-const serialsPerNote = 128
+/**
+ * Runs of serials that are remembered for one session besides those of its queue, in about 20 MB; then the oldest are forgotten.
+ * Only a client that goes on reading during a long partition reaches it.
+ */
+const defaultSpareRuns = 4_000_000
+/** The changed pages are stored when there are so many of them, or so many notes of single serials. */
+const maxChangedPages = 16
+const maxSingleNotes = 128
 
 /** The messages that one session has received, by node and serial. Also stored as notes, which survive a crash. */
 export class ReceivedMessages {
@@ -17,18 +22,27 @@ export class ReceivedMessages {
   /** Another session of the client may be merged with this one and have received the same messages, so direct ones count too. */
   recordsDirect = false
   readonly #ranges: SerialRange[]
-  readonly #singles = new Map<NodeId, Set<number>>()
-  #size = 0
+  readonly #sets = new Map<NodeId, SerialSet>()
+  readonly #spareRuns: number
+  #maxRuns: number
+  #runs = 0
   #notes: SessionNotes<ReceivedNote> | undefined = undefined
-  /** Serials that have a note of their own, by its index. */
-  readonly #unpacked = new Map<NodeId, Map<number, number>>()
-  /** The indexes of the notes with several serials, the oldest first. */
-  readonly #packs: number[] = []
+  /** The index of the note of each stored page. */
+  readonly #pageNotes = new Map<SerialPage, number>()
+  /** Pages that differ from their notes, with their node. */
+  readonly #changedPages = new Map<SerialPage, NodeId>()
+  /** The indexes of notes that are deleted when the changed pages are stored. */
+  #replacedNotes: number[] = []
 
-  constructor(floors: Iterable<LastReceived>, { ranges, singles }: ReceivedSummary = nothingReceived) {
+  constructor(
+    floors: Iterable<LastReceived>,
+    { ranges, runs }: ReceivedSummary = nothingReceived,
+    spareRuns = defaultSpareRuns,
+  ) {
     this.floors = new Map(floors)
     this.#ranges = joinRanges(ranges)
-    for (const [node, serials] of singles) for (const serial of serials) this.add(node, serial, false)
+    this.#maxRuns = this.#spareRuns = spareRuns
+    for (const [node, text] of runs) this.#addRuns(node, text)
   }
 
   /** Restores what `keep` has stored, and the serials after which messages come directly. */
@@ -44,13 +58,14 @@ export class ReceivedMessages {
         received.#clearRanges()
         directSince.clear()
       } else if (note.kind === 'direct-since') directSince.set(note.node, note.serial)
-      else if (note.kind === 'serials') received.#restoreSerials(index, note.node, note.serials)
+      else if (note.kind === 'serials' || note.kind === 'runs') received.#restore(index, note)
       else {
         for (const [node, serial] of note.floors) received.floors.set(node, serial)
         received.#ranges.push(...note.ranges)
       }
     }
     received.#notes = notes
+    received.#storePagesIfDue()
     return { received, directSince }
   }
 
@@ -58,11 +73,8 @@ export class ReceivedMessages {
   keep(notes: SessionNotes<ReceivedNote>): void {
     this.#notes = notes
     notes.add({ kind: 'ranges', floors: [...this.floors], ranges: [...this.#ranges] })
-    for (const [node, all] of this.#singles) {
-      const serials = [...all]
-      for (let at = 0; at < serials.length; at += serialsPerNote)
-        this.#pack(notes, node, serials.slice(at, at + serialsPerNote))
-    }
+    for (const [node, { pages }] of this.#sets) for (const page of pages) this.#changedPages.set(page, node)
+    this.#storePages(notes)
   }
 
   /** Deletes the notes. */
@@ -70,8 +82,14 @@ export class ReceivedMessages {
     this.#notes?.end()
   }
 
-  singles(): ReceivedSerials[] {
-    return Array.from(this.#singles, ([node, serials]) => [node, [...serials]])
+  /** The lowest serials of each node first. */
+  runs(): ReceivedRuns[] {
+    return [...this.#sets].flatMap(([node, set]) => set.pages.map((page): ReceivedRuns => [node, set.textOf(page)]))
+  }
+
+  /** No message of a queue of this length is forgotten. */
+  makeRoomFor(queued: number): void {
+    this.#maxRuns = Math.max(this.#maxRuns, this.#spareRuns + queued)
   }
 
   /** The floors are ranges that begin at 0. */
@@ -87,12 +105,12 @@ export class ReceivedMessages {
 
   /** Adds a single message. False if it is known. @param isStored it is also written as a note */
   add(origin: NodeId, serial: number, isStored: boolean): boolean {
-    let serials = this.#singles.get(origin)
-    if (serials === undefined) this.#singles.set(origin, (serials = new Set()))
-    if (serials.has(serial)) return false
-    serials.add(serial)
-    if (++this.#size > maxSerials) this.#forgetOldest()
-    if (isStored && this.#notes) this.#write(this.#notes, origin, serial)
+    // Before the serial is added: without `isStored` it must not be on disk before its message.
+    this.#storePagesIfDue()
+    if (!this.#addRun(origin, serial, serial)) return false
+    if (this.#runs > this.#maxRuns) this.#forgetOldest()
+    if (isStored && this.#notes)
+      this.#replacedNotes.push(this.#notes.add({ kind: 'serials', node: origin, serials: [serial] }))
     return true
   }
 
@@ -117,38 +135,56 @@ export class ReceivedMessages {
     this.#notes?.add({ kind: 'direct-since', node, serial })
   }
 
-  /** Forgets the oldest serial of the node with the most serials. */
+  #addRun(node: NodeId, first: number, last: number): boolean {
+    let set = this.#sets.get(node)
+    if (set === undefined) this.#sets.set(node, (set = new SerialSet((page) => this.#changedPages.set(page, node))))
+    const before = set.runs
+    const isNew = set.add(first, last)
+    this.#runs += set.runs - before
+    return isNew
+  }
+
+  #addRuns(node: NodeId, text: string): void {
+    const bounds = decodeRuns(text)
+    for (let at = 0; at < bounds.length; at += 2) this.#addRun(node, bounds[at]!, bounds[at + 1]!)
+  }
+
+  #restore(index: number, note: Extract<ReceivedNote, { kind: 'serials' | 'runs' }>): void {
+    if (note.kind === 'runs') this.#addRuns(note.node, note.text)
+    else for (const serial of note.serials) this.#addRun(note.node, serial, serial)
+    this.#replacedNotes.push(index)
+  }
+
+  /** Forgets the oldest page of the node with the most runs. */
   #forgetOldest(): void {
-    const [largest] = [...this.#singles.values()].sort((a, b) => b.size - a.size)
-    const [oldest] = largest!
-    largest!.delete(oldest!)
-    this.#size--
+    const [largest] = [...this.#sets.values()].sort((a, b) => b.runs - a.runs)
+    const page = largest!.shift()
+    if (page === undefined) return
+    this.#runs -= page.runs
+    this.#changedPages.delete(page)
+    this.#replaceNoteOf(page)
   }
 
-  #write(notes: SessionNotes<ReceivedNote>, node: NodeId, serial: number): void {
-    const unpacked = this.#unpackedOf(node)
-    unpacked.set(notes.add({ kind: 'serials', node, serials: [serial] }), serial)
-    if (unpacked.size < serialsPerNote) return
-    this.#pack(notes, node, [...unpacked.values()])
-    for (const index of unpacked.keys()) notes.delete(index)
-    unpacked.clear()
+  #replaceNoteOf(page: SerialPage): void {
+    const index = this.#pageNotes.get(page)
+    if (index !== undefined) this.#replacedNotes.push(index)
+    this.#pageNotes.delete(page)
   }
 
-  #pack(notes: SessionNotes<ReceivedNote>, node: NodeId, serials: readonly number[]): void {
-    this.#packs.push(notes.add({ kind: 'serials', node, serials }))
-    if (this.#packs.length * serialsPerNote > maxSerials) notes.delete(this.#packs.shift()!)
+  #storePagesIfDue(): void {
+    const isDue = this.#changedPages.size >= maxChangedPages || this.#replacedNotes.length >= maxSingleNotes
+    if (isDue && this.#notes) this.#storePages(this.#notes)
   }
 
-  #restoreSerials(index: number, node: NodeId, serials: readonly number[]): void {
-    for (const serial of serials) this.add(node, serial, false)
-    if (serials.length > 1) this.#packs.push(index)
-    else for (const serial of serials) this.#unpackedOf(node).set(index, serial)
-  }
-
-  #unpackedOf(node: NodeId): Map<number, number> {
-    let unpacked = this.#unpacked.get(node)
-    if (unpacked === undefined) this.#unpacked.set(node, (unpacked = new Map<number, number>()))
-    return unpacked
+  /** The new notes come first, so a crash leaves each serial in at least one. */
+  #storePages(notes: SessionNotes<ReceivedNote>): void {
+    for (const [page, node] of this.#changedPages) {
+      this.#replaceNoteOf(page)
+      this.#pageNotes.set(page, notes.add({ kind: 'runs', node, text: this.#sets.get(node)!.textOf(page) }))
+    }
+    this.#changedPages.clear()
+    for (const index of this.#replacedNotes) notes.delete(index)
+    this.#replacedNotes = []
   }
 }
 

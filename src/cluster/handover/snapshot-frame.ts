@@ -5,13 +5,15 @@ import type { Session } from '../../sessions/session.ts'
 import type { FeedProgress } from '../../sessions/stored-feeds.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { longQueueBytes } from './disk-room.ts'
+import { decodeRuns, encodeRuns } from './serial-set.ts'
 import type { NodeId } from '../transport/peers.ts'
 
 /** The serial of the last message of a node that was received. Each node numbers the messages that are published there. */
 export type LastReceived = readonly [node: NodeId, serial: number]
 
-/** Serials of single messages of a node. */
-export type ReceivedSerials = readonly [node: NodeId, serials: readonly number[]]
+/** Serials of single messages of a node, see `encodeRuns`. */
+export type ReceivedRuns = readonly [node: NodeId, text: string]
 
 /** All messages of a node with `after` < serial <= `upTo`. */
 export type SerialRange = readonly [node: NodeId, after: number, upTo: number]
@@ -20,7 +22,7 @@ export type SerialRange = readonly [node: NodeId, after: number, upTo: number]
 export interface ReceivedSummary {
   readonly ranges: readonly SerialRange[]
   /** Messages outside the ranges. */
-  readonly singles: readonly ReceivedSerials[]
+  readonly runs: readonly ReceivedRuns[]
 }
 
 /**
@@ -65,8 +67,8 @@ export interface SessionSnapshot extends ReceivedSummary {
   readonly directSince: readonly LastReceived[]
 }
 
-/** Shorter queues also move to a disk that is nearly full, so that their clients can empty them. */
-const longQueueBytes = 1024 * 1024
+/** The most single serials that a node of wire version 2 remembers for a session. */
+const maxSerials = 65_536
 const noFeeds: FeedProgress = { positions: [], updated: [] }
 
 /** Due times are sent as the time left, since the clocks of two nodes differ. */
@@ -94,17 +96,19 @@ export function writeSessionSnapshot(
   // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
   writeLastReceived(writer, [...receivedUpTo])
   writeLastReceived(writer, [...directSince])
-  writeSerials(writer, received.singles)
+  writeSerials(writer, wireVersion >= 3 ? [] : received.runs)
   writeRanges(writer, received.ranges)
   // Version 2 would take the empty text for the name of a listener.
-  const account = wireVersion >= 3 ? session.account : undefined
-  const queueBytes = wireVersion >= 3 && outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : undefined
-  const feeds =
-    wireVersion >= 3 ? (session.retainedProgress ?? (queueBytes === undefined ? undefined : noFeeds)) : undefined
-  if ((session.authName ?? account ?? feeds) !== undefined) writer.text(session.authName ?? '')
-  if ((account ?? feeds) !== undefined) writer.text(account ?? '')
-  if (feeds !== undefined) writeFeeds(writer, feeds)
-  if (queueBytes !== undefined) writer.varint(queueBytes)
+  if (wireVersion < 3) return session.authName === undefined ? undefined : writer.text(session.authName)
+  writer.text(session.authName ?? '')
+  writer.text(session.account ?? '')
+  writeFeeds(writer, session.retainedProgress ?? noFeeds)
+  writer.varint(outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0)
+  writer.varint(received.runs.length)
+  for (const [node, text] of received.runs) {
+    writer.text(node)
+    writer.text(text)
+  }
 }
 
 function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
@@ -157,25 +161,34 @@ function readLastReceived(reader: RecordReader): LastReceived[] {
   return reader.list(() => [reader.text(), reader.varint()] as const)
 }
 
-/** Serials are sorted and written as differences. */
-function writeSerials(writer: RecordWriter, all: readonly ReceivedSerials[]): void {
-  writer.varint(all.length)
+/** The form of wire version 2: the highest serials of each node, sorted and written as differences. */
+function writeSerials(writer: RecordWriter, runs: readonly ReceivedRuns[]): void {
+  const all = new Map(runs.map(([node]): [NodeId, number[]] => [node, []]))
+  for (const [node, text] of runs.toReversed()) {
+    const serials = all.get(node)!
+    const bounds = serials.length < maxSerials ? decodeRuns(text) : []
+    for (let at = bounds.length - 2; at >= 0; at -= 2)
+      for (let serial = bounds[at + 1]!; serial >= bounds[at]! && serials.length < maxSerials; serial--)
+        serials.push(serial)
+  }
+  writer.varint(all.size)
   for (const [node, serials] of all) {
     writer.text(node)
     writer.varint(serials.length)
     let before = 0
-    for (const serial of [...serials].sort((a, b) => a - b)) {
+    for (const serial of serials.reverse()) {
       writer.varint(serial - before)
       before = serial
     }
   }
 }
 
-function readSerials(reader: RecordReader): ReceivedSerials[] {
+function readSerials(reader: RecordReader): ReceivedRuns[] {
   return reader.list(() => {
     const node = reader.text()
     let before = 0
-    return [node, reader.list(() => (before += reader.varint()))] as const
+    const serials = reader.list(() => (before += reader.varint()))
+    return [node, encodeRuns(serials.flatMap((serial) => [serial, serial]))] as const
   })
 }
 
@@ -194,7 +207,7 @@ function readRanges(reader: RecordReader): SerialRange[] {
 
 /** @throws CorruptRecordError */
 export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
-  return {
+  const snapshot: SessionSnapshot = {
     epoch: reader.varint(),
     expirySeconds: reader.f64(),
     username: reader.u8() === 1 ? reader.text() : undefined,
@@ -207,7 +220,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     will: reader.u8() === 1 ? readWill(reader) : undefined,
     receivedUpTo: readLastReceived(reader),
     directSince: readLastReceived(reader),
-    singles: readSerials(reader),
+    runs: readSerials(reader),
     // Earlier releases do not send ranges.
     ranges: reader.left > 0 ? readRanges(reader) : [],
     authName: (reader.left > 0 && reader.text()) || undefined,
@@ -215,4 +228,6 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     feeds: reader.left > 0 ? readFeeds(reader) : undefined,
     queueBytes: reader.left > 0 ? reader.varint() : 0,
   }
+  const runs = reader.left > 0 ? reader.list(() => [reader.text(), reader.text()] as const) : []
+  return { ...snapshot, runs: [...snapshot.runs, ...runs] }
 }

@@ -93,12 +93,17 @@ export class ConsumerRegistry {
     feeds?.delete(filter)
   }
 
-  /** A client continues its session. A stream that has no offset for it is newer than its subscription. */
-  resume(client: Client): void {
+  /**
+   * A client continues its session, or has got subscriptions in a merge. A stream that has no offset for it is newer than its
+   * subscription.
+   */
+  resume(client: Client, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
     const session = client.session!
-    for (const filter of session.subscriptions.keys())
-      if (filter.startsWith('$') && destinationOf(filter) && mayConsume(session, filter))
-        this.subscribe(client, filter, { start: 'earliest' }, () => {})()
+    for (const filter of filters) {
+      if (!filter.startsWith('$') || !destinationOf(filter) || !mayConsume(session, filter)) continue
+      const isRunning = this.feedsOf(client)?.feeds.has(filter) === true
+      this.subscribe(client, filter, isRunning ? {} : { start: 'earliest' }, () => {})()
+    }
   }
 
   closed(client: Client, error: Error | undefined): void {

@@ -1,9 +1,21 @@
 import { expect, test } from 'vitest'
 import { NoteTable, SessionNotes } from '../../../src/cluster/handover/session-notes.ts'
 import { ReceivedMessages } from '../../../src/cluster/handover/received-messages.ts'
+import { decodeRuns, encodeRuns } from '../../../src/cluster/handover/serial-set.ts'
 import { clusterTables } from '../../../src/cluster/tables.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { SimulationRandom } from '../../sim/random.ts'
+
+function serialsOf(received: ReceivedMessages): Map<string, number[]> {
+  const all = new Map<string, number[]>()
+  for (const [node, text] of received.runs()) {
+    if (!all.has(node)) all.set(node, [])
+    const bounds = decodeRuns(text)
+    for (let at = 0; at < bounds.length; at += 2)
+      for (let serial = bounds[at]!; serial <= bounds[at + 1]!; serial++) all.get(node)!.push(serial)
+  }
+  return all
+}
 
 /** The notes of session 1. A restart keeps only the rows, in another order. */
 function noteStore() {
@@ -32,12 +44,12 @@ test('the received messages are the same as in a model, after any number of cras
         ['node b', 10, 20],
         ['node b', 60, 85],
       ],
-      singles: [['a', [120, 110, 115]]],
+      runs: [['a', encodeRuns([110, 110, 115, 115, 120, 120])]],
     })
     for (const serial of [120, 110, 115]) model.get('a')!.add(serial)
     received.keep(notes)
     let addedCount = 3
-    for (let step = 0; step < 1000; step++) {
+    for (let step = 0; step < 2500; step++) {
       const node = random.pick(nodes)
       const serial = 100 + random.below(2000)
       const isNew = !model.get(node)!.has(serial)
@@ -49,7 +61,7 @@ test('the received messages are the same as in a model, after any number of cras
     received = ReceivedMessages.recover(restart()).received
     const seen = (all: Iterable<readonly [string, Iterable<number>]>) =>
       [...all].map(([node, serials]) => [node, [...serials].sort((a, b) => a - b)]).sort()
-    expect(seen(received.singles())).toEqual(seen(model))
+    expect(seen(serialsOf(received))).toEqual(seen(model))
     const had = [
       received.inRanges('a', 50),
       received.inRanges('a', 51),
@@ -80,24 +92,49 @@ test('directSince and recordsDirect survive a crash', () => {
   expect(rows.size).toBe(0)
 })
 
-test('above the limit the oldest serials are forgotten, in memory and in the notes', () => {
-  const { notes, restart } = noteStore()
-  const received = new ReceivedMessages([])
+test('a queue of any length is remembered, and only the oldest serials beyond it are forgotten', () => {
+  const { notes, restart, rows } = noteStore()
+  const received = new ReceivedMessages([], undefined, 500)
   received.keep(notes)
-  for (let serial = 1; serial <= 70_000; serial++) received.add('a', serial, true)
-  expect(received.singles()[0]![1].length).toBe(65_536)
+  received.makeRoomFor(2000)
+  const add = (from: number, to: number) => {
+    for (let at = from; at < to; at++) received.add('a', 2 ** 50 + 2 * at, true)
+  }
+  add(0, 2500)
+  expect(serialsOf(received).get('a')!.length).toBe(2500)
+  add(2500, 5000)
+  expect(serialsOf(received).get('a')!.length).toBeLessThanOrEqual(2500)
+  expect(rows.size).toBeLessThan(200)
   const after = ReceivedMessages.recover(restart()).received
-  expect(after.singles()[0]![1].length).toBeLessThanOrEqual(65_536)
-  expect([after.add('a', 1, true), after.add('a', 70_000, true)]).toEqual([true, false])
+  expect([0, 2600, 4999].map((at) => after.add('a', 2 ** 50 + 2 * at, true))).toEqual([true, false, false])
 })
 
-test('recovered notes with one serial each are packed with the next one', () => {
+test('100,000 scattered serials are all recognised, in a few bytes each', { tags: 'slow' }, () => {
+  const received = new ReceivedMessages([])
+  const serials = Array.from({ length: 100_000 }, (_, at) => 2 ** 50 + 7 * at)
+  for (const serial of serials) received.add('a', serial, false)
+  expect(JSON.stringify(received.runs()).length).toBeLessThan(3 * serials.length)
+  expect(serials.filter((serial) => received.add('a', serial, false))).toEqual([])
+  expect(serials.every((serial) => received.add('a', serial + 3, false))).toBe(true)
+})
+
+test('consecutive serials take no more room than one', () => {
+  const received = new ReceivedMessages([], undefined, 1)
+  for (let serial = 1; serial <= 70_000; serial++) received.add('a', serial, false)
+  expect(received.runs()).toEqual([['a', encodeRuns([1, 70_000])]])
+})
+
+test.each(['', ',', '+', '1+', '?', 'z'.repeat(20)])('the text %j has no runs', (text) => {
+  expect(decodeRuns(text)).toEqual([])
+})
+
+test('recovered notes with one serial each are packed', () => {
   const { notes, restart, rows } = noteStore()
   for (let serial = 1; serial <= 300; serial++) notes.add({ kind: 'serials', node: 'a', serials: [serial] })
   const { received } = ReceivedMessages.recover(restart())
   expect(received.add('a', 301, true)).toBe(true)
   const after = ReceivedMessages.recover(restart()).received
-  expect([after.singles()[0]![1].length, rows.size]).toEqual([301, 1])
+  expect([serialsOf(after).get('a')!.length, rows.size]).toEqual([301, 2])
 })
 
 test('notes of a session that was not restored are deleted, and new notes of a session outlast its ended ones', () => {
