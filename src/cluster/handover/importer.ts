@@ -301,7 +301,14 @@ export class SessionImporter {
     const wasRelayedHere = this.#effects.adopted(session, received)
     // Relayed messages may be older than the floors, so then these do not apply.
     const floors = wasRelayedHere || isRelayed ? undefined : imported.floorsOf(unfenced)
-    if (floors === undefined || floors.size > 0 || this.#uninformedNodes(pending).length > 0)
+    // A merge that the move has interrupted begins again with the first message.
+    const awaitsMerge = this.#context.claimsOf(pending.clientId).some(({ node }) => node !== pending.from)
+    if (
+      floors === undefined ||
+      floors.size > 0 ||
+      (awaitsMerge && received.runs.length > 0) ||
+      this.#uninformedNodes(pending).length > 0
+    )
       duplicates.begin(session, floors, received)
   }
 

@@ -109,6 +109,27 @@ test('messages that the client has read are not repeated by a merge after a rest
   expect([cluster.machine('a').broker.sessions.get('s'), collect(cluster, 'b')]).toEqual([undefined, []])
 })
 
+test('messages that the client has read are not repeated if its session moves before the merge', () => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
+  const texts = numbers(60).map((text) => text.padEnd(50_000))
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  cluster.publish(cluster.client('a', 'p'), 't', texts, 2)
+  cluster.partition(['a'], ['b', 'c'])
+  cluster.run(10_000)
+  cluster.client('b', 's', persistent).disconnect()
+  cluster.machine('b').disk.capacity = 3_000_000
+  heal(cluster)
+  const first = cluster.dial('b', 's', persistent)
+  first.onPacket = (packet) => packet.cmd === 'pubrel' && (first.acks = false)
+  cluster.run(500)
+  first.drop()
+  // Unacknowledged messages come again, as the test client holds no packet ids.
+  const second = cluster.client('c', 's', persistent)
+  cluster.run(15_000)
+  const later = second.received.filter(({ dup, text }) => !(dup && first.texts.includes(text)))
+  expect([...first.texts, ...later.map(({ text }) => text)].map((text) => text.trim())).toEqual(numbers(60))
+})
+
 test('a merge keeps both queues, although together they exceed the limit', () => {
   const cluster = replaced(numbers(5), false, { limits: { queueMessages: 5 } })
   const client = cluster.persistentSubscriber('b', 's', 'only/b')
