@@ -264,12 +264,21 @@ export class PublishTransactional {
   #sentBy(half: Message, { client, scope }: Producer, note: string | undefined): Message {
     const { sessions, tenants, senders } = this.#parts
     const tenant = tenantOf(client)
-    const publisher = sessions.get(client) ?? { clientId: client, tenant: tenant && tenants.get(tenant), owner: scope }
+    const publisher = sessions.get(client) ?? {
+      clientId: client,
+      tenant: tenant && tenants.get(tenant),
+      owner: ownerOfScope(scope),
+    }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
     const stored = senders.areNoted ? parsePublisher(note) : undefined
     if (stored) senders.note(message, { clientId: stored.client, username: stored.username })
     return message
   }
+}
+
+/** Without the generation of the user's name. */
+function ownerOfScope(scope: string): string {
+  return JSON.stringify((JSON.parse(scope) as unknown[]).slice(0, 2))
 }
 
 /** The number in the payload of a commit. 0: it is empty. Undefined: it is something else. */
