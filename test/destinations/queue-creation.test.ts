@@ -27,7 +27,7 @@ function publishThroughHeal(cluster: DestinationCluster): string[] {
   }
   cluster.run(8000)
   return publishers
-    .flatMap(({ client, texts }) => client.acked.filter(({ reason }) => reason === 0).map(({ id }) => texts.get(id)!))
+    .flatMap(({ client, texts }) => client.acked.filter(({ reason }) => reason < 0x80).map(({ id }) => texts.get(id)!))
     .sort()
 }
 
