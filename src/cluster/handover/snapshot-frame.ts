@@ -92,7 +92,7 @@ export function writeSessionSnapshot(
   writer.f64(session.endDueMs - nowMs)
   writer.f64(session.willDueMs - nowMs)
   writer.u8(will ? 1 : 0)
-  if (will) writeWill(writer, will)
+  if (will) writeWill(writer, will, wireVersion >= 3)
   // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
   writeLastReceived(writer, [...receivedUpTo])
   writeLastReceived(writer, [...directSince])

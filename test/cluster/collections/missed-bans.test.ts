@@ -132,3 +132,15 @@ test.each(['door', '$delayed/100/door'])('a ban of an address withdraws a will t
   ban({ address: '192.0.2.1' }, 'is removed')
   expect(published()).toEqual(['bob'])
 })
+
+test('wills and delayed messages keep their address when a drain moves them', () => {
+  const { cluster, leave, ban, on, watcher } = siteOf()
+  for (const id of ['eve', 'bob']) leave('b', id).drop()
+  cluster.run(100)
+  on('b', () => void cluster.node('b').drain(100, () => {}))
+  cluster.until(() => cluster.machine('a').broker.sessions.get('eve') !== undefined)
+  cluster.run(10_000)
+  ban({ address: '192.0.2.1' }, 'is removed')
+  cluster.run(410_000)
+  expect(watcher.texts.toSorted()).toEqual(['bob delayed', 'bob delayed will'])
+})
