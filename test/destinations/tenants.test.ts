@@ -130,7 +130,13 @@ describe('a queue that the operator defines for a tenant', () => {
   test('is administered with the topics of the tenant', async () => {
     const cluster = start('a')
     const admin = new DestinationAdmin('queue', cluster.machine('a').broker, 'a')
-    const done = <T>(promise: Promise<T>) => (cluster.run(3000), promise)
+    // A new queue waits for the vote, and then for the disk.
+    const done = async <T>(promise: Promise<T>) => {
+      cluster.run(3000)
+      await new Promise(setImmediate)
+      cluster.run(3000)
+      return promise
+    }
     const { name, settings } = await done(admin.declare('q@north', { ...queueDefaults, filter: 't/#' }))
     expect([name, settings['filter']]).toEqual(['q@north', 't/#'])
     await done(admin.add('q@north', { topic: 't/added', payload: 'm', encoding: 'utf8', qos: 1 }))
