@@ -1,7 +1,8 @@
+import { closest } from '../services/spelling.ts'
 import { attempt } from '../platform/attempt.ts'
 import { defaultLimits, type Limits } from '../services/limits.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
-import { closest, didYouMean } from './suggest.ts'
+import { didYouMean } from './suggest.ts'
 
 /** Prefix of option names in messages of `createBroker`. */
 export const optionPrefix = 'option '

@@ -1,0 +1,172 @@
+import type { Host } from '../host.ts'
+import { FieldCounts, type ObservedRecord, withSuggestion } from './fields.ts'
+import type { FailureReason } from './sink.ts'
+
+// A message passes three stages. Each has the share of its recent messages that did not pass:
+//
+//   `when` ─▶ conversion ─▶ destination
+//   skipped   dead letter   dead letter
+//
+// They are counted separately, because a batch is converted long before its answer comes.
+
+/** `unmet`: `when` is false or has no value. `failed`: it has an error. `empty`: there is nothing to send. */
+export type RecordOutcome = 'taken' | 'unmet' | 'failed' | 'empty' | 'rejected'
+
+export interface Degradation extends FailureReason {
+  readonly summary: string
+  /** The messages are dead letters, not skipped. */
+  readonly hasLetters: boolean
+}
+
+/** A share is that among about so many of the last messages. When they are rare, it is among fewer. */
+const recent = { most: 100, least: 5, halfLifeMs: 60_000 }
+/** One or two bad messages say nothing about an output. */
+const leastFaults = 2.5
+/** The gap keeps the state steady while every second message is bad. */
+const degradedShare = { from: 0.55, until: 0.52 }
+const logIntervalMs = 60_000
+
+class Stage {
+  passed = 0
+  faults = 0
+  /** Of the last fault. */
+  reason: FailureReason = { why: '' }
+  #atMs = 0
+
+  get share(): number {
+    return this.faults / (this.passed + this.faults || 1)
+  }
+
+  add(passed: number, faults: number, nowMs: number): void {
+    const total = this.passed + this.faults
+    const aged = nowMs - this.#atMs < 1000 ? total : total * 2 ** ((this.#atMs - nowMs) / recent.halfLifeMs)
+    const kept = Math.max(recent.least, Math.min(recent.most, aged))
+    const scale = total > kept ? kept / total : 1
+    this.passed = this.passed * scale + passed
+    this.faults = this.faults * scale + faults
+    this.#atMs = nowMs
+  }
+}
+
+/** What has become of the last messages of an output, and which fields they have lacked. */
+export class RecentOutcomes {
+  fields!: FieldCounts
+  #skipped!: Stage
+  #unconverted!: Stage
+  #rejected!: Stage
+  /** The absent field for which messages are skipped. */
+  #absent: string | undefined = undefined
+  #isDegraded = false
+  /** Messages before it are counted. They are read again after a failure. */
+  #nextOffset = 0
+  #isNew = false
+  #nowMs = 0
+  #loggedMs = -Infinity
+  readonly #host: Pick<Host, 'clock' | 'log'>
+
+  constructor(host: Pick<Host, 'clock' | 'log'>) {
+    this.#host = host
+    this.reset()
+  }
+
+  /** Why most messages do not arrive. Undefined: most do. */
+  get degradation(): Degradation | undefined {
+    if (!this.#isDegraded) return undefined
+    const [skipped, unconverted, rejected] = [this.#skipped, this.#unconverted, this.#rejected]
+    const isSkipping = skipped.share >= this.#share() / 2
+    const isUnconverted = unconverted.share >= (1 - unconverted.share) * rejected.share
+    const [{ reason }, text] = isSkipping
+      ? [skipped, 'most messages are skipped']
+      : isUnconverted
+        ? [unconverted, 'most messages cannot be converted, and become dead letters']
+        : [rejected, 'the destination rejects most messages, which become dead letters']
+    const absent = isSkipping && this.#absent !== undefined ? this.fields.get(this.#absent) : undefined
+    return {
+      why: `${text}: ${absent ? `when reads a field that no message has: ${withSuggestion(absent)}` : reason.why}`,
+      summary: reason.summary === undefined ? text : `${text}: ${reason.summary}`,
+      hasLetters: !isSkipping,
+    }
+  }
+
+  /** Forgets all messages, because the settings or the position have changed. */
+  reset(): void {
+    const { log } = this.#host
+    this.fields = new FieldCounts(({ path: field, suggestion }) =>
+      log.warn({ field, suggestion }, 'the output reads a field that no message has'),
+    )
+    this.#skipped = new Stage()
+    this.#unconverted = new Stage()
+    this.#rejected = new Stage()
+    this.#absent = undefined
+    this.#isDegraded = false
+    this.#nextOffset = 0
+  }
+
+  /** Call it before any expression reads the message. */
+  examine(record: ObservedRecord): void {
+    this.#isNew = record.offset >= this.#nextOffset
+    if (!this.#isNew) return
+    this.#nextOffset = record.offset + 1
+    this.#nowMs = this.#host.clock.now()
+    this.fields.observe(record, this.#nowMs)
+  }
+
+  /** For the message that was examined last. @param why may quote its payload */
+  judged(record: ObservedRecord, outcome: RecordOutcome, why?: string): void {
+    if (!this.#isNew) return
+    this.#isNew = false
+    record.fields = undefined
+    // Messages have the field after all, so `when` has left out the others on purpose.
+    if (this.#absent !== undefined && this.fields.get(this.#absent)?.isAbsent !== true) {
+      this.#absent = undefined
+      this.#skipped = new Stage()
+    }
+    const absent = this.fields.neededAbsent
+    if (outcome === 'failed') this.#skip('when fails for them', why, undefined)
+    else if (outcome === 'unmet') {
+      if (absent !== undefined) this.#skip(`when reads a field that no message has: ${absent}`, undefined, absent)
+      // `when` works, so earlier errors count less. Messages that it leaves out do not hide those of later stages.
+      else this.#skipped.add(1, 0, this.#nowMs)
+    } else if (outcome === 'empty') {
+      // The deletion of a retained message has nothing to send.
+      if (record.message.payloadLength > 0) this.#skip('they give nothing to send', why, undefined)
+    } else {
+      const isRejected = outcome === 'rejected'
+      this.#skipped.add(1, 0, this.#nowMs)
+      this.#unconverted.add(Number(!isRejected), Number(isRejected), this.#nowMs)
+      if (isRejected) this.#unconverted.reason = { why: why ?? '', summary: absent && `no message has ${absent}` }
+    }
+    this.#update()
+  }
+
+  /** The destination has confirmed messages, or has rejected some for good. */
+  answered(accepted: number, rejections: readonly FailureReason[]): void {
+    if (accepted + rejections.length === 0) return
+    this.#nowMs = this.#host.clock.now()
+    this.#rejected.add(accepted, rejections.length, this.#nowMs)
+    this.#rejected.reason = rejections.at(-1) ?? this.#rejected.reason
+    this.#update()
+  }
+
+  #skip(summary: string, detail: string | undefined, absent: string | undefined): void {
+    this.#skipped.add(0, 1, this.#nowMs)
+    this.#skipped.reason = { why: detail === undefined ? summary : `${summary}: ${detail}`, summary }
+    this.#absent = absent
+  }
+
+  /** Of the recent messages that have not arrived. */
+  #share(): number {
+    return 1 - (1 - this.#skipped.share) * (1 - this.#unconverted.share) * (1 - this.#rejected.share)
+  }
+
+  #update(): void {
+    const wasDegraded = this.#isDegraded
+    const faults = this.#skipped.faults + this.#unconverted.faults + this.#rejected.faults
+    this.#isDegraded = wasDegraded
+      ? this.#share() > degradedShare.until
+      : faults >= leastFaults && this.#share() > degradedShare.from
+    if (wasDegraded || !this.#isDegraded || this.#nowMs - this.#loggedMs < logIntervalMs) return
+    this.#loggedMs = this.#nowMs
+    this.#host.log.warn({ reason: this.degradation!.why }, 'the output is degraded: most messages do not arrive')
+  }
+}
