@@ -3,6 +3,7 @@ import { wholeNumber } from '../api/fields.ts'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import type { Config } from './config.ts'
+import { findTimeZone, timeZoneRule } from '../platform/time-zone.ts'
 import { condition } from './expression.ts'
 import { bridgeOf } from './bridges.ts'
 import type { ParsedFile } from './file.ts'
@@ -32,6 +33,13 @@ const commonShape = {
     .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
   to: z.string(toRule).describe(`The destination: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
   when: condition.optional().describe('Expression that a message must meet to be sent.'),
+  timezone: z
+    .string(`must be ${timeZoneRule}`)
+    .refine((name) => findTimeZone(name) !== undefined, `must be ${timeZoneRule}`)
+    .optional()
+    .describe(
+      'Zone of the times in payloads that have none, like `Europe/Berlin` or `"+02:00"`. Default: UTC; for a text in a column of PostgreSQL, the zone of the database.',
+    ),
   batch: wholeNumber(1, 100_000)
     .optional()
     .describe('Most messages that are sent together. The default depends on `to`.'),

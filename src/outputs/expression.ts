@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import type { TimeZone } from '../platform/time-zone.ts'
 import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
 import { checkedTime } from './cel/functions.ts'
@@ -19,20 +20,23 @@ export interface Expression {
   /** It reads `client` or `user`. */
   readonly usesPublisher: boolean
   readonly usesText: boolean
+  /** The key `timezone` of its output: the zone of times that have none. */
+  readonly timezone: TimeZone | undefined
   /** Expressions share the parsed payload of a record. Undefined: it reads a field that is not there. @throws RecordError */
   evaluate(record: OutputRecord): Value | undefined
 }
 
 /** Loads the CEL library on first use. @throws ExpressionError */
-export function compileExpression(source: string): Expression {
+export function compileExpression(source: string, timezone?: TimeZone): Expression {
   const tree = parse(source)
   const budget = new CostBudget()
-  const compiler = new CelCompiler(budget)
+  const compiler = new CelCompiler(budget, timezone)
   const run = compiler.compile(tree)
   // A variable is as large as the message. Any other result may contain the message many times.
   const isVariable = tree.op === 'id' && compiler.used.size === 1
   return {
     source,
+    timezone,
     type: checkTypes(source),
     usesPublisher: compiler.used.has('client') || compiler.used.has('user'),
     usesText: compiler.used.has('text'),

@@ -82,11 +82,11 @@ test('users file', () => {
 
 test('times with a space', () => {
   for (const text of [
+    '2030-01-31 14:00',
     '2030-01-31 14:00Z',
     '2030-01-31 14:00:00 UTC',
     '2030-01-31 15:00:00 +0100',
     '2030-01-31 15:00+01',
   ])
     expect(parseStart(text), text).toEqual({ atMs: Date.UTC(2030, 0, 31, 14) })
-  expect(parseStart('2030-01-31 14:00')).toBeUndefined()
 })

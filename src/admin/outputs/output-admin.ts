@@ -2,6 +2,7 @@ import type { OutputExplanation, OutputMessage, OutputPreview, OutputSummary, Ou
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
+import { resolvedStart } from '../../destinations/stream/start.ts'
 import { senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { RequestMessageReader } from '../messages.ts'
@@ -43,9 +44,10 @@ export class OutputAdmin {
     return summaryOf(output.stats(), this.#node)
   }
 
-  rewind(name: string, to: StreamStart): Promise<OutputSummary> {
+  rewind(name: string, given: StreamStart): Promise<OutputSummary> {
     return this.change(name, (output) => {
       const { end } = output
+      const to = resolvedStart(given, end)
       if (typeof to === 'object' && 'offset' in to && to.offset > end)
         throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
       output.rewind(to)

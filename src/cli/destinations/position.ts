@@ -1,26 +1,20 @@
 import { InvalidArgumentError } from 'commander'
 import { parseDuration } from '../../api/units.ts'
 import { parseStart } from '../../destinations/stream/start.ts'
+import type { TimeZone } from '../../platform/time-zone.ts'
 
 export const positionRule =
-  'earliest, latest, an offset, an age like 10m, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+  'earliest, latest, an offset, an age like 10m, a Unix time, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+
+const localZone: TimeZone = { offsetMs: (unixMs) => Math.round(-60_000 * new Date(unixMs).getTimezoneOffset()) }
 
 /** Converts a position in a stream to the form that the admin API takes. */
 export function parsePosition(text: string, now: Date = new Date()): string {
-  const time = timeOf(text.trim(), now)
-  const position = time === undefined ? text : Number.isNaN(time.getTime()) ? '' : time.toISOString()
-  if (parseStart(position) === undefined) throw new InvalidArgumentError(`It is ${positionRule}.`)
-  return position
-}
-
-function timeOf(text: string, now: Date): Date | undefined {
-  const ageSeconds = parseDuration(text)
-  if (ageSeconds >= 0) return new Date(now.getTime() - ageSeconds * 1000)
-  const [, day, time = '00:00'] = /^(\d{4}-\d\d-\d\d)(?:[T\s](\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?$/i.exec(text) ?? []
-  if (day === undefined) return timeOfDay(text, now)
-  const date = new Date(`${day}T${time}`)
-  // Date turns February 30 into a day of March.
-  return date.getDate() === Number(day.slice(-2)) ? date : new Date(NaN)
+  const ageSeconds = parseDuration(text.trim())
+  const time = ageSeconds >= 0 ? new Date(now.getTime() - ageSeconds * 1000) : timeOfDay(text.trim(), now)
+  const start = parseStart(time === undefined ? text : (time.toJSON() ?? ''), localZone)
+  if (start === undefined) throw new InvalidArgumentError(`It is ${positionRule}.`)
+  return typeof start === 'object' && 'atMs' in start ? new Date(start.atMs).toISOString() : text
 }
 
 /** A time that is still to come today means yesterday. */

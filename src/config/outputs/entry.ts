@@ -7,6 +7,7 @@ import { isTenantName, isTenantTopic, tenantNameRule } from '../../mqtt/tenant-n
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition, OutputDefinition } from '../../outputs/definition.ts'
 import { compileExpression } from '../../outputs/expression.ts'
+import { findTimeZone } from '../../platform/time-zone.ts'
 import type { ParsedFile } from '../file.ts'
 import { besideFile, type ReadFile, tryRead } from '../files.ts'
 import type { Problem } from '../problem.ts'
@@ -62,7 +63,7 @@ export class Entry implements EntryContext {
   readonly name: string
   readonly tenant: string | undefined
   readonly #path: readonly string[]
-  readonly #values: BufferValues & { readonly stream?: string | undefined }
+  readonly #values: BufferValues & { readonly stream?: string | undefined; readonly timezone?: string | undefined }
   readonly #sources: EntrySources
   readonly #texts: string[] = []
 
@@ -103,7 +104,8 @@ export class Entry implements EntryContext {
   }
 
   readonly expression: EntryContext['expression'] = (key, source) => {
-    const expression = compileExpression(source)
+    const { timezone } = this.#values
+    const expression = compileExpression(source, timezone === undefined ? undefined : findTimeZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)
       this.wrong(key, 'a stream does not store client and user: use filter in place of stream')
     return expression

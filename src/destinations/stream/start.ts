@@ -1,35 +1,41 @@
 import type { StartTime, StreamStart } from '../consumer.ts'
 import type { ArrivalTimes } from '../log/arrival-times.ts'
 import type { LogContext, MessageLog } from '../log/message-log.ts'
-import { isoTimeText } from '../../platform/typed-text.ts'
+import { isInYearRange, parseTime } from '../../platform/parse-time.ts'
+import { utc } from '../../platform/time-zone.ts'
 
-export const startRule =
-  'earliest, latest, an offset, a Unix time in milliseconds or microseconds, or a time like 2030-01-31T14:00:00Z'
+export const startRule = 'earliest, latest, an offset, a Unix time, or a time like 2030-01-31T14:00:00Z'
 
-/** Numbers from here on are times, which are after the year 2001. */
+/** Numbers from here on are times after the year 2001. */
 const firstMilliseconds = 1e12
-const firstMicroseconds = 1e15
-const isoTime = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/
+const firstSeconds = 1e9
 
-/** The value of the user property `stream-offset`. Undefined: it does not follow `startRule`. */
-export function parseStart(given: string): StreamStart | undefined {
+/**
+ * The value of the user property `stream-offset`.
+ * @param zone of a time that has none
+ * @returns undefined if it does not follow `startRule`
+ */
+export function parseStart(given: string, zone = utc): StreamStart | undefined {
   const text = given.trim().toLowerCase()
   if (text === 'earliest' || text === 'latest') return text
-  if (/^\d{1,16}$/.test(text)) {
-    const number = Number(text)
-    if (number < firstMilliseconds) return { offset: number }
-    return { atMs: number < firstMicroseconds ? number : Math.ceil(number / 1000) }
-  }
-  const time = isoTimeText(text)
-  const atMs = isoTime.test(time) ? Date.parse(time) : NaN
-  return Number.isNaN(atMs) ? undefined : { atMs }
+  if (/^\d+$/.test(text) && Number(text) < firstMilliseconds) return { offset: Number(text) }
+  // A small number with a sign or a fraction is more likely a mistake than a time in 1970.
+  const time = Number(text) < firstSeconds ? undefined : parseTime(text, zone)
+  return time && isInYearRange(time.ms) ? { atMs: time.ms + Math.sign(time.nanos) } : undefined
+}
+
+/** Unix seconds look like an offset. They are a time if the stream, which ends at `end`, has not reached that offset. */
+export function resolvedStart(start: StreamStart, end: number): StreamStart {
+  const isTime = typeof start === 'object' && 'offset' in start && start.offset > end && start.offset >= firstSeconds
+  return isTime ? { atMs: start.offset * 1000 } : start
 }
 
 /** The offset of a place in a stream. May wait for the disk. */
 export function offsetOf(
   { log, arrivals, context }: { log: MessageLog; arrivals: ArrivalTimes; context: LogContext },
-  start: StreamStart,
+  given: StreamStart,
 ): number {
+  const start = resolvedStart(given, log.end)
   if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
   return 'offset' in start ? log.seek(start.offset) : arrivals.offsetAt(timeOf(start, context.clock.wall()))
 }

@@ -1,7 +1,10 @@
 import type { ASTNode } from '@marcbachmann/cel-js'
+import type { TimeZone } from '../../platform/time-zone.ts'
 import { isList } from '../json.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
+import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
+import { fieldWatcher } from './field-watcher.ts'
 import { findFunction } from './functions.ts'
 import { ExpressionError, libraryFunction } from './library.ts'
 import {
@@ -30,6 +33,7 @@ const loops = new Set(['all', 'exists', 'exists_one', 'map', 'filter'])
 const typeNames = new Set(['bool', 'bytes', 'double', 'int', 'list', 'map', 'null_type', 'string', 'type'])
 /** An exception takes as long as this many steps. */
 const errorSteps = 200
+const timestampSteps = 20
 
 /** Turns a syntax tree into closures. */
 export class CelCompiler {
@@ -37,9 +41,13 @@ export class CelCompiler {
   readonly used = new Set<string>()
   readonly #budget: CostBudget
   readonly #scope: MacroVariable[] = []
+  readonly #timezone: TimeZone | undefined
   #nodes = 0
+  /** The expression has a default for the fields that are being compiled. */
+  #hasDefault = false
 
-  constructor(budget: CostBudget) {
+  constructor(budget: CostBudget, timezone: TimeZone | undefined) {
+    this.#timezone = timezone
     this.#budget = budget
   }
 
@@ -134,15 +142,24 @@ export class CelCompiler {
     const container = this.#access(from, isTest)
     const key = typeof field === 'string' ? () => field : this.compile(field)
     const isOptional = isTest || node.op.includes('?')
-    const path = node.input.slice(from.start, from.end)
+    const [parent, path] = [node.input.slice(from.start, from.end), node.input.slice(node.start, node.end)]
+    const isNeeded = !this.#hasDefault && !isTest && !isOptionalChain(node)
     return (record) => {
       const value = container(record)
       const name = key(record)
-      if (value === undefined || value === null || name === undefined) return undefined
+      if (value === undefined || name === undefined) return undefined
       if (typeof field !== 'string') this.#budget.read(name)
       const found = member(value, name)
-      if (found !== undefined || isOptional || isMap(value) || (isList(value) && isNumber(name))) return found
-      throw new RecordError(`${path} is of type ${typeName(value)}, not a JSON ${isNumber(name) ? 'array' : 'object'}`)
+      if (found !== undefined) {
+        if (isNeeded) fieldWatcher()?.found?.(path)
+        return found
+      }
+      if (value !== null && !isOptional && !isMap(value) && !(isList(value) && isNumber(name)))
+        throw new RecordError(
+          `${parent} is of type ${typeName(value)}, not a JSON ${isNumber(name) ? 'array' : 'object'}`,
+        )
+      if (isNeeded) fieldWatcher()?.missed({ path, parent, key: name, container: value })
+      return undefined
     }
   }
 
@@ -203,6 +220,14 @@ export class CelCompiler {
       const field = this.#access(last!, true)
       return (record) => field(record) !== undefined
     }
+    if (name === 'timestamp' && !isMethod && nodes.length === 1) {
+      const operand = this.compile(last!)
+      return (record) => {
+        const value = operand(record)
+        this.#budget.spend(timestampSteps)
+        return value === undefined ? undefined : new Date(instantOf(value, this.#timezone, record.atMs).ms)
+      }
+    }
     try {
       const run = findFunction(name, isMethod, nodes.length, last?.op === 'value' ? last.args : undefined, this.#budget)
       if (run) return this.#apply(nodes, (values) => run(...values))
@@ -217,7 +242,11 @@ export class CelCompiler {
     const [first, ...rest] = nodes
     if (name === 'value' && first === undefined) return this.compile(receiver)
     if ((name === 'orValue' || name === 'or') && nodes.length === 1) {
-      const [optional, otherwise] = [this.compile(receiver), this.compile(first!)]
+      const outer = this.#hasDefault
+      this.#hasDefault = true
+      const optional = this.compile(receiver)
+      this.#hasDefault = outer
+      const otherwise = this.compile(first!)
       return (record) => {
         const value = optional(record)
         return value === undefined ? otherwise(record) : value
@@ -270,6 +299,11 @@ export class CelCompiler {
       return name === 'exists_one' ? results.length === 1 : results
     }
   }
+}
+
+function isOptionalChain(node: ASTNode): boolean {
+  if (node.op === '.' || node.op === '[]') return isOptionalChain(node.args[0])
+  return node.op === '.?' || node.op === '[?]'
 }
 
 function asCondition(value: unknown): boolean | undefined {

@@ -1,35 +1,17 @@
 import type { RE2JS } from 're2js'
+import { isInYearRange } from '../../platform/parse-time.ts'
 import { asBuffer, isList, parseJson } from '../json.ts'
 import { RecordError } from '../sink.ts'
 import { charactersPerStep, type CostBudget } from './cost.ts'
 import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
-import { checkedInteger, isMap, isNumber, keysOf, typeName, wrongTypes } from './operators.ts'
-import { maxSeconds, unixMs } from '../unix-time.ts'
+import { checkedInteger, isMap, keysOf, typeName, wrongTypes } from './operators.ts'
 
-const minSeconds = -62_135_596_800
-const rfc3339 = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d(?:\.\d{1,9})?)(Z|[+-]\d\d:?\d\d)?$/i
 const maxPatternLength = 256
 
 /** @throws RecordError */
 export function checkedTime(time: Date): Date {
-  const seconds = Math.floor(time.getTime() / 1000)
-  if (seconds >= minSeconds && seconds <= maxSeconds) return time
+  if (isInYearRange(time.getTime())) return time
   throw new RecordError('a time must be in the years 1 to 9999')
-}
-
-/** A text without a zone is UTC. */
-function timestamp(value: unknown): Date {
-  if (value instanceof Date) return value
-  if (typeof value === 'string') {
-    const [, day = '', time, zone = 'Z'] = rfc3339.exec(value) ?? []
-    const ms = Date.parse(`${day}T${time}${zone}`)
-    // `Date.parse` accepts February 30.
-    if (Number.isNaN(ms) || !new Date(day).toISOString().startsWith(day))
-      throw new RecordError('timestamp() needs a number, or a text such as 2030-01-31T12:00:00Z')
-    return checkedTime(new Date(ms))
-  }
-  if (!isNumber(value)) throw wrongTypes('timestamp()', value)
-  return checkedTime(new Date(unixMs(value)))
 }
 
 /** @param constant the pattern, if the expression has it as a literal */
@@ -108,8 +90,6 @@ export function findFunction(
         isList(value) ? BigInt(value.length) : isMap(value) ? BigInt(keysOf(value, budget).length) : standard(value)
     case 'join':
       return (list, separator) => join(budget, list, separator)
-    case 'timestamp':
-      return timestamp
     case 'string':
       return (value) => {
         if (value instanceof Date) return checkedTime(value).toISOString()

@@ -1,7 +1,7 @@
 import { compileExpression, type Expression, type Value } from '../expression.ts'
 import { isList } from '../json.ts'
 import { NothingToSend, type OutputRecord, RecordError, type Sink } from '../sink.ts'
-import { unixMs } from '../unix-time.ts'
+import { instantOf } from '../time-value.ts'
 import { type HttpTarget, type Failure, HttpSink } from './http-sink.ts'
 import { fieldValueOf, isScalar, measurementOf, nameOf, type Scalar, textOf, timestampOf } from './line-protocol.ts'
 
@@ -66,7 +66,7 @@ function lineOf(record: OutputRecord, settings: PointSettings): string {
     separator = ','
   }
   if (separator === ' ') throw new RecordError('the message gives no field, and a point needs one')
-  return `${line} ${timestampOf(timeOf(settings.timestamp?.evaluate(record)) ?? record.atMs, record.offset)}\n`
+  return `${line} ${timestampOf(timeOf(record, settings.timestamp), record.offset)}\n`
 }
 
 function labelOf(value: Value | undefined, what: string): string {
@@ -115,12 +115,8 @@ function addField(fields: Map<string, Scalar>, name: string, value: Value | unde
     throw new RecordError(`the message gives more than ${maxFields} fields`)
 }
 
-/** Unix milliseconds. A text needs its zone, because that of the node must not matter. */
-function timeOf(value: Value | undefined): number | undefined {
-  if (value === undefined || value === null) return undefined
-  if (value instanceof Date) return value.getTime()
-  if (typeof value === 'string')
-    return /^\d{4}-\d\d-\d\d[T ].*(Z|[+-]\d\d:?\d\d)$/i.test(value) ? Date.parse(value) : NaN
-  if (typeof value !== 'number' && typeof value !== 'bigint') return NaN
-  return unixMs(value)
+/** Unix milliseconds. */
+function timeOf(record: OutputRecord, expression: Expression | undefined): number {
+  const value = expression?.evaluate(record) ?? null
+  return value === null ? record.atMs : instantOf(value, expression!.timezone, record.atMs).ms
 }

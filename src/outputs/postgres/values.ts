@@ -1,10 +1,11 @@
 // Values as the text that the input function of a column's type reads. PostgreSQL checks them.
 
 import { Buffer, isUtf8 } from 'node:buffer'
+import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
 import { asBuffer, isList, toJson } from '../json.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
-import { unixMs } from '../unix-time.ts'
+import { instantOf } from '../time-value.ts'
 
 type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
 
@@ -67,7 +68,13 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
       columns.map(({ name, expression, isPayload }, at) => {
         const type = types[at]!
         try {
-          return (isPayload && payloadCell(record, type)) || cellOf(expression.evaluate(record), type)
+          const cell = isPayload && payloadCell(record, type)
+          if (cell) return cell
+          const value = expression.evaluate(record)
+          return cellOf(
+            type.kind === 'time' ? timesOf(value, type.isArray, expression.timezone, record.atMs) : value,
+            type,
+          )
         } catch (error) {
           throw error instanceof RecordError ? new RecordError(`column ${name}: ${error.message}`) : error
         }
@@ -85,6 +92,25 @@ function payloadCell({ message }: OutputRecord, { kind, isArray }: ColumnType): 
   return kind === 'text' || /^-?\d[\d.]*$/.test(text) ? text : undefined
 }
 
+/** Without the digits that PostgreSQL reads as a date, such as `260131`, `2026031` and `2026.031`. */
+const unixText = /^(?!\d{6,8}$|\d{4}\.\d{3}$)-?\d+(\.\d+)?$/
+
+/**
+ * Replaces times by their texts. With a zone, these are local times with their offsets, so that `timestamp` and `date` get the local
+ * time. Without one, the database reads other texts than Unix times itself, in its own zone.
+ */
+function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | undefined, arrivalMs: number): Value {
+  if (value === undefined || value === null) return null
+  if (isArray && isList(value)) return value.map((item) => timesOf(item, isList(item), zone, arrivalMs))
+  if (typeof value === 'string' && (isArray || (zone === undefined && !unixText.test(value)))) return value
+  const { ms, nanos } = instantOf(value, zone, arrivalMs)
+  if (zone === undefined) return timeOf(ms)
+  const offsetMs = zone.offsetMs(ms)
+  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, offsetMs % 60_000 === 0 ? 16 : 19)
+  const fraction = nanos === 0 ? '' : String(nanos).padStart(6, '0')
+  return `${timeOf(ms + offsetMs).slice(0, -1)}${fraction}${offsetMs < 0 ? '-' : '+'}${offset}`
+}
+
 function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
   if (value === undefined || value === null) return null
   if (!isArray) return scalarOf(value, kind)
@@ -97,7 +123,6 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)
-  if (kind === 'time' && (typeof value === 'number' || typeof value === 'bigint')) return timeOf(unixMs(value))
   return String(value)
 }
 
@@ -115,7 +140,6 @@ const lastTime = { ms: NaN, text: '' }
 
 function timeOf(ms: number): string {
   if (ms === lastTime.ms) return lastTime.text
-  if (!(Math.abs(ms) <= 8.64e15)) throw new RecordError('the time is out of range')
   lastTime.ms = ms
   return (lastTime.text = new Date(ms).toISOString())
 }

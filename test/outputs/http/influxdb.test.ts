@@ -55,7 +55,7 @@ test.each<[string, object, string]>([
   ['[1]', { tags: { t: 'payload' } }, 'the tag "t" is a list or map'],
   ['#a', { measurement: 'payload' }, 'comment'],
   ['{}', { measurement: 'payload.none' }, 'the measurement is empty'],
-  ['2020-09-13T14:26:40', { timestamp: 'payload' }, 'the timestamp is no time'],
+  ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is no time'],
   ['9999999999999', { timestamp: 'payload' }, 'the timestamp is no time'],
 ])('dead letter %#', async (payload, settings, why) => {
   await expect(lineOf(settings, recordOf(payload))).rejects.toMatchObject({

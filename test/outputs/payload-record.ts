@@ -1,0 +1,11 @@
+import { Message } from '../../src/mqtt/message.ts'
+import { TopicTable } from '../../src/mqtt/topic.ts'
+import type { OutputRecord } from '../../src/outputs/sink.ts'
+
+const topic = new TopicTable().named('plant/p7')
+
+export function recordOf(payload: string | Uint8Array, atMs = 1_700_000_000_123): OutputRecord {
+  const bytes = Buffer.from(payload)
+  const message = new Message(topic, 1, false, bytes, 0, bytes.length, undefined)
+  return { message, offset: 0, atMs, client: 'c1', user: 'ann', id: () => 'id' }
+}
