@@ -38,7 +38,11 @@ const topicsEntry = z.preprocess(
 const topics = z.preprocess(listOf, z.array(topicsEntry)).optional()
 
 const tlsShape = {
-  ca: fileName.optional().describe('File or folder with the trusted authorities (PEM). Default: those of Node.js.'),
+  ca: z
+    .union([fileName, z.array(fileName).min(1, 'must list a file')], 'must be a file name, or a list of them')
+    .optional()
+    .describe('File or folder with the trusted authorities (PEM), or a list of them. Default: those of the system.'),
+  systemCa: flag.optional().describe('Trusts the authorities of the system in addition to `ca`.'),
   cert: fileName.optional().describe('Client certificate (PEM).'),
   key: fileName.optional().describe('Private key of the client certificate (PEM).'),
   serverName: nonEmptyText.optional().describe('Name for SNI, which the certificate must have. Default: the host.'),
@@ -209,17 +213,21 @@ function checked<T>(entry: Entry, key: string | readonly PropertyKey[], check: (
 }
 
 function tlsOf(values: BridgeValues['tls'], entry: Entry, { file }: EntrySources): DialTls {
-  const { ca: trusted, serverName, alpn, verifyHost = true } = values ?? {}
+  const { ca: trusted, systemCa, serverName, alpn, verifyHost = true } = values ?? {}
+  // As for listeners, a key may have any mode: cloud services deliver it readable for all.
   const read = (key: string, name: string | undefined): string | undefined =>
-    name && entry.file(['tls', key], name, key === 'key')
+    name && entry.file(['tls', key], name, false)
   const [cert, key] = [read('cert', values?.cert), read('key', values?.key)]
   if ((values?.cert === undefined) !== (values?.key === undefined)) entry.wrong('tls', 'cert and key go together')
   const fault = cert !== undefined && key !== undefined ? keyPairFault(cert, key) : undefined
   if (fault !== undefined) entry.wrong('tls', `cert and key cannot be used: ${fault}`)
   if (trusted === undefined) return { ca: undefined, cert, key, serverName, alpn, verifyHost }
-  const names = certificateFilesIn(besideFile(file.source, trusted))?.map((name) => `${trusted}/${name}`) ?? [trusted]
+  const names = [trusted]
+    .flat()
+    .flatMap((path) => certificateFilesIn(besideFile(file.source, path))?.map((name) => `${path}/${name}`) ?? path)
   const texts = names.map((name) => read('ca', name))
   const ca = [...new Set(texts)].filter((text) => text?.includes('CERTIFICATE-----')) as string[]
-  if (ca.length === 0 && !texts.includes(undefined)) entry.wrong(['tls', 'ca'], 'has no certificate in PEM format')
-  return { ca, cert, key, serverName, alpn, verifyHost }
+  if (ca.length === 0 && !systemCa && !texts.includes(undefined))
+    entry.wrong(['tls', 'ca'], 'has no certificate in PEM format')
+  return { ca, ...(systemCa && { systemCa }), cert, key, serverName, alpn, verifyHost }
 }

@@ -1,14 +1,12 @@
-import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { readdirSync, writeFileSync } from 'node:fs'
 import * as tls from 'node:tls'
 import { InvalidArgumentError, type Command } from 'commander'
 import { flagName } from '../../api/units.ts'
 import { faultText } from '../../config/files.ts'
-import { attempt } from '../../platform/attempt.ts'
 import { definedOnly } from '../../platform/defined-only.ts'
-import { readText } from '../../platform/files/read-file.ts'
 import { isEncrypted } from '../../platform/tls/contexts.ts'
 import { tlsErrorText } from '../../platform/tls/error-text.ts'
+import { CertificateFiles, systemAuthorities, trustingContext } from '../../platform/tls/trust.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readFile, readWith } from '../read-file.ts'
 
@@ -70,20 +68,21 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
     ...(capath === undefined ? [] : certificatesIn(capath)),
     ...(tlsUseOsCerts ? systemCertificates(env) : []),
   ]
-  const files = {
+  const options = {
     ...(authorities.length > 0 && { ca: authorities }),
     ...(cert !== undefined && { cert: readFile(cert) }),
     ...(key !== undefined && { key: readKey(key) }),
+    // As in Mosquitto, newer versions stay possible.
+    ...definedOnly({ minVersion: flags.tlsVersion, ciphers }),
   }
+  let secureContext: tls.SecureContext
   try {
-    tls.createSecureContext(files)
+    secureContext = options.ca ? tls.createSecureContext(options) : trustingContext(options, env)
   } catch (error) {
     throw new CliError(Exit.failure, `--cafile, --cert or --key cannot be used: ${tlsErrorText(error as Error)}`)
   }
   return {
-    ...files,
-    // As in Mosquitto, newer versions stay possible.
-    ...definedOnly({ minVersion: flags.tlsVersion, ciphers }),
+    secureContext,
     ...(tlsAlpn !== undefined && { ALPNProtocols: [tlsAlpn] }),
     // The chain is still checked, as in mosquitto_pub 2.0.
     ...(insecure && { checkServerIdentity: () => undefined }),
@@ -125,37 +124,16 @@ function readKey(file: string): string {
   return pem
 }
 
-/** The certificates in a folder. OpenSSL links each file a second time, by the hash of its name. */
 function certificatesIn(folder: string): readonly string[] {
-  const found = new Set<string>()
-  for (const name of readWith(folder, (path) => readdirSync(path)))
-    for (const [certificate] of textOf(join(folder, name)).matchAll(certificates)) found.add(certificate)
-  if (found.size === 0) throw new CliError(Exit.failure, `there are no certificates in PEM format in ${folder}`)
-  return [...found]
+  readWith(folder, (path) => readdirSync(path))
+  const found = new CertificateFiles().inFolder(folder)
+  if (found.length === 0) throw new CliError(Exit.failure, `there are no certificates in PEM format in ${folder}`)
+  return found
 }
-
-/** Empty for entries that contain no usable certificates: binary and unreadable files, folders, pipes and dangling links. */
-function textOf(file: string): string {
-  const stat = attempt(() => statSync(file))
-  return stat?.isFile() && stat.size <= largestCertificateFile ? (attempt(() => readText(file)) ?? '') : ''
-}
-const certificates = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g
-const largestCertificateFile = 4_194_304
 
 function systemCertificates(env: Io['env']): readonly string[] {
-  const named = env['SSL_CERT_FILE']
-  if (named) return [readFile(named)]
-  // Since Node 22.15.
-  const { getCACertificates } = tls as { getCACertificates?: (type: 'system') => string[] }
-  if (getCACertificates) return getCACertificates('system')
-  const file = systemFiles.find((one) => existsSync(one))
-  if (file === undefined)
+  const found = systemAuthorities(env)
+  if (found.length === 0)
     throw new CliError(Exit.failure, 'cannot find the certificates of this system: name them with --cafile or --capath')
-  return [readFile(file)]
+  return found
 }
-const systemFiles = [
-  '/etc/ssl/certs/ca-certificates.crt',
-  '/etc/pki/tls/certs/ca-bundle.crt',
-  '/etc/ssl/ca-bundle.pem',
-  '/etc/ssl/cert.pem',
-]

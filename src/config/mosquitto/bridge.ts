@@ -36,9 +36,10 @@ export function bridgeOf(own: Section, onDisk: boolean, place: (key: string, lin
     const [direction, entry] = topicOf(line)
     place(`${direction}.${(topics[direction] ??= []).push(entry) - 1}`, line)
   }
-  const ca = file('bridge_cafile') ?? file('bridge_capath')
-  if (own.get('bridge_cafile')) own.get('bridge_capath')?.mark('unsupported', 'only bridge_cafile is trusted')
-  const isSecure = ca !== undefined || flag('bridge_tls_use_os_certs') === true
+  const trusted = ['bridge_cafile', 'bridge_capath'].flatMap((option) => file(option) ?? [])
+  const ca = trusted.length > 1 ? trusted : trusted[0]
+  const trustsSystem = flag('bridge_tls_use_os_certs') === true
+  const isSecure = ca !== undefined || trustsSystem
   if (!isSecure)
     for (const line of own.lines.filter(({ option }) => /^bridge_(certfile|keyfile|alpn)$/.test(option)))
       line.mark('ignored', 'without bridge_cafile or bridge_capath, the bridge does not use TLS')
@@ -56,6 +57,7 @@ export function bridgeOf(own: Section, onDisk: boolean, place: (key: string, lin
     ...(isSecure && {
       tls: {
         ...{ ca, cert: file('bridge_certfile'), key: file('bridge_keyfile'), alpn: text('bridge_alpn') },
+        ...(ca !== undefined && trustsSystem && { systemCa: true }),
         ...(flag('bridge_insecure') && { verifyHost: false }),
       },
     }),

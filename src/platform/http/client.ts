@@ -2,6 +2,7 @@ import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request a
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { Bytes, PostAnswer, HttpSender, HttpService } from '../../host.ts'
 import { readWhole } from '../read-whole.ts'
+import { trustingContext } from '../tls/trust.ts'
 import { retryAfterMs } from './retry-after.ts'
 
 export interface HttpClientOptions {
@@ -25,6 +26,18 @@ const maxBytes = 65_536
 const bodyMs = 1000
 const jsonHeaders = { 'content-type': 'application/json', accept: 'application/json' }
 
+const minVersion = 'TLSv1.2'
+
+/** Trusts the authorities that the system has when a connection is opened. */
+class SystemAgent extends HttpsAgent {
+  override createConnection(...[options, done]: Parameters<HttpsAgent['createConnection']>) {
+    return super.createConnection(
+      { ...options, secureContext: trustingContext({ minVersion }) } as typeof options,
+      done,
+    )
+  }
+}
+
 /** Sends requests to one URL. It follows no redirects, which could send the token to another server. */
 export class HttpClient implements HttpService, HttpSender {
   readonly #options: HttpClientOptions
@@ -40,10 +53,11 @@ export class HttpClient implements HttpService, HttpSender {
     this.#options = options
     this.#url = new URL(options.url)
     const kept = { keepAlive: true, maxSockets: options.sockets, maxFreeSockets: options.sockets }
-    const tls = { minVersion: 'TLSv1.2', ...(options.ca !== undefined && { ca: options.ca }) } as const
+    const SecureAgent = options.ca === undefined ? SystemAgent : HttpsAgent
+    const tls = { minVersion, ...(options.ca !== undefined && { ca: options.ca }) } as const
     const isSecure = this.#url.protocol === 'https:'
-    this.#agent = isSecure ? new HttpsAgent({ ...kept, ...tls }) : new HttpAgent(kept)
-    this.#singleUseAgent = isSecure ? new HttpsAgent(tls) : new HttpAgent()
+    this.#agent = isSecure ? new SecureAgent({ ...kept, ...tls }) : new HttpAgent(kept)
+    this.#singleUseAgent = isSecure ? new SecureAgent(tls) : new HttpAgent()
   }
 
   post(json: string): Promise<PostAnswer> {

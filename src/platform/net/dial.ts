@@ -5,12 +5,15 @@ import type { ByteStream, StreamEvents } from '../../host.ts'
 import { definedOnly } from '../defined-only.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
+import { trustingContext } from '../tls/trust.ts'
 import { SocketStream } from './socket-stream.ts'
 import { WebSocketStream } from './websocket-stream.ts'
 
 export interface DialTls {
-  /** PEM texts. Without `ca`, the authorities of Node.js are trusted. */
+  /** PEM texts. Without `ca`, the authorities of the system are trusted. */
   readonly ca: string[] | undefined
+  /** Those of the system are trusted beside `ca`. */
+  readonly systemCa?: true
   readonly cert: string | undefined
   readonly key: string | undefined
   readonly serverName: string | undefined
@@ -64,11 +67,14 @@ export function dialBroker(
   }
 }
 
-function tlsOptionsOf({ ca, cert, key, serverName, alpn, verifyHost }: DialTls, host: string): ConnectionOptions {
+function tlsOptionsOf(tls: DialTls, host: string): ConnectionOptions {
+  const { ca, systemCa, cert, key, serverName, alpn, verifyHost } = tls
+  const files = definedOnly({ ca, cert, key })
   // SNI cannot have an IP address (RFC 6066).
   const servername = serverName ?? (isIP(host) === 0 ? host : undefined)
   return {
-    ...definedOnly({ ca, cert, key, servername }),
+    ...(ca && !systemCa ? files : { secureContext: trustingContext(files) }),
+    ...definedOnly({ servername }),
     ...(alpn !== undefined && { ALPNProtocols: [alpn] }),
     ...(!verifyHost && { checkServerIdentity: () => undefined }),
   }

@@ -5,6 +5,7 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import type { ConnectionOptions, SecureVersion } from 'node:tls'
 import pg from 'pg'
+import { trustingContext } from '../tls/trust.ts'
 import type { PostgresParameters, PostgresServer } from './url.ts'
 
 export interface PostgresLogin {
@@ -78,13 +79,14 @@ function tlsOptions(parameters: PostgresParameters): ConnectionOptions {
   const key = cert && readTlsFile(parameters.sslkey, 'postgresql.key')
   if (sslmode === 'verify-ca' && !ca) throw new Error('sslmode=verify-ca needs sslrootcert')
   if (cert && !key) throw new Error('sslcert needs sslkey')
-  return {
+  const options = {
     ...{ ca, cert, key, crl: readTlsFile(parameters.sslcrl, 'root.crl') },
-    rejectUnauthorized: ca !== undefined || sslmode === 'verify-full',
-    ...(sslmode !== 'verify-full' && { checkServerIdentity: () => undefined }),
     minVersion: parameters.ssl_min_protocol_version as SecureVersion | undefined,
     maxVersion: parameters.ssl_max_protocol_version as SecureVersion | undefined,
   }
+  if (sslmode !== 'verify-full')
+    return { ...options, rejectUnauthorized: ca !== undefined, checkServerIdentity: () => undefined }
+  return { ...(ca ? options : { secureContext: trustingContext(options) }), rejectUnauthorized: true }
 }
 
 /** A file that the URL names must exist. */
