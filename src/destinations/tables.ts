@@ -82,6 +82,21 @@ export interface StoredOffset {
   readonly owner?: string | undefined
 }
 
+/** The offsets [from, to). */
+export type OffsetRange = readonly [from: number, to: number]
+
+/** A time in which an output has written to one destination that stores the position. */
+export interface OutputPeriod {
+  readonly generation: number
+  /** Names the destination. */
+  readonly place: string
+  /** It got the offsets [from, to). `to` is undefined while the period lasts. */
+  readonly from: number
+  readonly to?: number | undefined
+  /** What it had lost of earlier periods, and got again first. */
+  readonly refill: readonly OffsetRange[]
+}
+
 export interface OutputRow {
   /** All messages before it are done. */
   readonly offset: number
@@ -89,8 +104,10 @@ export interface OutputRow {
   readonly atMs: number
   /** The end of the last batch that the destination has confirmed. */
   readonly sent: number
-  /** Counts the rewinds. */
+  /** Grows with each rewind and each period. */
   readonly generation: number
+  /** The last ones, the oldest first. Rows of earlier releases have none. */
+  readonly periods?: readonly OutputPeriod[] | undefined
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
   readonly rejected: readonly number[]

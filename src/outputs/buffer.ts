@@ -10,6 +10,7 @@ import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { parseSenderNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
+import { nextWanted } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from './states.ts'
@@ -59,9 +60,9 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   }
 
   /** A limit may move the offset forward at any time. */
-  get progress(): OutputProgress {
-    const { generation, offset, atMs, sent, rejected } = this.#row
-    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected }
+  get progress(): OutputProgress & Pick<OutputRow, 'periods'> {
+    const { generation, offset, atMs, sent, rejected, periods } = this.#row
+    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods }
   }
 
   get isPaused(): boolean {
@@ -86,7 +87,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   read(from: number, blocks: boolean): OutputRecord | undefined {
     const log = this.#log
     if (this.hosted.isLeaving && !blocks) return undefined
-    for (let offset = log.seek(from); offset < log.durable; offset = log.seek(offset + 1)) {
+    const row = this.#row
+    // A look at earlier messages is no part of a refill.
+    const seek = (offset: number): number => (from < row.offset ? log.seek(offset) : this.#seek(row, offset))
+    for (let offset = seek(from); offset < log.durable; offset = seek(offset + 1)) {
       const message = log.read(offset, blocks)
       if (message !== undefined) return this.#record(message, offset)
       if (!blocks) break
@@ -94,9 +98,11 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     return undefined
   }
 
-  save({ generation, offset, atMs, sent, rejected }: OutputProgress): void {
+  save(progress: OutputProgress & Pick<OutputRow, 'periods'>): void {
+    const { generation, atMs, sent, rejected, periods } = progress
     // Messages that are gone must not be counted as dropped again.
-    this.#update({ generation, offset: Math.max(offset, this.#log.seek(0)), atMs, sent, rejected })
+    const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
+    this.#update({ generation, offset, atMs, sent, rejected, periods })
     if (this.#stream instanceof BufferStream) this.#stream.trim()
   }
 
@@ -159,6 +165,15 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   #update(changes: Partial<OutputRow>): void {
     this.#stream.outputs.update(this.name, changes)
+  }
+
+  /** The first stored message from an offset on that the destination is to get. */
+  #seek(row: OutputRow, from: number): number {
+    for (let offset = from; ;) {
+      const stored = this.#log.seek(offset)
+      offset = nextWanted(row, stored)
+      if (offset === stored || stored === this.#log.end) return stored
+    }
   }
 
   #messageAt(offset: number): Message | undefined {

@@ -1,38 +1,192 @@
-import type { StreamStart } from '../destinations/consumer.ts'
-import type { Position } from './sink.ts'
-import type { OutputSource, OutputProgress } from './source.ts'
+// Where an output continues when it has connected.
+//
+// A destination that stores the position may be another one than before, or may have been restored from a dump. So the output remembers
+// which offsets it has given to which of them. Each period has a generation of its own, which is part of the stored position.
+//
+//   period   generation 0, A   1, B    2, A    rewind    4, A
+//   offsets  0 ─────▲───── 10 ──── 20 ──── 30   ···   40 ──── 50
+//                   position in a dump of A: it lacks 5 to 10, 20 to 30, and 40 to 50
 
-/**
- * Where an output continues, given the position that its destination has stored.
- *
- *   ahead of `offset`    this broker has stopped between the commit of the destination and its own
- *   `sent` to `offset`   both agree
- *   before `sent`        the destination has lost data, for example in a failover; it gets what the stream still has
- *
- * @returns undefined if the position is not one in this history of the stream
- */
-export function resumedProgress(source: OutputSource, theirs: Position): OutputProgress | undefined {
-  const { progress } = source
-  if (theirs.stream !== progress.stream || theirs.generation !== progress.generation) return undefined
-  if (theirs.offset >= progress.sent && theirs.offset <= progress.offset) return progress
-  if (!isInHistory(source, theirs)) return undefined
-  const { offset, atMs } = theirs
-  return { ...progress, offset, atMs, sent: offset, rejected: progress.rejected.filter((at) => at >= offset) }
+import type { StreamStart } from '../destinations/consumer.ts'
+import type { OffsetRange, OutputPeriod } from '../destinations/tables.ts'
+import type { Log } from '../host.ts'
+import type { Position } from './sink.ts'
+import type { OutputProgress, OutputSource } from './source.ts'
+
+/** They are stored with each batch. */
+const maxPeriods = 64
+
+/** What a sink has found in its destination. */
+interface FoundPosition {
+  readonly place?: string | undefined
+  readonly position?: Position | undefined
 }
 
-/** The new generation makes the position in the destination invalid. */
-export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
-  const { stream, generation } = source.progress
+type ProgressWithPeriods = OutputProgress & { readonly periods?: readonly OutputPeriod[] | undefined }
+type EndedPeriod = OutputPeriod & { readonly to: number }
+
+/** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
+export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {
+  const progress: ProgressWithPeriods = source.progress
+  const storesPosition = found.place !== undefined || found.position !== undefined
+  const resumed = storesPosition ? resumedAt(source, found, log) : withoutPeriod(progress)
+  if (resumed !== progress) source.save(resumed)
+  return resumed !== progress
+}
+
+/** The new generation makes the position in the destination an earlier one. */
+export function rewound(source: OutputSource, to: StreamStart): ProgressWithPeriods {
+  const progress: ProgressWithPeriods = source.progress
   const offset = source.offsetOf(to)
-  return { stream, generation: generation + 1, offset, atMs: 0, sent: offset, rejected: [] }
+  const current = currentPeriod(progress)
+  const givesUp = current !== undefined && progress.offset < current.from
+  // The operator decides about the rest of a refill. The next connection must not find it missing again.
+  const periods = endedPeriods(progress).map((one) =>
+    givesUp && one.place === current.place ? endedBefore(one, progress.offset) : one,
+  )
+  return { ...progress, generation: progress.generation + 1, offset, atMs: 0, sent: offset, rejected: [], periods }
+}
+
+/** The first offset from this one on that the destination is to get. A refill leaves out what was skipped, or went to another one. */
+export function nextWanted(progress: Omit<ProgressWithPeriods, 'stream'>, offset: number): number {
+  const current = currentPeriod(progress)
+  if (current === undefined || offset >= current.from) return offset
+  return Math.max(offset, current.refill.find(([, to]) => to > offset)?.[0] ?? current.from)
+}
+
+function resumedAt(source: OutputSource, { place = '', position }: FoundPosition, log: Log): ProgressWithPeriods {
+  let progress: ProgressWithPeriods = source.progress
+  const fields = { offset: progress.offset, destinationOffset: position?.offset }
+  const theirs = position && isInHistory(source, position) ? position : undefined
+  if (theirs === undefined && position !== undefined)
+    log.warn(fields, 'the position in the destination is from another history of the stream; messages may be repeated')
+  progress = withPlace(progress, place, theirs)
+  const current = currentPeriod(progress)
+  if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
+    if (theirs.offset <= progress.offset) return progress
+    // This broker has stopped between the commit of the destination and its own.
+    return { ...progress, offset: theirs.offset, atMs: theirs.atMs, sent: theirs.offset }
+  }
+
+  const periods = endedPeriods(progress)
+  const from = Math.max(progress.offset, current?.from ?? 0)
+  // Nothing is known of a destination with a foreign position.
+  const lacks = theirs === position ? missingIn(periods, place, theirs) : { ranges: [], floor: 0 }
+  const refill = within(lacks.ranges, 0, from)
+  const floor = from < (periods.at(-1)?.to ?? 0) ? 0 : lacks.floor
+  const isPlanned = current?.place === place && String(within(current.refill, progress.sent)) === String(refill)
+  if (isPlanned && floor <= from && (position?.generation ?? 0) <= progress.generation) return progress
+
+  const offset = refill[0]?.[0] ?? Math.max(from, floor)
+  if (refill.length > 0) {
+    const first = source.read(0, true)?.offset ?? source.end
+    log.warn(
+      { ...fields, missing: sizeOf(refill), noLongerStored: sizeOf(within(refill, 0, first)) },
+      'the destination has lost data; it gets the missing messages that are still stored',
+    )
+  }
+  const isFirst = periods.length === 0 && position === undefined
+  const generation = isFirst ? progress.generation : Math.max(progress.generation, position?.generation ?? 0) + 1
+  const period = { generation, place, from, refill }
+  return { ...progress, generation, offset, atMs: 0, sent: offset, periods: [...periods, period].slice(-maxPeriods) }
+}
+
+/** The position tells which periods belong to a destination, also if it has another address now, as after a failover. */
+function withPlace(progress: ProgressWithPeriods, place: string, theirs: Position | undefined): ProgressWithPeriods {
+  if (theirs === undefined) return progress
+  const { generation, sent, periods = [] } = progress
+  const known = periods.find((one) => one.generation === theirs.generation)?.place
+  if (known === place) return progress
+  if (known !== undefined)
+    return { ...progress, periods: periods.map((one) => (one.place === known ? { ...one, place } : one)) }
+  if (theirs.generation !== generation) return progress
+  // Earlier releases have stored no periods.
+  const from = generation === 0 ? 0 : Math.min(theirs.offset, sent)
+  return { ...progress, periods: [...endedPeriods(progress), { generation, place, from, refill: [] }] }
+}
+
+/** @returns what a destination lacks, and the offset before which it must get nothing again, because a confirmation was lost */
+function missingIn(
+  periods: readonly EndedPeriod[],
+  place: string,
+  theirs: Position | undefined,
+): { ranges: OffsetRange[]; floor: number } {
+  const ranges: OffsetRange[] = []
+  let floor = 0
+  for (const [at, period] of periods.entries()) {
+    const { generation, from, to, refill } = period
+    // A rewind asks for a repetition.
+    if (from < (periods[at - 1]?.to ?? 0)) floor = 0
+    if (generation === theirs?.generation) ranges.push(...within([...refill, [from, to]], (floor = theirs.offset)))
+    // The refill of a later period has only repeated what earlier ones have sent.
+    else if (period.place === place && generation > (theirs?.generation ?? -1))
+      ranges.push(...within([[from, to]], floor))
+  }
+  return { ranges: merged(ranges), floor }
+}
+
+/** A destination without a position does not get the refill of another one. */
+function withoutPeriod(progress: ProgressWithPeriods): ProgressWithPeriods {
+  const current = currentPeriod(progress)
+  if (current === undefined) return progress
+  return { ...progress, offset: Math.max(progress.offset, current.from), periods: endedPeriods(progress) }
+}
+
+function currentPeriod({ generation, periods }: Omit<ProgressWithPeriods, 'stream'>): OutputPeriod | undefined {
+  const last = periods?.at(-1)
+  return last?.generation === generation && last.to === undefined ? last : undefined
+}
+
+/** An open period of another generation was ended by a node of an earlier release, at an unknown offset. */
+function endedPeriods({ generation, sent, periods = [] }: ProgressWithPeriods): EndedPeriod[] {
+  return periods.map((one) => ({ ...one, to: one.to ?? Math.max(one.from, one.generation === generation ? sent : 0) }))
+}
+
+function endedBefore(period: EndedPeriod, end: number): EndedPeriod {
+  const { from, to, refill } = period
+  return { ...period, to: Math.max(from, Math.min(to, end)), refill: within(refill, 0, end) }
 }
 
 /** A store that was restored from a backup has other messages at the same offsets, or none yet. */
-function isInHistory(source: OutputSource, { offset, atMs }: Position): boolean {
-  if (offset > source.end) return false
+function isInHistory(source: OutputSource, { stream, generation, offset, atMs }: Position): boolean {
+  const { progress } = source
+  if (stream !== progress.stream || generation > progress.generation || offset > source.end) return false
+  if (generation === progress.generation && offset >= progress.sent && offset <= progress.offset) return true
   const last = source.read(Math.max(0, offset - 1), true)
   if (last?.offset === offset - 1) return last.atMs === atMs
   // That message was removed. None that would be passed over may be newer than it.
-  const first = source.read(source.progress.offset, true)
+  const first = source.read(progress.offset, true)
   return first === undefined || first.offset >= offset || first.atMs <= atMs
+}
+
+function within(ranges: readonly OffsetRange[], least: number, end = Infinity): OffsetRange[] {
+  return ranges
+    .map(([from, to]) => [Math.max(from, least), Math.min(to, end)] as const)
+    .filter(([from, to]) => from < to)
+}
+
+/** In order, and without overlaps. */
+function merged(ranges: readonly OffsetRange[]): OffsetRange[] {
+  const result: [number, number][] = []
+  for (const [from, to] of ranges.toSorted((a, b) => a[0] - b[0])) {
+    const last = result.at(-1)
+    if (last !== undefined && from <= last[1]) last[1] = Math.max(last[1], to)
+    else result.push([from, to])
+  }
+  return result
+}
+
+function sizeOf(ranges: readonly OffsetRange[]): number {
+  return ranges.reduce((sum, [from, to]) => sum + to - from, 0)
+}
+
+/** For the reader, until it calls `resume`. */
+export function resumedProgress(source: OutputSource, theirs: Position): OutputProgress | undefined {
+  const { progress } = source
+  if (theirs.generation !== progress.generation) return undefined
+  if (theirs.stream === progress.stream && theirs.offset >= progress.sent && theirs.offset <= progress.offset)
+    return progress
+  if (!isInHistory(source, theirs)) return undefined
+  const { offset, atMs } = theirs
+  return { ...progress, offset, atMs, sent: offset, rejected: progress.rejected.filter((at) => at >= offset) }
 }

@@ -29,7 +29,10 @@ export function movePosition(table: string, output: string, from: Position | und
   const key = [output, to.stream].map(pg.escapeLiteral).join()
   const numbers = ({ generation, offset, atMs }: Position): string => `${generation}, ${offset}, ${atMs}`
   const isUnchanged = from ? `(p.generation, p.next_offset, p.at_ms) = (${numbers(from)})` : 'false'
-  return `insert into ${table} as p (output, stream, generation, next_offset, at_ms) values (${key}, ${numbers(to)})
+  // The row is gone if a dump from before the first batch was restored.
+  const isAsSeen = from ? `exists (select from ${table} where (output, stream) = (${key}))` : 'true'
+  return `insert into ${table} as p (output, stream, generation, next_offset, at_ms)
+    values (${key}, ${to.generation}, case when ${isAsSeen} then ${to.offset} end, ${to.atMs})
     on conflict (output, stream) do update set generation = excluded.generation, at_ms = excluded.at_ms,
       next_offset = case when ${isUnchanged} then excluded.next_offset end`
 }
