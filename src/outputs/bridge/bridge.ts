@@ -143,7 +143,7 @@ export class Bridge implements Sink {
 
   #tick(): void {
     const nowMs = this.#host.clock.now()
-    const timeoutMs = this.#settings.timeoutSeconds * 1000
+    const { timeoutMs } = this.#outgoing
     this.#retained!.step()
     this.#connector.tick(nowMs)
     const connection = this.#connection

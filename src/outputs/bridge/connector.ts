@@ -76,13 +76,32 @@ export class BridgeConnector {
     if (this.#attempt && nowMs > this.#attempt.deadlineMs) this.#attempt.expire()
   }
 
-  /** Call it while connected. On a fallback address, it calls `then` when the first address accepts connections again. */
+  /** Call it while connected. On a fallback address, it calls `then` when a broker answers at the first address again. */
   checkPrimary(nowMs: number, then: () => void): void {
     const { urls, roundRobin, timeoutSeconds } = this.#settings
     if (roundRobin || this.#lastUrl === urls[0] || this.#attempt || nowMs - this.#checkedMs < primaryCheckMs) return
     this.#checkedMs = nowMs
     const stop = (): void => this.cancel()
-    const cancel = this.#dial(urls[0]!, () => (stop(), then(), { data() {}, closed() {} }), stop)
+    // A load balancer accepts connections also without a broker. Another client id leaves the session alone, so it may be refused.
+    const { will: _, ...packet } = this.#packet(this.#accepted.get(urls[0]!) ?? this.#variants.at(-1)!)
+    const connect = { ...packet, clientId: `${this.#clientId}-check`, clean: true, properties: {} }
+    const ignore = (): void => {}
+    let link: BridgeLink | undefined
+    const events: BridgeLinkEvents = {
+      ...{ incoming: ignore, acknowledged: ignore, subscribed: ignore, pinged: ignore, ended: stop },
+      connack: ({ reasonCode }) => {
+        link!.leave(reasonCode === 0)
+        stop()
+        const reason = reasonOf(reasonCode!)
+        if (reason === 0 || needsOperator.has(reason)) then()
+      },
+    }
+    const stopDialing = this.#dial(
+      urls[0]!,
+      (stream) => (link = new BridgeLink(stream, connect, this.#clock, events)),
+      stop,
+    )
+    const cancel = (): void => (link ? link.close() : stopDialing())
     this.#attempt = { deadlineMs: nowMs + timeoutSeconds * 1000, expire: stop, cancel }
   }
 

@@ -11,6 +11,8 @@ const qos2WindowOf311 = 20
 const defaultWindow = 4096
 const maxFreedAhead = 1024
 const maxPacketBytes = 268_435_460
+/** QoS 0 messages are confirmed after this many bytes, so that a slow link shows its progress. */
+const confirmedBytes = 16 * 1024
 
 /** The messages that are sent on one connection and not answered, within the limits of the remote broker. */
 export class InFlightMessages {
@@ -18,6 +20,8 @@ export class InFlightMessages {
   /** The remote broker is a godwit, which removes repeats. */
   readonly hasOffsets: boolean
   count = 0
+  /** The size of the largest message since none was in flight. */
+  largestBytes = 0
   readonly maxPacketBytes: number
   readonly #answered: (message: OutgoingMessage, reason: number) => void
   readonly #ids: RemotePacketIds
@@ -30,6 +34,7 @@ export class InFlightMessages {
   readonly #byId = new Array<OutgoingMessage | undefined>(maxMessageId + 1).fill(undefined)
   /** QoS 0 messages, with the number of the PINGREQ whose answer confirms them. */
   readonly #unconfirmed: { readonly message: OutgoingMessage; readonly ping: number }[] = []
+  #unconfirmedBytes = 0
   #producer = ''
 
   constructor(
@@ -93,12 +98,15 @@ export class InFlightMessages {
     if (qos === 2) this.#ids.freeUnknown(packetId + this.#freedAhead)
     if (qos === 0) this.#unconfirmed.push({ message, ping: link.pings + 1 })
     else this.#byId[packetId] = message
-    this.count++
+    const bytes = message.topic.length + message.end - message.start
+    this.largestBytes = this.count++ === 0 ? bytes : Math.max(this.largestBytes, bytes)
+    if (qos === 0 && (this.#unconfirmedBytes += bytes) >= confirmedBytes) this.requestConfirmation()
     return true
   }
 
   /** Call it after a series of `send`. */
   requestConfirmation(): void {
+    this.#unconfirmedBytes = 0
     if ((this.#unconfirmed.at(-1)?.ping ?? 0) > this.link.pings) this.link.ping()
   }
 

@@ -5,7 +5,7 @@ import type { Position } from '../sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
 import { InFlightMessages } from './in-flight.ts'
-import { type BridgeLinkEnd, maxMessageId } from './link.ts'
+import { type BridgeLinkEnd, First, maxMessageId } from './link.ts'
 import { RemotePacketIds } from './packet-ids.ts'
 import type { BridgeSettings } from './settings.ts'
 
@@ -25,6 +25,10 @@ const maxDeniedTopics = 1000
 /** Disconnects after which a message is suspected, and the time within which one must follow the message. */
 const suspectDisconnects = 3
 const disconnectWithinMs = 5000
+/** For so long after an accepted message, a disconnect at another one is no reason for a longer back-off. */
+const workingMs = 30_000
+/** The upload rate that is assumed at first, and after several timeouts. Buffers on the way hide the real one. */
+const bytesPerSecond = { first: 4096, least: 64 }
 
 /**
  * Sends the batches of a bridge in order, and decides what a refusal means.
@@ -67,13 +71,16 @@ export class BridgeOutgoing {
   #hasProgress = false
   #needsProbe = false
   #probe: OutgoingMessage | undefined = undefined
-  #suspect = { offset: -1, disconnects: 0, probes: 0 }
+  /** `topics`: those of the messages at which the remote broker has disconnected since this one is the first. */
+  #suspect = { offset: -1, disconnects: 0, probes: 0, topics: new Set<string>() }
   /** Outcomes in batches that were not answered when the connection ended, by offset. */
   readonly #outcomes = new Map<number, true | string>()
   #producer = ''
   /** When a message was last settled, or the first one began to wait. */
   #progressMs = 0
   #sentMs = 0
+  #acceptedMs = -Infinity
+  #bytesPerSecond = bytesPerSecond.first
   #tokens = 1
   #tokensMs = 0
   #isScheduled = false
@@ -90,6 +97,12 @@ export class BridgeOutgoing {
 
   get flight(): InFlightMessages | undefined {
     return this.#flight
+  }
+
+  /** The longest wait for any answer. It comes only after the messages before it are uploaded. */
+  get timeoutMs(): number {
+    const bytes = this.#flight !== undefined && this.#flight.count > 0 ? this.#flight.largestBytes : 0
+    return 1000 * (this.#settings.timeoutSeconds + Math.floor(bytes / this.#bytesPerSecond))
   }
 
   attach(accepted: AcceptedLink): void {
@@ -129,15 +142,17 @@ export class BridgeOutgoing {
   /** PUBACK, PUBREC or PUBCOMP. It may also free the packet id of the next message. */
   acknowledged(first: number, packetId: number, reason: number): void {
     this.#flight!.acknowledged(first, packetId, reason)
+    // Its PUBREL waits behind the later messages.
+    if (first === First.pubrec && reason < 0x80) this.#hasProgress = true
     this.#schedule()
   }
 
   tick(nowMs: number): void {
-    const { timeoutSeconds } = this.#settings
+    const { timeoutMs } = this
     this.#flight?.trim()
     if (this.isIdle) return
-    if (nowMs - this.#progressMs > (this.#lacksProbes() ? pauseMs : timeoutSeconds * 1000))
-      this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutSeconds} s`)
+    if (nowMs - this.#progressMs > (this.#lacksProbes() ? pauseMs : timeoutMs))
+      this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutMs / 1000} s`)
     else this.#schedule()
   }
 
@@ -151,17 +166,39 @@ export class BridgeOutgoing {
   /** The connection has ended. @returns true: the output was told, by the result of a batch */
   ended({ why, isByRemote, reason = Reason.unspecifiedError }: BridgeLinkEnd): boolean {
     const first = this.#unsettled(1)[0]
-    const isAlone = this.#flight?.count === 1 && this.#host.clock.now() - this.#sentMs < disconnectWithinMs
+    const nowMs = this.#host.clock.now()
+    const count = this.#flight?.count ?? 0
+    if (first === undefined || count === 0) return false
+    if (nowMs - this.#progressMs > this.timeoutMs)
+      this.#bytesPerSecond = Math.max(bytesPerSecond.least, this.#bytesPerSecond / 4)
+    if (!isByRemote || temporary.has(reason) || nowMs - this.#sentMs >= disconnectWithinMs) return false
     const wasProbe = this.#probe !== undefined
-    if (!first || !isByRemote || !isAlone || temporary.has(reason) || wasProbe) return false
-    const suspect = this.#suspected(first)
-    if (++suspect.disconnects > suspectDisconnects && this.#trust > 0)
-      this.#settle(first, `the remote broker ends the connection when it gets this message (${why})`)
-    else if (suspect.disconnects >= suspectDisconnects) this.#needsProbe = true
-    if (this.#needsProbe && this.#unsettled(2).length < 2) return (this.#needsProbe = false)
-    // The probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
-    this.#batches[0]!.done({ type: 'retry', why, isBroken: true, afterMs: 0 })
+    if (wasProbe) this.#suspect.topics.add(topicOf(this.#probe!))
+    if (count === 1 && !wasProbe) this.#disconnectedAt(first, why)
+    const lacksProbe = this.#needsProbe && this.#unsettled(2).length < 2
+    if (lacksProbe) this.#needsProbe = false
+    // A probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
+    const afterMs = wasProbe || lacksProbe ? pauseMs : 0
+    const isWorking = nowMs - this.#acceptedMs < workingMs
+    const retry = { type: 'retry', why, isBroken: true, afterMs, isWorking } as const
+    this.#batches[0]!.done(retry)
     return true
+  }
+
+  #disconnectedAt(message: OutgoingMessage, why: string): void {
+    const topic = topicOf(message)
+    const disconnects = ++this.#suspected(message).disconnects
+    this.#suspect.topics.add(topic)
+    const enough = this.#denied.has(topic) ? 1 : suspectDisconnects
+    if (disconnects > enough && this.#trust > 0) {
+      this.#deny(topic)
+      this.#settle(message, `the remote broker ends the connection when it gets this message (${why})`)
+    } else if (disconnects >= enough) this.#needsProbe = true
+  }
+
+  #deny(topic: string): void {
+    if (this.#denied.size >= maxDeniedTopics) this.#denied.clear()
+    this.#denied.add(topic)
   }
 
   #schedule(): void {
@@ -214,7 +251,8 @@ export class BridgeOutgoing {
     if (this.isIdle) return true
     const others = this.#unsettled(Infinity).slice(1)
     // Each message that this one overtakes has a refused topic, so the order of the others is kept.
-    let probe = this.#probed.size === 0 ? undefined : others.find((other) => !this.#probed.has(topicOf(other)))
+    const refused = this.#probed.size > 0 ? this.#probed : this.#suspect.topics
+    let probe = others.find((other) => !refused.has(topicOf(other)))
     if (probe === undefined && others.length > 0) {
       // The cause may be the content. The next message changes the order least, but it may be refused for the same reason.
       const turn = this.#suspect.probes++
@@ -235,6 +273,7 @@ export class BridgeOutgoing {
     if (reason >= 0x80) return this.#refused(message, reason, isProbe)
     this.#settle(message, true)
     this.#trust = trustedRefusals
+    this.#acceptedMs = this.#host.clock.now()
     this.#isOvertaken = isProbe || this.#resumeMs !== undefined
     if (this.#denied.size > 0) this.#denied.delete(topicOf(message))
     if (this.#resumeMs !== undefined) return
@@ -248,8 +287,7 @@ export class BridgeOutgoing {
     const topic = topicOf(message)
     const isDenied = !temporary.has(reason) && this.#trust > 0 && (this.#isOvertaken || this.#denied.has(topic))
     if (isDenied || invalidContent.has(reason)) {
-      if (this.#denied.size >= maxDeniedTopics) this.#denied.clear()
-      if (isDenied) this.#denied.add(topic)
+      if (isDenied) this.#deny(topic)
       this.#trust = Math.max(0, this.#trust - 1)
       this.#settle(message, why)
       this.#followsRefusal = this.#flight!.hasOffsets
@@ -270,7 +308,7 @@ export class BridgeOutgoing {
   }
 
   #suspected({ offset }: OutgoingMessage): { disconnects: number } {
-    if (this.#suspect.offset !== offset) this.#suspect = { offset, disconnects: 0, probes: 0 }
+    if (this.#suspect.offset !== offset) this.#suspect = { offset, disconnects: 0, probes: 0, topics: new Set() }
     return this.#suspect
   }
 
@@ -292,6 +330,7 @@ export class BridgeOutgoing {
       for (const { offset, outcome } of batch.messages)
         if (typeof outcome === 'string') rejected.push({ offset, why: outcome })
       if (this.isIdle) {
+        this.#bytesPerSecond = bytesPerSecond.first
         this.warning = undefined
         this.#isOvertaken = false
       }

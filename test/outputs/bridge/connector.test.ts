@@ -7,9 +7,16 @@ import type { BridgeSettings, DialUrl } from '../../../src/outputs/bridge/settin
 function setUp(roundRobin: boolean) {
   const turn: (() => void)[] = []
   const down = new Set<string>()
+  /** What an address does instead of accepting: it closes the connection, or answers with this reason code. */
+  const answers = new Map<string, 'close' | number>()
   const dial: DialUrl = (url, opened, failed) => {
     const stream = { remote: url, write() {}, pause() {}, end() {}, destroy() {} }
-    turn.push(() => (down.has(url) ? failed(new Error('down')) : opened(stream).data(Buffer.of(0x20, 3, 0, 0, 0))))
+    turn.push(() => {
+      const answer = answers.get(url) ?? 0
+      if (down.has(url)) failed(new Error('down'))
+      else if (answer === 'close') opened(stream).closed()
+      else opened(stream).data(Buffer.of(0x20, 2, 0, answer))
+    })
     return () => {}
   }
   const run = (): void => {
@@ -25,6 +32,7 @@ function setUp(roundRobin: boolean) {
   )
   return {
     down,
+    answers,
     connect(): string {
       let outcome = ''
       connector.connect(
@@ -50,6 +58,19 @@ test('returns from a fallback address when the first one is reachable again', ()
   site.down.clear()
   expect([site.returnsAt(61_000), site.returnsAt(120_000), site.connect()]).toEqual([false, true, 'a'])
   expect(site.returnsAt(600_000)).toBe(false)
+})
+
+test.each([
+  ['closes the connection, as a load balancer without a broker does', 'close', false],
+  ['says that the server is unavailable', 3, false],
+  ['refuses the client id of the check', 2, true],
+] as const)('the first address %s', (_, answer, returns) => {
+  const site = setUp(false)
+  site.down.add('a')
+  site.connect()
+  site.down.clear()
+  site.answers.set('a', answer)
+  expect(site.returnsAt(60_000)).toBe(returns)
 })
 
 test('with roundRobin, each connection begins with the next address', () => {

@@ -14,22 +14,7 @@ import type { Process } from '../../sim/process.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
 import { searchSeeds } from '../../support/search.ts'
 import { numbers } from './kit.ts'
-import { SimulatedRemote } from './simulated-remote.ts'
-
-const rule = (filter: string) => ({
-  source: filter,
-  target: filter,
-  sourcePrefix: '',
-  targetPrefix: '',
-  qos: 2 as const,
-})
-const absent = { clientId: undefined, username: undefined, password: undefined, maxInflight: undefined }
-const settings: BridgeSettings = {
-  ...{ name: 'cloud', urls: ['mqtt://remote'], roundRobin: false, bridgeFlag: true, protocol: '5', retain: true },
-  ...{ cleanStart: false, sessionExpirySeconds: 1000, keepAliveSeconds: 60, timeoutSeconds: 30, ...absent },
-  ...{ maxPacketBytes: undefined, messagesPerSecond: undefined, out: [rule('out/#')], in: [rule('in/#')] },
-  ...{ localStateTopic: undefined, remoteStateTopic: undefined },
-}
+import { bridgeSettings as settings, rule, SimulatedRemote } from './simulated-remote.ts'
 
 /** The bridge begins on node b. Its clients are on node a, which never fails. */
 function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = {}) {

@@ -1,8 +1,23 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import type { DialUrl } from '../../../src/outputs/bridge/settings.ts'
+import type { BridgeSettings, DialUrl } from '../../../src/outputs/bridge/settings.ts'
 import type { Process } from '../../sim/process.ts'
 import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import type { TestCluster } from '../../cluster/support/test-cluster.ts'
+
+export const rule = (filter: string) => ({
+  source: filter,
+  target: filter,
+  sourcePrefix: '',
+  targetPrefix: '',
+  qos: 2 as const,
+})
+const absent = { clientId: undefined, username: undefined, password: undefined, maxInflight: undefined }
+export const bridgeSettings: BridgeSettings = {
+  ...{ name: 'cloud', urls: ['mqtt://remote'], roundRobin: false, bridgeFlag: true, protocol: '5', retain: true },
+  ...{ cleanStart: false, sessionExpirySeconds: 1000, keepAliveSeconds: 60, timeoutSeconds: 30, ...absent },
+  ...{ maxPacketBytes: undefined, messagesPerSecond: undefined, out: [rule('out/#')], in: [rule('in/#')] },
+  ...{ localStateTopic: undefined, remoteStateTopic: undefined },
+}
 
 interface RemoteSession {
   readonly filters: Set<string>
