@@ -65,6 +65,7 @@ export class Attempts {
       this.#sinceMs = clock.now()
       if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = 0
     }
+    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = 0
     this.failure = failure
     this.failures++
     this.#log(failure)

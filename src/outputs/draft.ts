@@ -1,20 +1,44 @@
 import type { Log } from '../host.ts'
 import type { Expression } from './expression.ts'
-import { type Batch, NothingToSend, type OutputRecord, type Position, RecordError } from './sink.ts'
-import type { Rejection } from './source.ts'
+import type { RecentOutcomes } from './outcomes.ts'
+import {
+  type Batch,
+  type FailureReason,
+  NothingToSend,
+  type OutputRecord,
+  type Position,
+  RecordError,
+  type Rejection,
+} from './sink.ts'
 
 /** Dead letters are written in one step, which must be short. */
 const maxRejections = 256
 
 /** Whether a message meets the condition of an output. A field that it lacks makes the condition false. */
 export function verdictOf(when: Expression | undefined, record: OutputRecord): 'met' | 'unmet' | 'failed' {
+  const verdict = judge(when, record)
+  return typeof verdict === 'string' ? verdict : 'failed'
+}
+
+function judge(when: Expression | undefined, record: OutputRecord): 'met' | 'unmet' | FailureReason {
   if (when === undefined) return 'met'
   try {
     const value = when.evaluate(record) ?? false
-    return value === true ? 'met' : value === false ? 'unmet' : 'failed'
-  } catch {
-    return 'failed'
+    return value === true
+      ? 'met'
+      : value === false
+        ? 'unmet'
+        : { why: `${when.source}: the value is not true or false` }
+  } catch (error) {
+    return { why: (error as Error).message }
   }
+}
+
+export interface DraftContext {
+  readonly when: Expression | undefined
+  readonly log: Log
+  /** Undefined: the messages are read out of order, and are counted later. */
+  readonly outcomes: RecentOutcomes | undefined
 }
 
 /** A batch, with the messages in its range of offsets that are not in it. */
@@ -34,15 +58,15 @@ export class Draft {
   /** `end.offset` when the batch was sent. */
   batchEnd = 0
   readonly batch: Batch
-  readonly #when: Expression | undefined
-  readonly #log: Log
+  readonly #context: DraftContext
+  /** The last message, while it is converted in steps. */
+  #unfinished: { readonly record: OutputRecord; readonly steps: Iterator<void> } | undefined = undefined
 
-  constructor(batch: Batch, start: Position, when: Expression | undefined, log: Log) {
+  constructor(batch: Batch, start: Position, context: DraftContext) {
     const { stream, generation, offset, atMs } = start
     this.batch = batch
     this.end = { stream, generation, offset, atMs }
-    this.#when = when
-    this.#log = log
+    this.#context = context
   }
 
   /** @param size most messages in the batch */
@@ -59,28 +83,49 @@ export class Draft {
     this.expired += expired
   }
 
-  /** @param isLetter it has become a dead letter in an earlier attempt */
-  add(record: OutputRecord, isLetter: boolean, nowMs: number): void {
-    const { offset } = record
-    this.end.offset = offset + 1
+  /** @param isLeftOut it is done already, or not wanted in this batch */
+  add(record: OutputRecord, isLeftOut: boolean, nowMs: number): void {
+    const { when, outcomes } = this.#context
+    this.end.offset = record.offset + 1
     this.end.atMs = record.atMs
-    if (isLetter) return
+    if (isLeftOut) return
     if (record.message.expiresAtMs <= nowMs) return void this.expired++
-    const verdict = verdictOf(this.#when, record)
-    if (verdict !== 'met') {
-      this.skipped++
-      if (verdict === 'failed') this.undecided++
-      return
-    }
+    outcomes?.examine(record)
+    const verdict = judge(when, record)
+    if (verdict === 'met') return this.#convert(record, undefined)
+    this.skipped++
+    if (verdict === 'unmet') return outcomes?.judged(record, 'unmet')
+    this.undecided++
+    outcomes?.judged(record, 'failed', verdict.why)
+  }
+
+  /** Does one step of an unfinished conversion. False: there is none, so `add` may follow. */
+  continue(): boolean {
+    if (this.#unfinished === undefined) return false
+    const { record, steps } = this.#unfinished
+    this.#convert(record, steps)
+    return true
+  }
+
+  #convert(record: OutputRecord, steps: Iterator<void> | undefined): void {
+    const { log, outcomes } = this.#context
+    const { offset } = record
     try {
-      this.batch.add(record)
+      if (steps === undefined) {
+        const rest = this.batch.add(record)
+        if (rest) return void (this.#unfinished = { record, steps: rest })
+      } else if (steps.next().done !== true) return
       if (this.count++ === 0) this.first = offset
+      outcomes?.judged(record, 'taken')
     } catch (err) {
-      if (err instanceof NothingToSend) return void this.skipped++
+      const why = (err as Error).message
       // Otherwise one message would stop the broker at each start.
       if (!(err instanceof RecordError) && this.rejections.length === 0)
-        this.#log.error({ err, offset }, 'a message could not be converted')
-      this.rejections.push({ offset, why: (err as Error).message })
+        log.error({ err, offset }, 'a message could not be converted')
+      if (err instanceof NothingToSend) this.skipped++
+      else this.rejections.push({ offset, why })
+      outcomes?.judged(record, err instanceof NothingToSend ? 'empty' : 'rejected', why)
     }
+    this.#unfinished = undefined
   }
 }

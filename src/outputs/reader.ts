@@ -4,7 +4,8 @@ import type { Tasks } from '../services/tasks.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
-import { resumedProgress, rewound } from './resume.ts'
+import { RecentOutcomes } from './outcomes.ts'
+import { resume, rewound } from './resume.ts'
 import type { Blocked, OpenResult, Retry, SendResult, Sink } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
 
@@ -41,6 +42,7 @@ export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
 export class OutputReader {
   readonly counts = { sent: 0, skipped: 0, undecided: 0, expired: 0, deadLetters: 0 }
   readonly attempts: Attempts
+  readonly outcomes: RecentOutcomes
   /** Call it when the source has more to read. */
   readonly wake: () => void
   readonly #host: Host
@@ -69,6 +71,7 @@ export class OutputReader {
     this.#host = host
     this.#source = source
     this.attempts = new Attempts(host)
+    this.outcomes = new RecentOutcomes(host)
     this.wake = tasks.create(() => this.#run())
     this.#delay = new OneShotTimer(host.clock, this.wake)
     this.#linger = new OneShotTimer(host.clock, this.wake)
@@ -111,6 +114,7 @@ export class OutputReader {
     this.#close()
     this.#source.save(rewound(this.#source, to))
     this.#suspectEnd = 0
+    this.outcomes.reset()
     this.#sync()
     if (this.#change !== undefined) this.#applyChange()
     this.retry()
@@ -127,6 +131,7 @@ export class OutputReader {
     this.#grace.stop()
     this.#linger.stop()
     this.#target = change.target
+    if (change.target !== undefined) this.outcomes.reset()
     this.#size = change.target?.batch ?? 0
     this.#suspectEnd = 0
     this.attempts.failure = undefined
@@ -161,27 +166,7 @@ export class OutputReader {
     if (result.type !== 'open') return this.#fail(result)
     this.#link = 'open'
     this.wake()
-    const theirs = result.position
-    if (theirs === undefined) return
-    const { log } = this.#host
-    const { progress } = this.#source
-    const resumed = resumedProgress(this.#source, theirs)
-    const fields = { offset: progress.offset, destinationOffset: theirs.offset }
-    if (resumed === undefined) {
-      if (theirs.generation >= progress.generation)
-        log.warn(
-          fields,
-          'the position in the destination is from another history of the stream; messages may be repeated',
-        )
-    } else if (resumed !== progress) {
-      const missing = (this.#source.read(resumed.offset, true)?.offset ?? this.#source.end) - resumed.offset
-      if (resumed.offset < progress.offset)
-        log.warn(
-          { ...fields, noLongerStored: missing },
-          'the destination is behind: it has lost data, or another one was used in between; it gets the stored messages since its position',
-        )
-      this.#source.save(resumed)
-    }
+    if (resume(this.#source, result, this.#host.log)) this.#sync()
   }
 
   #close(): void {
@@ -204,7 +189,7 @@ export class OutputReader {
     if (this.#linger.isRunning && source.end - start.offset < this.#size) return undefined
     if (source.read(start.offset, false) !== undefined) {
       this.#isSealed = false
-      return new Draft(sink.batch(), start, when, this.#host.log)
+      return new Draft(sink.batch(), start, { when, log: this.#host.log, outcomes: this.outcomes })
     }
     if (last === undefined && start.offset >= source.end) this.attempts.recovered()
     return undefined
@@ -216,13 +201,16 @@ export class OutputReader {
     const source = this.#source
     const letters = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
     const startMs = clock.now()
-    for (let step = 1; !draft.isFull(this.#size); step++) {
-      const record = source.read(draft.end.offset, false)
-      if (record === undefined) {
-        if (draft.count > 0) this.#linger.start(lingerMs)
-        break
+    for (let step = 1; ; step++) {
+      if (!draft.continue()) {
+        if (draft.isFull(this.#size)) break
+        const record = source.read(draft.end.offset, false)
+        if (record === undefined) {
+          if (draft.count > 0) this.#linger.start(lingerMs)
+          break
+        }
+        draft.add(record, letters?.has(record.offset) === true, startMs)
       }
-      draft.add(record, letters?.has(record.offset) === true, startMs)
       if (step >= slice.messages || (step % 4 === 0 && clock.now() >= startMs + slice.ms)) return false
     }
     return true
@@ -277,6 +265,7 @@ export class OutputReader {
     if (rejections.length === 0) this.#source.save(progress)
     else if (!this.#reject(rejections, accepted, progress)) return false
     this.#remember(accepted, 0)
+    this.outcomes.answered(accepted, rejections)
     this.counts.sent += accepted
     this.counts.skipped += draft.skipped
     this.counts.expired += draft.expired

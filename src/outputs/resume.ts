@@ -179,14 +179,3 @@ function merged(ranges: readonly OffsetRange[]): OffsetRange[] {
 function sizeOf(ranges: readonly OffsetRange[]): number {
   return ranges.reduce((sum, [from, to]) => sum + to - from, 0)
 }
-
-/** For the reader, until it calls `resume`. */
-export function resumedProgress(source: OutputSource, theirs: Position): OutputProgress | undefined {
-  const { progress } = source
-  if (theirs.generation !== progress.generation) return undefined
-  if (theirs.stream === progress.stream && theirs.offset >= progress.sent && theirs.offset <= progress.offset)
-    return progress
-  if (!isInHistory(source, theirs)) return undefined
-  const { offset, atMs } = theirs
-  return { ...progress, offset, atMs, sent: offset, rejected: progress.rejected.filter((at) => at >= offset) }
-}

@@ -1,4 +1,6 @@
 import type { Message } from '../mqtt/message.ts'
+import type { Value } from './expression.ts'
+import type { FieldObserver } from './fields.ts'
 
 // An output reads a stream in order, and gives the messages in batches to a sink. The sink knows one kind of destination. Retries,
 // offsets, dead letters and statistics belong to the output.
@@ -16,6 +18,12 @@ export interface OutputRecord {
   /** Client id and user name of the publisher; empty if there is none. */
   readonly client: string
   readonly user: string
+  /** Of a replayed dead letter: the offset that its message had first. */
+  readonly firstOffset?: number | undefined
+  /** The element of `each` that is being converted. */
+  readonly element?: { key: Value; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
+  /** Learns which fields the expressions read. */
+  fields?: FieldObserver | undefined
   /** The same in each attempt, and never that of another message. Has only letters, digits, `-` and `_`. */
   id(): string
 }
@@ -37,27 +45,47 @@ export interface FailureReason {
   readonly summary?: string | undefined
 }
 
+interface Failed extends FailureReason {
+  /**
+   * Present if a message can be the cause as well as the destination. The output then finds out which it is, and may send later messages
+   * first, unless the batch has `test`. `refused`: the answer is an error. `unanswered`: there is none. `late`: there is none in time.
+   */
+  readonly symptom?: 'refused' | 'unanswered' | 'late' | undefined
+}
+
+/** A message that can never be sent. */
+export interface Rejection extends FailureReason {
+  readonly offset: number
+}
+
 /** The same messages are sent again after a back-off, or after `afterMs`. The sink is closed and opened before that if `isBroken`. */
-export interface Retry extends FailureReason {
+export interface Retry extends Failed {
   readonly type: 'retry'
   readonly afterMs?: number | undefined
   readonly isBroken?: boolean | undefined
+  /** The destination has just accepted other messages, so the back-off begins anew. */
+  readonly isWorking?: boolean | undefined
 }
 
 /** Only an operator can remove the cause, such as a wrong password or a missing column. Nothing is lost. */
-export interface Blocked extends FailureReason {
+export interface Blocked extends Failed {
   readonly type: 'blocked'
 }
 
 export type OpenResult =
-  /** `position`: the one that the destination has stored with the last batch. */
-  { readonly type: 'open'; readonly position?: Position | undefined } | Retry | Blocked
+  /** `position`: the one that the destination has stored with the last batch. `place` names where it stores it. */
+  | { readonly type: 'open'; readonly position?: Position | undefined; readonly place?: string | undefined }
+  | Retry
+  | Blocked
 
 export type SendResult =
-  /** The destination has the messages, except those in `rejected`, which become dead letters. */
-  | { readonly type: 'confirmed'; readonly rejected?: readonly { readonly offset: number; readonly why: string }[] }
-  /** The content of at least one message is refused for good. The output splits the batch to find it. */
-  | { readonly type: 'rejected'; readonly why: string }
+  /**
+   * The destination has the messages, except those in `rejected`, which become dead letters.
+   * `isRemembered`: it has confirmed them all in earlier attempts, so this does not show that it works now.
+   */
+  | { readonly type: 'confirmed'; readonly rejected?: readonly Rejection[]; readonly isRemembered?: boolean }
+  /** The content of at least one message is refused for good. Unless they are `named`, the output splits the batch to find them. */
+  | ({ readonly type: 'rejected'; readonly named?: readonly Rejection[] } & FailureReason)
   | Retry
   | Blocked
 
@@ -72,13 +100,18 @@ export class NothingToSend extends RecordError {}
 export interface Batch {
   /** It takes no more messages. */
   readonly isFull: boolean
-  /** @throws RecordError, and is unchanged then */
-  add(record: OutputRecord): void
+  /**
+   * @returns the rest of the work for this message, in short steps; nothing is added before they are done
+   * @throws RecordError, also in those steps, and is unchanged then
+   */
+  add(record: OutputRecord): Iterator<void> | void
   /**
    * Call it once, with at least one message. `done` is called once and in a later turn, unless the sink is closed before.
    * @param end the position after this batch
    */
   send(end: Position, done: (result: SendResult) => void): void
+  /** In place of `send`: answers `confirmed` if the destination would take one of the messages, but stores none. */
+  test?(done: (result: SendResult) => void): void
   /** The rows or requests as text, without secrets. */
   preview(): string[]
 }

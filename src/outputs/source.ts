@@ -1,19 +1,15 @@
 import type { StreamStart } from '../destinations/consumer.ts'
-import type { OutputRecord, Position } from './sink.ts'
+import type { OutputRecord, Position, Rejection } from './sink.ts'
 
 /** What is stored of the progress of an output. */
 export interface OutputProgress extends Position {
   /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
-  /** Messages from `offset` on that are dead letters already. */
+  /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */
   readonly rejected: readonly number[]
 }
 
-/** A message that can never be sent. */
-export interface Rejection {
-  readonly offset: number
-  readonly why: string
-}
+export type { Rejection }
 
 /** The stream of an output, as its reader uses it. */
 export interface OutputSource {

@@ -135,7 +135,7 @@ test('sends what is still stored to a destination that has lost data', () => {
   world.publish(...many(7)).run(1000).source.first = 5
   Object.assign(world.sink, { position, rows: [] }).disconnect()
   expect(world.run(1000).sink.rows).toEqual(range(5, 10))
-  expect(world.warnings.at(-1)).toContain('it has lost data, or another one was used in between')
+  expect(world.warnings.at(-1)).toContain('has lost data')
 })
 
 test('a rewind overrides the position in the destination, also across a restart', () => {

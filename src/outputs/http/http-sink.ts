@@ -1,8 +1,11 @@
-import type { Bytes, PostAnswer } from '../../host.ts'
+import type { Bytes } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
 import type { Batch, OpenResult, OutputRecord, SendResult, Sink } from '../sink.ts'
+import { type AnswerRules, resultOfAnswer, resultOfError } from './answers.ts'
 
-export interface HttpTarget {
+export type { Failure } from './answers.ts'
+
+export interface HttpTarget extends Omit<AnswerRules, 'failure'> {
   readonly url: string
   /** `url` without secrets. */
   readonly shownUrl: string
@@ -10,8 +13,6 @@ export interface HttpTarget {
   readonly headers: Readonly<Record<string, string>>
   readonly ca: string | undefined
   readonly timeoutMs: number
-  /** Texts that are hidden if an answer repeats them. */
-  readonly secrets: readonly string[]
 }
 
 export interface OutgoingRequest {
@@ -25,19 +26,14 @@ export interface Part {
 }
 
 /** How one kind of destination wants its messages. */
-export interface HttpFormat<P extends Part> {
+export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'> {
   /** @throws RecordError */
   part(record: OutputRecord): P
   request(parts: readonly P[]): OutgoingRequest
-  /** Overrides the meaning of a status that is no success. */
-  failure?(status: number, text: string): Failure | undefined
 }
-
-export type Failure = 'rejected' | 'retry' | 'blocked'
 
 /** The default limit of nginx is 1 MiB. */
 const batchBytes = 512 * 1024
-const shownCharacters = 300
 
 /** Posts each batch as one request. Only one is under way, because a receiver may handle parallel ones in any order. */
 export class HttpSink<P extends Part> implements Sink {
@@ -85,24 +81,10 @@ export class HttpSink<P extends Part> implements Sink {
     const client = this.#client!
     void client
       .send(body, { ...headers, ...this.#target.headers })
-      .then((answer) => this.#resultOf(answer), resultOfError)
+      .then((answer) => resultOfAnswer(answer, { ...this.#target, failure: this.#format.failure }), resultOfError)
       .then((result) => {
         if (client === this.#client) done(result)
       })
-  }
-
-  #resultOf({ status, body, retryAfterMs }: PostAnswer): SendResult {
-    if (status >= 200 && status < 300) return { type: 'confirmed' }
-    if (status < 400) return { type: 'blocked', why: `HTTP ${status}: redirects are not followed; give the final URL` }
-    const text = Buffer.from(body).toString()
-    const type = this.#format.failure?.(status, text) ?? failureOf(status)
-    const shown = this.#target.secrets
-      .reduce((rest, secret) => rest.replaceAll(secret, '(hidden)'), text)
-      .replace(/[\s\p{C}]+/gu, ' ')
-      .trim()
-    const why = `HTTP ${status}${shown && ': '}${shown.slice(0, shownCharacters)}`
-    if (type === 'rejected') return { type, why }
-    return { type, why, summary: `HTTP ${status}`, ...(type === 'retry' && { afterMs: retryAfterMs }) }
   }
 
   #preview({ headers, body }: OutgoingRequest): string {
@@ -116,15 +98,4 @@ export class HttpSink<P extends Part> implements Sink {
     const content = Buffer.from(text).equals(body) ? text : `(${body.length} bytes that are no text)`
     return [`POST ${this.#target.shownUrl}`, ...lines, '', content].join('\n')
   }
-}
-
-/** Only statuses about the content reject. The others, such as 404, would make a dead letter of every message. */
-function failureOf(status: number): Failure {
-  if (status >= 500 || [408, 425, 429].includes(status)) return 'retry'
-  return [400, 409, 413, 422].includes(status) ? 'rejected' : 'blocked'
-}
-
-function resultOfError({ code = '', message }: Error & { readonly code?: string }): SendResult {
-  if (code === 'EPROTO') return { type: 'blocked', why: 'the TLS handshake has failed; the server may not use TLS' }
-  return { type: /CERT|UNABLE_TO_/.test(code) ? 'blocked' : 'retry', why: message }
 }

@@ -48,8 +48,16 @@ test.each<[string, (response: ServerResponse) => unknown]>([
 })
 
 test('no answer, a closed connection and a closed port lead to a retry', async () => {
-  expect(await resultOf(() => {}, { timeoutMs: 100 })).toEqual({ type: 'retry', why: 'no answer within 100 ms' })
-  expect(await resultOf((response) => response.destroy())).toEqual({ type: 'retry', why: 'socket hang up' })
+  expect(await resultOf(() => {}, { timeoutMs: 100 })).toEqual({
+    type: 'retry',
+    why: 'no answer within 100 ms',
+    symptom: 'late',
+  })
+  expect(await resultOf((response) => response.destroy())).toEqual({
+    type: 'retry',
+    why: 'socket hang up',
+    symptom: 'unanswered',
+  })
   const result = await send(await sinkOf({ to: `http://127.0.0.1:${await freePort()}` }), recordOf(''))
   expect(result).toMatchObject({ type: 'retry', why: expect.stringContaining('ECONNREFUSED') as string })
 })
@@ -63,7 +71,11 @@ test('413 from a server that does not read the body rejects, and the next reques
     setImmediate(() => request.pause())
   })
   const sink = await sinkOf({ to: (await receiver(undefined, server)).url, body: 'raw' })
-  expect(await send(sink, recordOf(Buffer.alloc(20_000_000)))).toEqual({ type: 'rejected', why: 'HTTP 413' })
+  expect(await send(sink, recordOf(Buffer.alloc(20_000_000)))).toEqual({
+    type: 'rejected',
+    why: 'HTTP 413',
+    summary: 'HTTP 413',
+  })
   expect(await send(sink, recordOf(''))).toEqual({ type: 'confirmed' })
 })
 
