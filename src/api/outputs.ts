@@ -8,6 +8,7 @@ import { bodyBytes, messageContent, messageFields, tenantName } from './messages
 import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
+import { firstArrival } from './stored-messages.ts'
 
 // Outputs and bridges as the admin API shows them. No request names a destination: only the configuration does.
 
@@ -60,7 +61,12 @@ const sampleFields = {
 const sample = z.strictObject(sampleFields)
 export type OutputSample = z.output<typeof sample>
 
-const added = messageContent.extend({ topic: z.string(), client: sampleFields.client, user: sampleFields.user })
+const added = messageContent.extend({
+  topic: z.string(),
+  client: sampleFields.client,
+  user: sampleFields.user,
+  arrival: firstArrival.optional(),
+})
 export type OutputMessage = z.output<typeof added>
 
 const preview = z.object({

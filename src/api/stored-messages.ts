@@ -71,6 +71,14 @@ export const delayedContract = contractOf(paths.delayed, () => ({
   },
 }))
 
+export const firstArrival = z
+  .strictObject({
+    atMs: z.number().min(-8.64e15).max(8.64e15).describe('Arrival time, in Unix milliseconds.'),
+    offset: z.int().min(0),
+    retain: z.boolean(),
+  })
+  .describe('How a message that an output has rejected had reached it. A replay keeps these values.')
+
 const deadLetterItem = z.object({
   id: int.describe('Number of the letter on its node.'),
   node: z.string(),
@@ -93,6 +101,7 @@ const deadLetterItem = z.object({
     .object({ client: z.string(), user: z.string() })
     .optional()
     .describe('Who has published a message that an output has rejected.'),
+  arrival: firstArrival.optional(),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
 

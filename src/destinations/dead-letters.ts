@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
-import { parseSenderNote } from '../mqtt/sender-note.ts'
+import { type FirstArrival, firstArrivalOf, parseSenderNote } from '../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
@@ -43,6 +43,8 @@ export interface DeadLetter {
   readonly detail?: string | undefined
   /** Who has published a message that an output has rejected. */
   readonly publisher?: { readonly client: string; readonly user: string } | undefined
+  /** What a replay restores of such a message. Letters of earlier releases do not have it. */
+  readonly arrival?: FirstArrival | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
 }
@@ -228,6 +230,7 @@ export class DeadLetters extends StoredMessages {
     if (stored === undefined) return undefined
     const { sender } = parseLetterNote(note)
     const { client, user } = parseSenderNote(sender)
+    const arrival = firstArrivalOf(sender)
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
     // A client that gets the message again learns how often it has failed.
@@ -248,6 +251,7 @@ export class DeadLetters extends StoredMessages {
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
       ...(sender !== undefined && { publisher: { client, user } }),
+      ...(arrival && { arrival }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }

@@ -9,7 +9,7 @@ import { offsetOf } from '../destinations/stream/start.ts'
 import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
-import { parseSenderNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
+import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
 import { nextWanted } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
@@ -111,7 +111,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const { deadLetters, queues } = stream.context
     queues.store.atomically(() => {
       for (const { offset, why } of rejections) {
-        const message = this.#messageAt(offset)?.keep()
+        const message = this.#letterAt(offset)
         if (message === undefined) continue
         stream.lose('output-rejected', message)
         deadLetters.add('output-rejected', bufferAddress(this.name), message, 1, why)
@@ -154,7 +154,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const { offset, dropped } = this.#row
     const { messages, bytes } = log.sizeFrom(offset)
     const oldest = this.read(offset, true)
-    const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, oldest.atMs))) : 0
+    const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, log.atMs))) : 0
     const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
     return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped }
   }
@@ -176,12 +176,23 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     }
   }
 
+  /** A copy whose note has all that a replay restores. */
+  #letterAt(offset: number): Message | undefined {
+    const stored = this.#messageAt(offset)
+    if (stored === undefined) return undefined
+    const { client, user, atMs, firstOffset = offset, message } = this.#record(stored, offset)
+    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
+    const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    copy.sender = replayNote(client, user, { atMs, offset: firstOffset, retain })
+    return copy.keep()
+  }
+
   #messageAt(offset: number): Message | undefined {
     return this.#log.has(offset) ? this.#log.read(offset, true) : undefined
   }
 
   /** A named stream keeps no publishers, so its messages are shown without them, wherever they are stored. */
-  #record(stored: Message, offset: number): OutputRecord {
+  #record(stored: Message, offset: number): StoredRecord {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream
     const note = keepsSenders ? stored.sender : undefined
@@ -200,13 +211,18 @@ class StoredRecord implements OutputRecord {
   readonly message: Message
   readonly offset: number
   readonly atMs: number
+  readonly storedMs: number
+  readonly firstOffset: number | undefined
   readonly #idPrefix: string
   #sender: Sender | undefined = undefined
 
-  constructor(message: Message, offset: number, atMs: number, idPrefix: string) {
+  constructor(message: Message, offset: number, storedMs: number, idPrefix: string) {
+    const first = firstArrivalOf(message.sender)
     this.message = message
     this.offset = offset
-    this.atMs = atMs
+    this.atMs = first?.atMs ?? storedMs
+    this.storedMs = storedMs
+    this.firstOffset = first?.offset
     this.#idPrefix = idPrefix
   }
 
@@ -220,6 +236,6 @@ class StoredRecord implements OutputRecord {
 
   /** With the time, because a store that was restored from a backup uses offsets again. */
   id(): string {
-    return `${this.#idPrefix}-${this.atMs.toString(36)}-${this.offset}`
+    return `${this.#idPrefix}-${this.atMs.toString(36)}-${this.firstOffset ?? this.offset}`
   }
 }

@@ -3,7 +3,7 @@ import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import { resolvedStart } from '../../destinations/stream/start.ts'
-import { senderNote } from '../../mqtt/sender-note.ts'
+import { replayNote, senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
@@ -67,7 +67,7 @@ export class OutputAdmin {
   }
 
   /** Adds a message for this output alone. For a tenant, the topic is as its clients see it. */
-  async add(name: string, { topic, client, user, ...content }: OutputMessage): Promise<void> {
+  async add(name: string, { topic, client, user, arrival, ...content }: OutputMessage): Promise<void> {
     const output = this.#hosted(name)
     const { tenant, stream } = this.#configured(name)
     if (stream !== undefined) {
@@ -76,7 +76,7 @@ export class OutputAdmin {
     }
     if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
     const message = new RequestMessageReader(this.#broker).added(topic, tenant, content)
-    message.sender = senderNote('', client, user)
+    message.sender = arrival ? replayNote(client, user, arrival) : senderNote('', client, user)
     await this.#durably(name, () => {
       if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
     })

@@ -153,6 +153,7 @@ async function replay(letter: DeadLetterItem): Promise<string> {
     tenant,
     isOfSource,
     publisher,
+    arrival,
     topic,
     qos,
     payload,
@@ -160,7 +161,8 @@ async function replay(letter: DeadLetterItem): Promise<string> {
     properties,
   } = await call(api.deadLetters.show, idOf(letter))
   const message = { topic, qos, payload, encoding, properties } as ReplayedMessage
-  await (isOfSource ? addToDestination(client, { ...message, ...publisher }) : addToSession(client, tenant, message))
+  const original = { ...publisher, ...(arrival && { arrival }) }
+  await (isOfSource ? addToDestination(client, { ...message, ...original }) : addToSession(client, tenant, message))
   await call(api.deadLetters.delete, idOf(letter))
   return `The message was sent to ${client}.`
 }

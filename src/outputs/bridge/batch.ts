@@ -88,7 +88,9 @@ export class BridgeBatch implements Batch {
     return this.#used >= maxBatchBytes
   }
 
-  add({ message, offset, atMs }: OutputRecord): void {
+  add(record: OutputRecord & { readonly storedMs?: number }): void {
+    // The remote broker recognises a repetition by offset and time, so the time of a replay must not go back.
+    const { message, offset, storedMs: atMs = record.atMs } = record
     const { mark } = this.#context
     if (mark.isOn(message)) return
     const topic = this.#context.remoteTopic(message.topic)
