@@ -102,8 +102,8 @@ export interface BrokerEvents {
     readonly qos: QoS
     readonly retain: boolean
   }
-  /** A message for this client was lost. */
-  lost: { readonly id: string; readonly topic: string; readonly reason: string }
+  /** A message for this client was not delivered. It is lost, unless `isDeadLetter` is set. */
+  lost: { readonly id: string; readonly topic: string; readonly reason: string; readonly isDeadLetter?: true }
   /** The broker has stopped serving: its disk has failed, or another broker has taken over its replica (`ReplicaError`). */
   failed: { readonly error: Error }
 }
@@ -233,6 +233,7 @@ class BrokerEmitter {
       const { qos, retain, topic } = message
       this.emit('published', { id, topic: topic.name, payload: message.payload(), qos, retain })
     },
-    lost: (reason, id, topic) => this.emit('lost', { id, topic, reason }),
+    lost: (reason, id, topic, isDeadLetter) =>
+      this.emit('lost', { id, topic, reason, ...(isDeadLetter && { isDeadLetter }) }),
   }
 }

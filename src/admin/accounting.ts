@@ -9,9 +9,19 @@ import type { PrefixAccount } from '../sessions/topic-accounts.ts'
 import { selectPage, shortKey } from './pages.ts'
 
 export function accountOfNode(ledger: Ledger): NodeAccount {
-  const { published, refused, unmatched, matched, copies, delivered, lost, lostTotal } = ledger
-  const queued = copies - delivered - lostTotal
-  return { published, refused, unmatched, matched, copies, delivered, queued, dropped: withoutZeros(lost) }
+  const { published, refused, unmatched, matched, copies, delivered, lost, pending: queued } = ledger
+  const deadLetters = letterField(totalOf(ledger.deadLetters))
+  return {
+    published,
+    refused,
+    unmatched,
+    matched,
+    copies,
+    delivered,
+    queued,
+    ...deadLetters,
+    dropped: withoutZeros(lost),
+  }
 }
 
 /** The topics with the most messages. */
@@ -21,14 +31,23 @@ export function accountsOfTopics(ledger: Ledger, limit: number): TopicAccountRec
   return busiest.slice(0, limit).map(recordOf)
 }
 
-function recordOf({ filter, published, refused, unmatched, copies, lost }: PrefixAccount): TopicAccountRecord {
+function recordOf({
+  filter,
+  published,
+  refused,
+  unmatched,
+  copies,
+  deadLetters,
+  lost,
+}: PrefixAccount): TopicAccountRecord {
   return {
     filter,
     published,
     refused,
     unmatched,
     copies,
-    passedOn: copies - totalOf(lost),
+    passedOn: copies - deadLetters - totalOf(lost),
+    ...letterField(deadLetters),
     dropped: withoutZeros(lost),
   }
 }
@@ -46,14 +65,17 @@ export function accountsOfClients(
 }
 
 function accountOfClient(session: Session): ClientAccount {
-  const { clientId, published, refused, copies, pending: queued, losses: lost } = session
+  const { clientId, published, refused, copies, pending: queued, deadLetters, losses: lost } = session
   return {
     ...clientFields(clientId),
     ...{ published, refused, copies, queued },
-    delivered: copies - queued - (lost === undefined ? 0 : totalOf(lost)),
+    delivered: copies - queued - deadLetters - (lost === undefined ? 0 : totalOf(lost)),
+    ...letterField(deadLetters),
     dropped: lost === undefined ? {} : withoutZeros(lost),
   }
 }
+
+const letterField = (deadLetters: number): { deadLetters?: number } => (deadLetters > 0 ? { deadLetters } : {})
 
 /** The client id and the tenant in the key of a session. */
 export function clientFields(sessionKey: string): { client: string; tenant?: string } {

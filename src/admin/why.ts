@@ -413,9 +413,10 @@ function recentMessages(broker: Broker, session: Session, topic: string): Recent
   const recent: RecentMessageRecord[] = []
   const found = events.read({ client: clientIdOf(session.clientId), limit: 1000 }).events
   for (const { type, packet, topic: eventTopic, reason = '', wallMs, count } of found) {
-    if (eventTopic !== topic || (type !== 'dropped' && packet !== 'PUBLISH')) continue
+    const isUndelivered = type === 'dropped' || type === 'dead-letter'
+    if (eventTopic !== topic || (!isUndelivered && packet !== 'PUBLISH')) continue
     const times = count === 1 ? '' : ` (${count} times)`
-    recent.push({ state: type === 'dropped' ? 'dropped' : 'refused', text: `${reason}${times}`, at: timeText(wallMs) })
+    recent.push({ state: isUndelivered ? type : 'refused', text: `${reason}${times}`, at: timeText(wallMs) })
   }
   const { outbox, number } = session
   if (outbox === undefined) return recent.slice(-maxRecent)

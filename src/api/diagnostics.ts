@@ -54,7 +54,7 @@ const check = z.object({
   condition: z.string().optional().describe('`ok` holds only then.'),
 })
 const recentMessage = z.object({
-  state: z.enum(['in-flight', 'queued', 'dropped', 'refused']),
+  state: z.enum(['in-flight', 'queued', 'dead-letter', 'dropped', 'refused']),
   text: z.string(),
   at: z.string().optional(),
 })

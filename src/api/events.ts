@@ -77,7 +77,7 @@ const step = z.object({
   at: z.string(),
   step: z.enum([
     ...(['CONNECT', 'SUBSCRIBE', 'UNSUBSCRIBE', 'PUBLISH', 'PUBACK', 'PUBREC', 'PUBCOMP'] as const),
-    ...(['accepted', 'closed', 'routed', 'sent', 'queued', 'dropped', 'refused'] as const),
+    ...(['accepted', 'closed', 'routed', 'sent', 'queued', 'dead-letter', 'dropped', 'refused'] as const),
   ]),
   client: z.string(),
   remote: z.string().optional(),

@@ -7,9 +7,12 @@ import type { OfNodes } from './route.ts'
 // Where all messages have gone. These sums hold:
 //
 //   published = unmatched + matched + refused
-//   copies    = delivered + queued + Σ dropped         a message has a copy for each subscriber
+//   copies    = delivered + queued + deadLetters + Σ dropped     a message has a copy for each subscriber
 
-const dropped = z.partialRecord(z.enum(losses), int).describe('Copies that did not reach their subscriber, by reason.')
+const dropped = z
+  .partialRecord(z.enum(losses), int)
+  .describe('Copies that did not reach their subscriber and are lost, by reason.')
+const deadLetters = int.optional().describe('Copies that were kept as dead letters. Absent: none.')
 
 export const nodeAccount = z.object({
   published: int.describe('Messages from clients, wills and the broker itself.'),
@@ -19,6 +22,7 @@ export const nodeAccount = z.object({
   copies: int.describe('One for each subscriber of each message, and retained messages for new subscriptions.'),
   delivered: int.describe('Sent with QoS 0, or acknowledged.'),
   queued: int.describe('Queued, or sent and not acknowledged yet.'),
+  deadLetters,
   dropped,
 })
 export type NodeAccount = z.infer<typeof nodeAccount>
@@ -30,6 +34,7 @@ export const topicAccount = z.object({
   unmatched: int,
   copies: int,
   passedOn: int.describe('Copies that were delivered or are queued.'),
+  deadLetters,
   dropped,
 })
 export type TopicAccountRecord = z.infer<typeof topicAccount>
@@ -42,6 +47,7 @@ export const clientAccount = z.object({
   copies: int.describe('Messages for the client, since its session is on this node.'),
   delivered: int,
   queued: int,
+  deadLetters,
   dropped,
 })
 export type ClientAccount = z.infer<typeof clientAccount>

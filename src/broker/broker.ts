@@ -167,12 +167,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   #reportLosses(): void {
     const { ledger, warnings, events, deadLetters, packetTrace } = this.parts
-    ledger.listener = (loss, clientId, message) => {
-      if (loss === 'queue-full') warnings.queueFull(clientId, message)
+    ledger.keepLetter = (loss, key, message) => deadLetters.lost(loss, key, message)
+    ledger.listener = (loss, clientId, message, isKept = false) => {
+      if (loss === 'queue-full') warnings.queueFull(clientId, message, isKept)
       if (loss === 'retained-full') warnings.notRetained(message!)
-      events.lost(loss, clientId, message)
-      deadLetters.lost(loss, clientId, message)
-      if (packetTrace.active) packetTrace.lost(loss, clientId, message)
+      events.lost(loss, clientId, message, isKept)
+      if (packetTrace.active) packetTrace.lost(loss, clientId, message, isKept)
     }
   }
 

@@ -40,6 +40,7 @@ export function eventsCommand(io: Io): Command {
         'disconnected',
         'taken-over',
         'dropped',
+        'dead-letter',
         'limit',
       ]),
     )

@@ -19,7 +19,7 @@ export function statusCommand(io: Io): Command {
       `
 Rates are those of the last minute, all other figures count since the start of the node.
   PUBLISHED = REFUSED + UNMATCHED (without a subscriber) + messages with subscribers
-  COPIES    = DELIVERED + QUEUED + DROPPED: a message has a copy for each subscriber
+  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber
 
 Examples:
   godwit status
@@ -43,9 +43,14 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
     const reasons = Object.entries(dropped).map(([reason, count]) => `${reason} ${countText(count)}`)
     return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
   })
+  const letters = nodes.flatMap(({ node, messages: { deadLetters } }) =>
+    deadLetters === undefined ? [] : [`kept as dead letters on ${escapeControls(node)}: ${countText(deadLetters)}\n`],
+  )
   const parts = [
     rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io) + nodes.map(enginesLine).join(''),
-    rowsText(nodes, [general[0]!, ...messages], flags, io) + drops.join('') + nodes.map(outputsLine).join(''),
+    rowsText(nodes, [general[0]!, ...messages], flags, io) +
+      [...drops, ...letters].join('') +
+      nodes.map(outputsLine).join(''),
     alarmLines(status) || 'no alarms\n',
   ]
   // The tables fit already; this wraps the sentences.

@@ -150,9 +150,9 @@ export class DeadLetters extends StoredMessages {
     this.context.readsLost = policy !== undefined
   }
 
-  /** A delivery is lost. @param key the session key of the client */
-  lost(loss: string, key: string, message: Message | undefined): void {
-    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isDestinationKey(key)) return
+  /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
+  lost(loss: string, key: string, message: Message | undefined): boolean {
+    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     const letter = this.#letter(loss, clientIdOf(key), message, undefined)
     this.onLetter?.(loss, key, false)
@@ -163,6 +163,7 @@ export class DeadLetters extends StoredMessages {
     if (this.#unpublished.push(letter) === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
     if (this.#isTurnFull()) this.context.readsLost = false
+    return true
   }
 
   /** A queue on disk can be larger than the memory, and the letters of a turn are in memory several times until they are written. */
@@ -220,7 +221,7 @@ export class DeadLetters extends StoredMessages {
   override *numbers(): Iterable<number> {
     // Letters that a drain has moved here may expire before earlier ones.
     for (const seq of super.numbers())
-      if (this.#isExpired(seq)) this.remove(seq)
+      if (this.#isExpired(seq)) this.#drop(seq, 'expired')
       else yield seq
   }
 
@@ -305,7 +306,7 @@ export class DeadLetters extends StoredMessages {
     this.#makeRoom(this.countQuota, owner, 1)
     this.#makeRoom(this.bytesQuota, owner, letter.bytes)
     // The limit was lowered.
-    while (this.size >= this.countQuota.limit) this.remove(this.head)
+    while (this.size >= this.countQuota.limit) this.#drop(this.head)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
     letter.persistent = store.hasDisk && (!store.full || outputOfAddress(owner) !== undefined)
     this.#append(letter, { owner, seconds, sender })
@@ -327,10 +328,18 @@ export class DeadLetters extends StoredMessages {
   #makeRoom(quota: Quota, owner: string, amount: number): void {
     const target = quota.used - amount
     while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
-      if (quota.of(owner) > 0) this.remove(this.#owned.oldestOf(owner))
-      else if (this.size > 0 && quota.used + amount > quota.limit) this.remove(this.#oldestOfLargest(quota))
+      if (quota.of(owner) > 0) this.#drop(this.#owned.oldestOf(owner))
+      else if (this.size > 0 && quota.used + amount > quota.limit) this.#drop(this.#oldestOfLargest(quota))
       else return
     }
+  }
+
+  /** Only now is the message lost. */
+  #drop(seq: number, loss: MessageLoss = 'dead-letters-full'): void {
+    if (!this.remove(seq)) return
+    const { ledger } = this.context
+    ledger.copies++
+    ledger.lose(loss, this, undefined)
   }
 
   /** The search visits all owners, so its result is used for as many calls as there are owners. */
@@ -347,7 +356,7 @@ export class DeadLetters extends StoredMessages {
   }
 
   #removeExpired(): void {
-    while (this.size > 0 && this.#isExpired(this.head)) this.remove(this.head)
+    while (this.size > 0 && this.#isExpired(this.head)) this.#drop(this.head, 'expired')
   }
 
   #isExpired(seq: number): boolean {

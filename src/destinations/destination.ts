@@ -98,12 +98,13 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     for (let count = 0; count < messages; count++) this.lose('damaged', undefined)
   }
 
-  /** Counts a message that no consumer gets. */
-  lose(loss: MessageLoss, message: Message | undefined): void {
+  /** Counts a message that no consumer gets. @param isKept it becomes a dead letter */
+  lose(loss: MessageLoss, message: Message | undefined, isKept = loss === 'output-rejected'): void {
     const { ledger } = this.context.queues
     ledger.copies++
     if (message !== undefined) ledger.topics.of(message.topic).copies++
-    ledger.lose(loss, this, message)
+    if (isKept && message !== undefined) ledger.countLetter(loss, this, message)
+    else ledger.lose(loss, this, message)
   }
 
   /** Opens the log of the next priority. */

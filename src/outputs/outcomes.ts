@@ -26,7 +26,7 @@ const leastFaults = 2.5
 const degradedShare = { from: 0.55, until: 0.52 }
 const logIntervalMs = 60_000
 
-class Stage {
+class OutcomeStage {
   passed = 0
   faults = 0
   /** Of the last fault. */
@@ -51,9 +51,9 @@ class Stage {
 /** What has become of the last messages of an output, and which fields they have lacked. */
 export class RecentOutcomes {
   fields!: FieldCounts
-  #skipped!: Stage
-  #unconverted!: Stage
-  #rejected!: Stage
+  #skipped!: OutcomeStage
+  #unconverted!: OutcomeStage
+  #rejected!: OutcomeStage
   /** The absent field for which messages are skipped. */
   #absent: string | undefined = undefined
   #isDegraded = false
@@ -94,9 +94,9 @@ export class RecentOutcomes {
     this.fields = new FieldCounts(({ path: field, suggestion }) =>
       log.warn({ field, suggestion }, 'the output reads a field that no message has'),
     )
-    this.#skipped = new Stage()
-    this.#unconverted = new Stage()
-    this.#rejected = new Stage()
+    this.#skipped = new OutcomeStage()
+    this.#unconverted = new OutcomeStage()
+    this.#rejected = new OutcomeStage()
     this.#absent = undefined
     this.#isDegraded = false
     this.#nextOffset = 0
@@ -119,7 +119,7 @@ export class RecentOutcomes {
     // Messages have the field after all, so `when` has left out the others on purpose.
     if (this.#absent !== undefined && this.fields.get(this.#absent)?.isAbsent !== true) {
       this.#absent = undefined
-      this.#skipped = new Stage()
+      this.#skipped = new OutcomeStage()
     }
     const absent = this.fields.neededAbsent
     if (outcome === 'failed') this.#skip('when fails for them', why, undefined)

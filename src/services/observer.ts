@@ -10,5 +10,5 @@ export interface Observer {
   published?(message: Message, clientId: string): void
   /** The will of this client was published. Not an event of `createBroker`. */
   willPublished?(message: Message, clientId: string): void
-  lost?(reason: string, clientId: string, topic: string): void
+  lost?(reason: string, clientId: string, topic: string, isDeadLetter: boolean): void
 }

@@ -21,14 +21,22 @@ export type MessageProblem =
 
 /**
  * Called for each problem, for logs, metrics and events. `message` is undefined when it is no longer in memory.
+ * @param isKept it has become a dead letter
  */
-export type LossListener = (problem: MessageProblem, clientId: string, message: Message | undefined) => void
+export type LossListener = (
+  problem: MessageProblem,
+  clientId: string,
+  message: Message | undefined,
+  isKept?: boolean,
+) => void
 
 /** The recipient of a lost message: a session, a shared subscription without a member, or a node. */
 export interface LosingSubscriber {
   readonly clientId: string
   readonly persistent?: boolean
   losses?: LossCounts | undefined
+  /** Its copies that have become dead letters, if it counts them. */
+  deadLetters?: number
 }
 
 const problemsByReason = new Map<number, MessageProblem>([
@@ -40,7 +48,9 @@ const problemsByReason = new Map<number, MessageProblem>([
  * Counts every message from its acceptance to its end. These sums always hold:
  *
  *   published = unmatched + matched + refused
- *   copies    = delivered + pending (queued or in flight) + Σ lost
+ *   copies    = delivered + pending (queued or in flight) + Σ dead letters + Σ lost
+ *
+ * A dead letter that expires, or that a newer one replaces, is one more copy, which is lost.
  */
 export class Ledger {
   /** Published messages without a subscriber. */
@@ -62,11 +72,15 @@ export class Ledger {
   /** Copies that were sent (QoS 0) or acknowledged (QoS 1 and 2). */
   delivered = 0
   readonly lost: LossCounts = lossCounts()
+  /** Copies that have become dead letters. They are not lost. */
+  readonly deadLetters: LossCounts = lossCounts()
   /** The same sums by topic. */
   readonly topics = new TopicAccounts()
   /** Refused requests and connections closed with an error, by the name of the reason code. */
   readonly refusals = new Map<string, number>()
   listener: LossListener | undefined = undefined
+  /** Makes a dead letter of a copy for a session, if the configuration asks for that. */
+  keepLetter: ((loss: MessageLoss, key: string, message: Message | undefined) => boolean) | undefined = undefined
   /** For alarms: called for each lost copy, and with its publisher for a withdrawn message. */
   onLoss:
     | ((loss: MessageLoss | 'withdrawn', subscriber: LosingSubscriber, message: Message | undefined) => void)
@@ -74,11 +88,21 @@ export class Ledger {
 
   /** Counts a copy that does not reach its subscriber. */
   lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined): void {
+    if (this.keepLetter?.(loss, subscriber.clientId, message) === true)
+      return this.countLetter(loss, subscriber, message!)
     this.lost[loss]++
     ;(subscriber.losses ??= lossCounts())[loss]++
     if (message !== undefined) this.topics.of(message.topic).lost[loss]++
     this.onLoss?.(loss, subscriber, message)
     this.listener?.(loss, subscriber.clientId, message)
+  }
+
+  /** Counts a copy that has become a dead letter. */
+  countLetter(loss: MessageLoss, subscriber: LosingSubscriber, message: Message): void {
+    this.deadLetters[loss]++
+    if (subscriber.deadLetters !== undefined) subscriber.deadLetters++
+    this.topics.of(message.topic).deadLetters++
+    this.listener?.(loss, subscriber.clientId, message, true)
   }
 
   /** Counts a publish that is refused before any copy is made. */
@@ -108,7 +132,7 @@ export class Ledger {
    * @param pending copies that are queued or in flight
    */
   checkInvariants(pending: number): void {
-    assert(this.copies === this.delivered + pending + this.lostTotal, 'the ledger does not account for each copy')
+    assert(this.pending === pending, 'the ledger does not account for each copy')
     let { published, unmatched, refused } = this
     for (const account of this.topics) {
       published -= account.published
@@ -122,6 +146,16 @@ export class Ledger {
   get published(): number {
     return this.unmatched + this.matched + this.refused
   }
+
+  /** Copies that are queued or in flight. */
+  get pending(): number {
+    return this.copies - this.delivered - this.undelivered
+  }
+
+  /** Copies that are lost, or have become dead letters. */
+  get undelivered(): number {
+ return totalOf(this.deadLetters) + this.lostTotal
+}
 
   get lostTotal(): number {
     return totalOf(this.lost)

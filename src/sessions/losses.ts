@@ -12,6 +12,7 @@ export const losses = [
   'not-allowed',
   'too-many-attempts',
   'output-rejected',
+  'dead-letters-full',
 ] as const
 export type MessageLoss = (typeof losses)[number]
 

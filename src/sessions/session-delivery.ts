@@ -30,6 +30,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
   lastAckSeconds = 0
   losses: LossCounts | undefined = undefined
+  deadLetters = 0
   /** Names the session in the store; 0 until something of it must survive a restart. */
   number = 0
   #fetchingLsn: Lsn = 0

@@ -1,12 +1,13 @@
 import type { Topic, TopicAccount } from '../mqtt/topic.ts'
 import { type LossCounts, lossCounts } from './losses.ts'
 
-/** Messages on topics that begin with the same levels. Sum: copies = delivered or queued + Σ lost. */
+/** Messages on topics that begin with the same levels. Sum: copies = delivered or queued + dead letters + Σ lost. */
 export class PrefixAccount implements TopicAccount {
   published = 0
   unmatched = 0
   refused = 0
   copies = 0
+  deadLetters = 0
   /** `published` and `copies` when the busiest topics were last looked for. */
   sampledPublished = 0
   sampledCopies = 0

@@ -184,7 +184,7 @@ describe('the limits of a buffer', () => {
     process.enter(() => buffer.reject([{ offset: 1, why: 'no' }], { ...buffer.progress, rejected: [1] }))
     send('a', numbers(2, 1000))
     cluster.run(100)
-    expect([figures().dropped, broker.ledger.lostTotal]).toEqual([1, 2])
+    expect([figures().dropped, broker.ledger.lostTotal, broker.ledger.undelivered]).toEqual([1, 1, 2])
   })
 
   test('keep: confirmed messages stay for a rewind, and others for ever', () => {

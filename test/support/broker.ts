@@ -44,10 +44,10 @@ export interface TestBroker {
 
 /** After every test, the counters must account for each message and each copy. */
 function expectBalance({ ledger, pending }: RunningNode['broker']): void {
-  const { published, unmatched, matched, refused, copies, delivered, lostTotal } = ledger
+  const { published, unmatched, matched, refused, copies, delivered, undelivered } = ledger
   expect({ published, copies }).toEqual({
     published: unmatched + matched + refused,
-    copies: delivered + pending + lostTotal,
+    copies: delivered + pending + undelivered,
   })
 }
 

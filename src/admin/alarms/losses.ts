@@ -31,6 +31,8 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
     'expiry (at most limits.sessionExpirySeconds)',
   damaged: checkDisk,
   withdrawn: 'its publisher has lost the permission, or its queue is gone: restore that, and publish the message again',
+  'dead-letters-full':
+    'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
   'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
 }
 const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
@@ -79,9 +81,9 @@ export class LossAlarms {
     if (remedy === undefined || message?.qos === 0) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
-    // These have the alarms `overtaken` and `dead-letters`, with the name of the output.
+    // This has the alarm `overtaken`, with the name of the output.
     const isOfOutput = isDestinationKey(key) && outputOfAddress(clientIdOf(key)) !== undefined
-    if (isOfOutput && (loss === 'queue-full' || loss === 'output-rejected')) return
+    if (isOfOutput && loss === 'queue-full') return
     const id = `${loss} ${key}`
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)

@@ -54,10 +54,10 @@ export function nodeSubject({ broker, measured }: ScrapedNode, delays: LoopDelay
       const now = commitsOf(measured)
       const { meanMs = 0, p99Ms = 0 } = (before && now && commitsBetween(before, now, 1)) ?? {}
       before = now
-      const { lostTotal, refused, copies, delivered } = ledger
+      const { lostTotal, refused, pending } = ledger
       return [
         ...[messagesIn, messagesOut, bytesIn, bytesOut],
-        ...[lostTotal, refused, sessions.online, sessions.size, copies - delivered - lostTotal],
+        ...[lostTotal, refused, sessions.online, sessions.size, pending],
         ...[meanMs, p99Ms, delays.takeMaxMs(), processUsage().residentBytes],
       ]
     },

@@ -1,3 +1,4 @@
+import { letterReasons } from '../../api/letter-reasons.ts'
 import { kindNames } from '../../api/alarm-kinds.ts'
 import type { TenantStats } from '../../broker/monitoring/tenant-stats.ts'
 import { type Metric, metricsFrom, type NodeStats } from './metric.ts'
@@ -49,7 +50,7 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   counter(
     'godwit_deliveries_total',
-    'Messages for subscribers, one for each recipient: the sum of delivered, queued and dropped messages.',
+    'Messages for subscribers, one for each recipient: the sum of delivered, queued and dropped messages, and dead letters.',
     (f) => f.ledger.copies,
   ),
   counter(
@@ -59,14 +60,20 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   ),
   counter(
     'godwit_dropped_messages_total',
-    'Messages that did not reach a subscriber, by reason.',
+    'Messages that did not reach a subscriber and are not kept as dead letters, by reason.',
     (f) => Object.entries(f.ledger.lost),
+    'reason',
+  ),
+  counter(
+    'godwit_dead_letters_total',
+    'Messages that did not reach a subscriber and were kept as dead letters, by reason.',
+    (f) => letterReasons.map((reason) => [reason, f.ledger.deadLetters[reason]]),
     'reason',
   ),
   gauge(
     'godwit_queued_messages',
     'Messages in the queues of sessions, and those that are not acknowledged yet.',
-    ({ ledger }) => ledger.copies - ledger.delivered - ledger.lostTotal,
+    ({ ledger }) => ledger.pending,
   ),
   gauge('godwit_queued_bytes', 'Size of the queued messages.', (f) => f.broker.held.queuedBytes),
   gauge('godwit_retained_messages', 'Retained messages.', (f) => f.broker.retainedMessages),

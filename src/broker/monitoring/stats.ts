@@ -52,7 +52,6 @@ export function readStats(
 ): Omit<SysStats, 'uptimeSeconds' | 'logInsDenied'> {
   const { sessions, ledger, retained, memory } = parts
   const traffic = totalTraffic(parts)
-  const { lostTotal } = ledger
   return {
     version: options.version,
     clientsConnected: sessions.online,
@@ -65,11 +64,11 @@ export function readStats(
     messagesSent: traffic.packetsOut,
     publishReceived: traffic.messagesIn,
     publishSent: ledger.delivered,
-    publishDropped: lostTotal + ledger.refused,
+    publishDropped: ledger.lostTotal + ledger.refused,
     bytesReceived: traffic.bytesIn,
     bytesSent: traffic.bytesOut,
     retainedMessages: retained.size,
-    storedMessages: ledger.copies - ledger.delivered - lostTotal + retained.size,
+    storedMessages: ledger.pending + retained.size,
     storedBytes: sessions.queued.bytes + retained.bytes,
     subscriptions: sessions.subscriptions,
     heapBytes: options.heapBytes(),

@@ -51,7 +51,17 @@ export function Diagnostics({ query }: PageProps): VNode {
           <Select
             label="Type"
             name="type"
-            options={['', 'connected', 'disconnected', 'refused', 'taken-over', 'dropped', 'limit', 'warning']}
+            options={[
+              '',
+              'connected',
+              'disconnected',
+              'refused',
+              'taken-over',
+              'dropped',
+              'dead-letter',
+              'limit',
+              'warning',
+            ]}
             labels={{ 'taken-over': 'taken over' }}
           />
           <Field label="Client id" name="client" />

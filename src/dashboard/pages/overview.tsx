@@ -72,7 +72,7 @@ function Totals({ nodes }: OfNodes): VNode {
 
 function Accounting({ nodes }: OfNodes): VNode {
   const total = (name: Exclude<keyof LiveNode['messages'], 'dropped'>): number =>
-    sum(nodes, ({ messages }) => messages[name])
+    sum(nodes, ({ messages }) => messages[name] ?? 0)
   // The statistics that the broker publishes for nobody are no traffic.
   const unread = sum(nodes, (node) => node.unmatchedSys ?? 0)
   const reasons = new Set(nodes.flatMap(({ messages }) => Object.keys(messages.dropped)))
@@ -97,6 +97,7 @@ function Accounting({ nodes }: OfNodes): VNode {
         rows={[
           ['Delivered', total('delivered')],
           ['Queued or in flight', total('queued')],
+          ['Kept as dead letters', total('deadLetters')],
           ...(dropped.length > 0 ? dropped : [['Dropped', 0] as const]),
         ]}
       />

@@ -218,7 +218,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
       loss === 'expired'
         ? deadLetters.wants(message)
         : loss !== 'queue-full' || this.definition.overflow === 'dead-letter'
-    this.lose(loss, message)
+    this.lose(loss, message, isKept)
     if (isKept) deadLetters.add(loss, this.address, message, failures)
     log.remove(offset, sizeOf(message))
   }

@@ -134,7 +134,7 @@ export class StreamReader implements DispatchPolicy {
   discarded({ failures }: OpenMessage, message: Message, why: DiscardReason): void {
     if (why === 'expired') return
     const stream = this.#stream
-    stream.lose(why, message)
+    stream.lose(why, message, true)
     stream.context.deadLetters.add(why, `$share/${this.group}/${stream.address}`, message, failures)
   }
 

@@ -7,7 +7,16 @@ import type { MessageProblem } from '../../sessions/ledger.ts'
 import type { Client } from '../client.ts'
 import type { Observer } from '../observer.ts'
 
-export const eventTypes = ['connected', 'refused', 'disconnected', 'taken-over', 'dropped', 'limit', 'warning'] as const
+export const eventTypes = [
+  'connected',
+  'refused',
+  'disconnected',
+  'taken-over',
+  'dropped',
+  'dead-letter',
+  'limit',
+  'warning',
+] as const
 export type EventType = (typeof eventTypes)[number]
 
 /** Something rare that has happened to a client or a message. Texts of clients are cut to `maxText` characters. */
@@ -108,6 +117,7 @@ export class EventLog {
   #windowEndMs = 0
   /** Losses in this window that were not recorded one by one. */
   #others = 0
+  #otherLetters = 0
   #last: number
 
   constructor(clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>, observer: Observer) {
@@ -158,19 +168,23 @@ export class EventLog {
     this.#addFirst(key, topic, { type: 'warning', packet: 'SUBSCRIBE', ...common })
   }
 
-  /** A message was refused, or did not reach a subscriber. @param key session key or client id */
-  lost(problem: MessageProblem, key: string, message: Message | undefined): void {
-    if (this.#observer.lost) this.#notifyLost(problem, key, message)
+  /** A message was refused, or did not reach a subscriber. @param key session key or client id @param isKept as a dead letter */
+  lost(problem: MessageProblem, key: string, message: Message | undefined, isKept = false): void {
+    if (this.#observer.lost) this.#notifyLost(problem, key, message, isKept)
     const topic = message?.topic.name
-    if (this.#isRepeated(key, problem, topic)) return
+    if (this.#isRepeated(key, problem, topic, isKept)) return
     const common = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown, reason: problem }
     const refused = { type: 'refused', packet: 'PUBLISH', ...common } as const
-    this.#addFirst(key, topic, refusals.has(problem) ? refused : { type: 'dropped', ...common })
+    this.#addFirst(
+      key,
+      topic,
+      refusals.has(problem) ? refused : { type: isKept ? 'dead-letter' : 'dropped', ...common },
+    )
   }
 
   /** At the end of the turn: the observer may publish, which must not happen in the middle of a delivery. */
-  #notifyLost(problem: MessageProblem, key: string, message: Message | undefined): void {
-    this.#clock.endOfTurn(() => this.#observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? ''))
+  #notifyLost(problem: MessageProblem, key: string, message: Message | undefined, isKept: boolean): void {
+    this.#clock.endOfTurn(() => this.#observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? '', isKept))
   }
 
   /** @param limit its key in the configuration, or what has no room */
@@ -186,7 +200,8 @@ export class EventLog {
       for (const { fields, more } of repeated) if (more > 0) this.#add(fields, more)
     this.#window.clear()
     if (this.#others > 0) this.#add({ type: 'dropped', client: '', reason: 'various' }, this.#others)
-    this.#others = 0
+    if (this.#otherLetters > 0) this.#add({ type: 'dead-letter', client: '', reason: 'various' }, this.#otherLetters)
+    this.#others = this.#otherLetters = 0
   }
 
   read({ after, type, client, limit }: EventQuery): EventPage {
@@ -212,18 +227,19 @@ export class EventLog {
   }
 
   /** Counts a problem if it is already in this window, or if there are too many. @param detail topic or address */
-  #isRepeated(key: string, problem: string, detail: string | undefined): boolean {
+  #isRepeated(key: string, problem: string, detail: string | undefined, isKept = false): boolean {
     if (this.#windowEvents < maxPerWindow) {
       const known = this.#window.get(key)
       if (known === undefined) return false
       for (const one of known)
-        if (one.fields.reason === problem && one.detail === detail) {
+        if (one.fields.reason === problem && one.detail === detail && (one.fields.type === 'dead-letter') === isKept) {
           one.more++
           return true
         }
       if (known.length < maxPerClient) return false
     }
-    this.#others++
+    if (isKept) this.#otherLetters++
+    else this.#others++
     return true
   }
 
@@ -238,7 +254,8 @@ export class EventLog {
 
   #add(fields: EventFields, count = 1): void {
     const { type, packet, client, topic } = fields
-    const ofMessage = packet === undefined ? type === 'dropped' || type === 'limit' : packet !== 'CONNECT'
+    const ofMessage =
+      packet === undefined ? type === 'dropped' || type === 'dead-letter' || type === 'limit' : packet !== 'CONNECT'
     const ring = ofMessage ? this.#messages : this.#connections
     ring.add({
       number: ++this.#last,

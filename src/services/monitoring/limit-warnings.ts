@@ -39,14 +39,15 @@ export class LimitWarnings {
     this.#consumers = new LogThrottle(parts.clock)
   }
 
-  /** A message is dropped or refused, as the queue of a client is full. @param message undefined: it is not in memory */
-  queueFull(clientId: string, message: Message | undefined): void {
+  /** A message is dropped, refused or kept as a dead letter, as the queue of a client is full. @param message undefined: it is not in memory */
+  queueFull(clientId: string, message: Message | undefined, isKept = false): void {
     this.#queues.log(clientId, (more) => {
       const limit = this.#parts.sessions.get(clientId)?.outbox?.limitReached
       // It is a queue of the cluster for another node.
       if (limit === undefined) return
       const fields = { client: clientIdOf(clientId), topic: message?.topic.shown, limit: `limits.${limit}` }
-      this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages are dropped or refused')
+      if (isKept) this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages become dead letters')
+      else this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages are dropped or refused')
     })
   }
 

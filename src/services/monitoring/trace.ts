@@ -26,10 +26,10 @@ export interface TraceTarget {
 export interface TraceStep {
   readonly number: number
   readonly wallMs: number
-  /** `sent`, `queued` and `dropped` say what happened to the copy for `client`. */
+  /** `sent`, `queued`, `dead-letter` and `dropped` say what happened to the copy for `client`. */
   readonly step:
     | ('CONNECT' | 'SUBSCRIBE' | 'UNSUBSCRIBE' | 'PUBLISH' | 'PUBACK' | 'PUBREC' | 'PUBCOMP')
-    | ('accepted' | 'closed' | 'routed' | 'sent' | 'queued' | 'dropped' | 'refused')
+    | ('accepted' | 'closed' | 'routed' | 'sent' | 'queued' | 'dead-letter' | 'dropped' | 'refused')
   readonly client: string
   readonly remote?: string | undefined
   readonly topic?: string | undefined
@@ -84,6 +84,7 @@ interface TracedRecipient {
   /** `outbox.next` before the delivery; -1: there was no outbox. */
   readonly next: number
   readonly losses: LossCounts | undefined
+  readonly deadLetters: number
   readonly copies: number
 }
 
@@ -183,9 +184,9 @@ export class Tracing {
   }
 
   /** A message was refused, or did not reach a subscriber after it was queued. */
-  lost(problem: MessageProblem, key: string, message: Message | undefined): void {
+  lost(problem: MessageProblem, key: string, message: Message | undefined, isKept: boolean): void {
     if (message !== undefined && message === this.#routed) return
-    const step = (losses as readonly string[]).includes(problem) ? 'dropped' : 'refused'
+    const step = isKept ? 'dead-letter' : (losses as readonly string[]).includes(problem) ? 'dropped' : 'refused'
     this.#record(clientIdOf(key), undefined, { step, topic: message?.topic.shown, detail: problem }, message)
   }
 
@@ -252,7 +253,7 @@ export class Tracing {
         { step, topic, qos, detail: detail ? `retained, ${detail}` : 'retained' },
         message,
       )
-      if (qos > 0 && step !== 'dropped') this.#remember(session, topic)
+      if (qos > 0 && step !== 'dropped' && step !== 'dead-letter') this.#remember(session, topic)
     }
     return isRecorded
   }
@@ -338,18 +339,26 @@ function recipientOf(session: Session, qos: number): TracedRecipient {
     qos,
     next: session.outbox?.next ?? -1,
     losses: session.losses && { ...session.losses },
+    deadLetters: session.deadLetters,
     copies: session.copies,
   }
 }
 
 /** What has changed in the session since `recipientOf`. */
-function outcomeOf({ session, qos, next, losses: before }: TracedRecipient): Pick<StepFields, 'step' | 'detail'> {
+function outcomeOf({
+  session,
+  qos,
+  next,
+  losses: before,
+  deadLetters,
+}: TracedRecipient): Pick<StepFields, 'step' | 'detail'> {
   const { outbox, losses: after } = session
   if (qos > 0 && outbox !== undefined && outbox.next > Math.max(next, next < 0 ? outbox.head : 0)) {
     const isWaiting = (outbox.entryOf(outbox.next - 1) & Entry.stateBits) === Entry.waiting
     const detail = `${outbox.waiting} waiting, ${outbox.unacked} of ${outbox.window} in flight`
     return { step: isWaiting ? 'queued' : 'sent', detail }
   }
+  if (session.deadLetters > deadLetters) return { step: 'dead-letter' }
   const loss = after && losses.find((one) => after[one] > (before?.[one] ?? 0))
   return loss === undefined ? { step: 'sent' } : { step: 'dropped', detail: loss }
 }

@@ -43,7 +43,7 @@ describe('dropped messages', () => {
       .toEqual(['1 acknowledged message dropped for client kept (session-ended)'])
   })
 
-  test('a queue that drops its oldest messages is named, and so are its dead letters', async () => {
+  test('a queue whose oldest messages become dead letters is named, and has dropped none', async () => {
     const broker = await startBroker({
       config: destinations({ '$queue/q': { maxMessages: 1, overflow: 'dead-letter' } }),
     })
@@ -51,7 +51,6 @@ describe('dropped messages', () => {
     await expect
       .poll(() => textsAt(broker), patient)
       .toEqual([
-        '2 acknowledged messages dropped for $queue/q (queue-full)',
         '2 new dead letters of $queue/q (queue-full)',
       ])
   })

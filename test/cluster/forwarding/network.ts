@@ -143,14 +143,14 @@ export class ForwardingNetwork {
     this.run(5000)
     for (const { broker, forwarding, isUp, name } of this.nodes.values()) {
       if (!isUp) continue
-      const { published, unmatched, matched, refused, copies, delivered, lostTotal } = broker.ledger
+      const { published, unmatched, matched, refused, copies, delivered, undelivered } = broker.ledger
       const sent = forwarding.ledger
       let waiting = 0
       for (const outgoing of forwarding.nodes()) waiting += outgoing.pending
       expect({ name, published, copies, sent: sent.copies }).toEqual({
         name,
         published: unmatched + matched + refused,
-        copies: delivered + broker.pending + lostTotal,
+        copies: delivered + broker.pending + undelivered,
         sent: sent.delivered + waiting + sent.lostTotal,
       })
     }

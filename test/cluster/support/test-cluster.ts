@@ -227,14 +227,14 @@ export class TestCluster {
     this.run(5000)
     for (const { broker, cluster, isUp, name } of this.machines.values()) {
       if (!isUp) continue
-      const { published, unmatched, matched, refused, copies, delivered, lostTotal } = broker.ledger
+      const { published, unmatched, matched, refused, copies, delivered, undelivered } = broker.ledger
       const sent = cluster.forwarding.ledger
       let waiting = 0
       for (const outgoing of cluster.forwarding.nodes()) waiting += outgoing.pending
       expect({ name, published, copies, sent: sent.copies }).toEqual({
         name,
         published: unmatched + matched + refused,
-        copies: delivered + broker.pending + lostTotal,
+        copies: delivered + broker.pending + undelivered,
         sent: sent.delivered + waiting + sent.lostTotal,
       })
       for (const other of cluster.reachable()) {

@@ -424,11 +424,11 @@ export class ClusterSimulation {
 
   #imbalance(node: NodeId): string | undefined {
     const { broker, cluster } = this.machine(node)
-    const { published, matched, unmatched, refused, copies, delivered, lostTotal } = broker.ledger
+    const { published, matched, unmatched, refused, copies, delivered, undelivered } = broker.ledger
     if (published !== matched + unmatched + refused)
       return `published ${published} ≠ matched ${matched} + unmatched ${unmatched} + refused ${refused}`
-    if (copies !== delivered + broker.pending + lostTotal)
-      return `copies ${copies} ≠ delivered ${delivered} + pending ${broker.pending} + lost ${lostTotal}`
+    if (copies !== delivered + broker.pending + undelivered)
+      return `copies ${copies} ≠ delivered ${delivered} + pending ${broker.pending} + undelivered ${undelivered}`
     broker.checkInvariants()
     const publication = cluster.forwarding.ledger
     if (publication.copies !== publication.delivered + publication.lostTotal)
