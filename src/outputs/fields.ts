@@ -10,15 +10,13 @@ export interface FieldAccess {
   readonly from: string
   /** What follows `path`. */
   readonly rest: string
-  /** In `has()`, or with `.?` or `[?]`. */
+  /** In `has()`, with `.?` or `[?]`, or before `orValue()`. */
   readonly isOptional: boolean
 }
 
 export interface FieldObserver {
   read(field: FieldAccess, container: unknown, key: unknown, isFound: boolean): void
 }
-
-export type ObservedRecord = OutputRecord & { fields?: FieldObserver | undefined }
 
 export interface MissingField {
   readonly path: string
@@ -76,7 +74,7 @@ export class FieldCounts implements FieldObserver {
   }
 
   /** Observes the expressions that are evaluated for this message. */
-  observe(record: ObservedRecord, nowMs: number): void {
+  observe(record: OutputRecord, nowMs: number): void {
     record.fields = this
     this.#message++
     this.#nowMs = nowMs

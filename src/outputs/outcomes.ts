@@ -1,6 +1,6 @@
 import type { Host } from '../host.ts'
-import { FieldCounts, type ObservedRecord, withSuggestion } from './fields.ts'
-import type { FailureReason } from './sink.ts'
+import { FieldCounts, withSuggestion } from './fields.ts'
+import type { FailureReason, OutputRecord } from './sink.ts'
 
 // A message passes three stages. Each has the share of its recent messages that did not pass:
 //
@@ -103,7 +103,7 @@ export class RecentOutcomes {
   }
 
   /** Call it before any expression reads the message. */
-  examine(record: ObservedRecord): void {
+  examine(record: OutputRecord): void {
     this.#isNew = record.offset >= this.#nextOffset
     if (!this.#isNew) return
     this.#nextOffset = record.offset + 1
@@ -112,7 +112,7 @@ export class RecentOutcomes {
   }
 
   /** For the message that was examined last. @param why may quote its payload */
-  judged(record: ObservedRecord, outcome: RecordOutcome, why?: string): void {
+  judged(record: OutputRecord, outcome: RecordOutcome, why?: string): void {
     if (!this.#isNew) return
     this.#isNew = false
     record.fields = undefined

@@ -154,8 +154,8 @@ export class Ledger {
 
   /** Copies that are lost, or have become dead letters. */
   get undelivered(): number {
- return totalOf(this.deadLetters) + this.lostTotal
-}
+    return totalOf(this.deadLetters) + this.lostTotal
+  }
 
   get lostTotal(): number {
     return totalOf(this.lost)

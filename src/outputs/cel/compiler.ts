@@ -4,7 +4,6 @@ import { isList } from '../json.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
-import { fieldWatcher } from './field-watcher.ts'
 import { findFunction } from './functions.ts'
 import { ExpressionError, libraryFunction } from './library.ts'
 import {
@@ -142,24 +141,26 @@ export class CelCompiler {
     const container = this.#access(from, isTest)
     const key = typeof field === 'string' ? () => field : this.compile(field)
     const isOptional = isTest || node.op.includes('?')
-    const [parent, path] = [node.input.slice(from.start, from.end), node.input.slice(node.start, node.end)]
-    const isNeeded = !this.#hasDefault && !isTest && !isOptionalChain(node)
+    const { input } = node
+    const parent = input.slice(from.start, from.end)
+    const access = {
+      path: input.slice(node.start, node.end),
+      from: parent,
+      rest: input.slice(node.end),
+      isOptional: this.#hasDefault || isTest || isOptionalChain(node),
+    }
     return (record) => {
       const value = container(record)
       const name = key(record)
       if (value === undefined || name === undefined) return undefined
       if (typeof field !== 'string') this.#budget.read(name)
       const found = member(value, name)
-      if (found !== undefined) {
-        if (isNeeded) fieldWatcher()?.found?.(path)
-        return found
-      }
-      if (value !== null && !isOptional && !isMap(value) && !(isList(value) && isNumber(name)))
+      if (found === undefined && value !== null && !isOptional && !isMap(value) && !(isList(value) && isNumber(name)))
         throw new RecordError(
           `${parent} is of type ${typeName(value)}, not a JSON ${isNumber(name) ? 'array' : 'object'}`,
         )
-      if (isNeeded) fieldWatcher()?.missed({ path, parent, key: name, container: value })
-      return undefined
+      record.fields?.read(access, value, name, found !== undefined)
+      return found
     }
   }
 
