@@ -4,7 +4,7 @@ import { destinationNameRule, isDestinationName } from '../destinations/address.
 import type { OutputDefinition } from '../outputs/definition.ts'
 import type { Config } from './config.ts'
 import { findTimeZone, timeZoneRule } from '../platform/time-zone.ts'
-import { condition } from './expression.ts'
+import { condition, expression } from './expression.ts'
 import { bridgeOf } from './bridges.ts'
 import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
@@ -33,6 +33,11 @@ const commonShape = {
     .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
   to: z.string(toRule).describe(`The destination: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
   when: condition.optional().describe('Expression that a message must meet to be sent.'),
+  each: expression
+    .optional()
+    .describe(
+      'Expression for a list or map. Each element gives a row, point, request or message, and is `item` in the other expressions, with its index or name as `key`.',
+    ),
   timezone: z
     .string(`must be ${timeZoneRule}`)
     .refine((name) => findTimeZone(name) !== undefined, `must be ${timeZoneRule}`)
@@ -135,7 +140,7 @@ function outputOf(
       ...destination,
       kind: kind.name,
       when: values.when === undefined ? undefined : entry.expression('when', values.when),
-      batch: values.batch ?? destination.batch,
+      batch: (values.batch ?? destination.batch) * (destination.requests ?? 1),
       fingerprint: entry.fingerprint,
     }
   )

@@ -20,6 +20,8 @@ export interface Expression {
   /** It reads `client` or `user`. */
   readonly usesPublisher: boolean
   readonly usesText: boolean
+  /** It reads `item` or `key`. */
+  readonly usesElement: boolean
   /** The key `timezone` of its output: the zone of times that have none. */
   readonly timezone: TimeZone | undefined
   /** Expressions share the parsed payload of a record. Undefined: it reads a field that is not there. @throws RecordError */
@@ -40,6 +42,7 @@ export function compileExpression(source: string, timezone?: TimeZone): Expressi
     type: checkTypes(source),
     usesPublisher: compiler.used.has('client') || compiler.used.has('user'),
     usesText: compiler.used.has('text'),
+    usesElement: compiler.used.has('item') || compiler.used.has('key'),
     evaluate(record) {
       try {
         budget.reset(record.message.payloadLength)

@@ -94,7 +94,10 @@ export class OutputReader {
     this.#change = { target, done: [...(this.#change?.done ?? []), done] }
     this.#draft = undefined
     if (this.#sent.length === 0) this.#applyChange()
-    else if (!this.#grace.isRunning) this.#grace.start(graceMs)
+    else if (!this.#grace.isRunning) {
+      this.#grace.start(graceMs)
+      this.#target?.sink.settle?.()
+    }
   }
 
   /** Closes the sink at once. */

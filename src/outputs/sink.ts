@@ -21,7 +21,7 @@ export interface OutputRecord {
   /** Of a replayed dead letter: the offset that its message had first. */
   readonly firstOffset?: number | undefined
   /** The element of `each` that is being converted. */
-  readonly element?: { key: Value; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
+  readonly element?: { key: bigint | string; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
   /** Learns which fields the expressions read. */
   fields?: FieldObserver | undefined
   /** The same in each attempt, and never that of another message. Has only letters, digits, `-` and `_`. */
@@ -129,6 +129,8 @@ export interface Sink {
   open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void
   /** Also works without `open`, for `Batch.preview`. */
   batch(): Batch
+  /** `close` follows soon. A batch of several requests starts no more of them, and may stay unanswered. */
+  settle?(): void
   /** Ends all connections and callbacks. `open` may follow. */
   close(): void
   /** The output has ended on this node, or has got another sink. Called after `close`. */

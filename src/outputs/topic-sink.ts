@@ -12,6 +12,7 @@ import { sessionKey } from '../sessions/client-key.ts'
 import { whyFull } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
+import { type Conversion, convert, type Splitter } from './each.ts'
 import type { Expression } from './expression.ts'
 import { asBuffer, toJson } from './json.ts'
 import {
@@ -29,7 +30,8 @@ export interface TopicSettings {
   readonly topic: Expression
   /** The topic is a constant that names a queue or stream. No other may begin with "$". */
   readonly isForDestination: boolean
-  /** Undefined: as published. */
+  readonly each: Splitter | undefined
+  /** Undefined: as published, or the element. */
   readonly payload: Expression | undefined
   readonly qos: QoS | undefined
   readonly retain: boolean | undefined
@@ -38,26 +40,38 @@ export interface TopicSettings {
 interface Republished {
   readonly offset: number
   readonly atMs: number
+  /** Elements of the message up to this one, if more follow. Otherwise 0. */
+  elements: number
   /** Undefined: it is in a loop. */
   readonly message: Message | undefined
 }
 
 /** Outputs that all read each other's topics would otherwise multiply a message without a useful limit. */
 const maxHops = 8
-/** A batch is published in one turn. */
 const batchBytes = 1024 * 1024
-/** In the `OutputState`: how much of a refused batch is published. The output may move before the rest follows. */
+/** Most elements that are published in one turn, which also ends after `batchBytes`. */
+const turnElements = 500
+/** In the `OutputState`: how much of an unfinished batch is published. The output may move before the rest follows. */
 const partKey = 'published'
 const trailName = Buffer.from(republishedBy)
 
 /** By output and stream: after a partition, an output reads two streams. */
-type PublishedPosition = Omit<Position, 'stream'>
+interface PublishedPosition extends Omit<Position, 'stream'> {
+  /** If it is above 0, only so many elements of the message before `offset` are published. */
+  readonly elements?: number
+}
 
 const positionCodec: Codec<PublishedPosition> = {
-  write(writer, { generation, offset, atMs }) {
+  write(writer, { generation, offset, atMs, elements = 0 }) {
     for (const number of [generation, offset, atMs]) writer.f64(number)
+    if (elements > 0) writer.varint(elements)
   },
-  read: (reader) => ({ generation: reader.f64(), offset: reader.f64(), atMs: reader.f64() }),
+  read: (reader) => ({
+    generation: reader.f64(),
+    offset: reader.f64(),
+    atMs: reader.f64(),
+    elements: reader.left > 0 ? reader.varint() : 0,
+  }),
 }
 
 /** A table is opened once, and all topic outputs of a broker share it. */
@@ -106,24 +120,46 @@ export class TopicSink implements Sink {
   batch(): Batch {
     const entries: Republished[] = []
     let bytes = 0
+    const conversion: Conversion<Republished> = {
+      each: this.#settings.each,
+      part: (record) => {
+        const { offset, atMs, element } = record
+        return { offset, atMs, elements: (element?.index ?? 0) + 1, message: this.#compute(record) }
+      },
+      sizeOf: ({ message }) => message?.bytes ?? 0,
+      keep(parts) {
+        parts.at(-1)!.elements = 0
+        for (const part of parts) {
+          entries.push(part)
+          bytes += this.sizeOf(part)
+        }
+      },
+    }
     return {
       get isFull() {
         return bytes >= batchBytes
       },
-      add: (record) => {
-        const message = this.#compute(record)
-        entries.push({ offset: record.offset, atMs: record.atMs, message })
-        bytes += message?.bytes ?? 0
-      },
-      send: (end, done) => {
-        const { host, broker } = this.#context
-        const { store } = broker!.parts
-        // The answer needs no sync: the progress of the output is stored atomically with the messages.
-        const publish = this.#whileOpen(() => store.atomically(() => done(this.#publishAll(broker!, entries, end))))
-        store.whenDurable(this.#lsn, () => host.clock.endOfTurn(publish))
-      },
+      add: (record) => convert(record, conversion),
+      send: (end, done) => this.#send(entries, end, done),
       preview: () => entries.map(({ message }) => (message ? describe(message) : 'not published: it is in a loop')),
     }
+  }
+
+  /** Takes the entries of one turn from the start of the list. */
+  #send(entries: Republished[], end: Position, done: (result: SendResult) => void, isContinued = false): void {
+    const { host, broker, buffer } = this.#context
+    const { store } = broker!.parts
+    const publish = (): void => {
+      if (isContinued && buffer?.mayRun() === false)
+        return done({ type: 'retry', why: 'another node may have taken over' })
+      const turn = entries.splice(0, this.#settings.each ? turnLength(entries) : entries.length)
+      const result = this.#publishAll(broker!, turn, end, entries.length > 0)
+      if (result.type === 'confirmed' && entries.length > 0) this.#send(entries, end, done, true)
+      else done(result)
+    }
+    // The answer needs no sync: the progress of the output is stored atomically with the messages.
+    const run = this.#whileOpen(() => store.atomically(publish))
+    store.whenDurable(this.#lsn, () => host.clock.endOfTurn(run))
   }
 
   #whileOpen(run: () => void): () => void {
@@ -183,41 +219,48 @@ export class TopicSink implements Sink {
 
   #payloadOf(record: OutputRecord): Uint8Array | undefined {
     const { payload } = this.#settings
-    if (payload === undefined) return undefined
-    const value = payload.evaluate(record)
-    if (value === undefined) throw new RecordError(`${payload.source}: a field is missing`)
+    if (payload === undefined && record.element === undefined) return undefined
+    const source = payload?.source ?? 'item'
+    const value = payload ? payload.evaluate(record) : record.element!.item
+    if (value === undefined) throw new RecordError(`${source}: a field is missing`)
     const bytes = value instanceof Uint8Array ? value : Buffer.from(typeof value === 'string' ? value : toJson(value))
     const limit = this.#context.broker?.parts.limits.packetBytes ?? Infinity
-    if (bytes.length > limit) throw new RecordError(`${payload.source}: the payload is larger than limits.packetBytes`)
+    if (bytes.length > limit) throw new RecordError(`${source}: the payload is larger than limits.packetBytes`)
     return bytes
   }
 
-  #publishAll(broker: Broker, entries: readonly Republished[], { stream, generation }: Position): SendResult {
+  #publishAll(
+    broker: Broker,
+    entries: readonly Republished[],
+    { stream, generation }: Position,
+    hasMore: boolean,
+  ): SendResult {
     const { store } = broker.parts
     if (store.full) return { type: 'retry', why: whyFull(store) }
     const positions = positionsOf(broker)
     const key = `${this.#settings.name}\0${stream}`
     const state = this.#context.buffer?.state
-    const copied = state?.get<Position>(partKey)
+    const copied = state?.get<Position & PublishedPosition>(partKey)
     const [last] = [positions.get(key), copied?.stream === stream ? copied : undefined]
       .filter((position) => position?.generation === generation)
-      .sort((a, b) => b!.atMs - a!.atMs || b!.offset - a!.offset)
+      .sort((a, b) => b!.atMs - a!.atMs || compareProgress(b!, a!))
     let refusal: MqttError | undefined
     // The clock may have been set back between two messages.
     let latestMs = last?.atMs ?? 0
-    for (const { offset, atMs, message } of entries) {
+    for (const { offset, atMs, elements, message } of entries) {
+      const after = { offset: offset + 1, elements }
       // The time tells them from later messages at the same offsets, in a stream that another node has restored from a backup.
-      if (last !== undefined && offset < last.offset && atMs <= last.atMs) continue
+      if (last !== undefined && compareProgress(after, last) <= 0 && atMs <= last.atMs) continue
       latestMs = Math.max(latestMs, atMs)
       refusal = store.atomically(() => {
         const refused = message ? broker.admission.submit('output', message) : this.#countLoop()
-        if (refused === undefined) positions.set(key, { generation, offset: offset + 1, atMs: latestMs })
+        if (refused === undefined) positions.set(key, { generation, ...after, atMs: latestMs })
         return refused
       })
       if (refusal) break
     }
-    const reached = refusal && positions.get(key)
-    if (reached && reached.offset > (last?.offset ?? 0)) state?.set(partKey, { ...reached, stream })
+    const reached = (refusal !== undefined || hasMore) && positions.get(key)
+    if (reached && compareProgress(reached, last ?? { offset: 0 }) > 0) state?.set(partKey, { ...reached, stream })
     this.#lsn = store.sync()
     if (refusal === undefined) return { type: 'confirmed' }
     return { type: refusal.reason === Reason.quotaExceeded ? 'retry' : 'blocked', why: refusal.message }
@@ -231,6 +274,20 @@ export class TopicSink implements Sink {
       )
     return undefined
   }
+}
+
+type Reached = Pick<PublishedPosition, 'offset' | 'elements'>
+
+function compareProgress(a: Reached, b: Reached): number {
+  const whole = Number.MAX_SAFE_INTEGER
+  return a.offset - b.offset || (a.elements || whole) - (b.elements || whole)
+}
+
+function turnLength(entries: readonly Republished[]): number {
+  let length = 0
+  for (let bytes = 0; length < Math.min(entries.length, turnElements) && bytes < batchBytes; length++)
+    bytes += entries[length]!.message?.bytes ?? 0
+  return length
 }
 
 /** @param isNewPayload the description of the old payload is left out */

@@ -82,7 +82,7 @@ test(`any text comes back as it was, or is refused, and adds no point, tag or fi
 test('a type conflict rejects only the batches with the bad message, also in the first batch; a large body is rejected', async () => {
   const server = await Influxd.create('max-body-size = 10000')
   const sink = await sinkOf({ to: server.to })
-  const records = recordsOf('{"v":1}', '{"v":"database"}', '{"v":3}')
+  const records = recordsOf('{"v":1}', '{"v":"database","v_text":"taken"}', '{"v":3}')
   expect(await send(sink, ...records)).toMatchObject({
     type: 'rejected',
     why: expect.stringContaining('conflict') as string,
@@ -92,6 +92,66 @@ test('a type conflict rejects only the batches with the bad message, also in the
   expect(types).toEqual(['confirmed', 'rejected', 'confirmed'])
   expect((await server.query('select v from "out"')).map(({ v }) => v)).toEqual([1, 3])
   expect(await send(sink, recordOf('x'.repeat(500_000)))).toMatchObject({ type: 'rejected' })
+})
+
+test('values of other types get fields of their own, whichever comes first, and cost no number', async () => {
+  const server = await Influxd.create()
+  const settings = { to: server.to, measurement: 'levels[0]', tags: {} }
+  const payloads = ['{"v":1,"w x":2}', '{"v":"n/a","w x":3}', '{"v":true,"w x":"n/a"}']
+  const cases = {
+    numberFirst: [
+      [0, 1, 2],
+      [
+        { v: 1, 'w x': 2 },
+        { v_text: 'n/a', 'w x': 3 },
+        { v_flag: true, 'w x_text': 'n/a' },
+      ],
+    ],
+    textFirst: [
+      [1, 0, 2],
+      [
+        { v: 'n/a', 'w x': 3 },
+        { v_number: 1, 'w x': 2 },
+        { v_flag: true, 'w x_text': 'n/a' },
+      ],
+    ],
+    onlyText: [
+      [1, 1],
+      [
+        { v: 'n/a', 'w x': 3 },
+        { v: 'n/a', 'w x': 3 },
+      ],
+    ],
+  } as const
+  for (const [name, [order, wanted]] of Object.entries(cases))
+    for (const way of ['together', 'alone', 'restarted']) {
+      const records = order.map((at, offset) => recordOf(payloads[at]!, { offset, topic: name + way }))
+      const sink = await sinkOf(settings)
+      for (const batch of way === 'together' ? [records] : records.map((record) => [record]))
+        expect(await send(way === 'restarted' ? await sinkOf(settings) : sink, ...batch)).toEqual(confirmed)
+      const rows = (await server.query(`select * from ${name}${way}`)).map(({ _, time: __, ...row }) => row)
+      expect(rows, name + way).toEqual(wanted)
+    }
+})
+
+test('a text at the start of a new shard does not take the field of the numbers', async () => {
+  const server = await Influxd.create()
+  const sink = await sinkOf({ to: server.to, timestamp: 'payload.t', fields: { v: 'payload.v' } })
+  for (const record of recordsOf('{"t":1.6e9,"v":1}', '{"t":1.7e9,"v":"n/a"}', '{"t":1.7e9,"v":2}'))
+    await send(sink, record)
+  expect((await server.query('select v from "out"')).map(({ v }) => v)).toEqual([1, 2])
+})
+
+test.each([
+  [{ each: 'payload' }, '[1,2,3]'],
+  [{ lines: 'text' }, 'out value=1\nout value=2\nout value=3'],
+])('with %j, each element is one point, also after a retry and a replay', async (settings, payload) => {
+  const server = await Influxd.create()
+  const sink = await sinkOf({ to: server.to, ...settings })
+  const records = recordsOf(payload, payload)
+  for (const batch of [records, records, [recordOf(payload, { offset: 9, firstOffset: 1 })]])
+    expect(await send(sink, ...batch)).toEqual(confirmed)
+  expect((await server.query('select value from "out"')).map(({ value }) => value)).toEqual([1, 1, 2, 2, 3, 3])
 })
 
 test('mistakes of the setup reject no message', async () => {

@@ -38,9 +38,15 @@ export async function sinkOf(settings: object, files?: Record<string, string>, w
   return sink
 }
 
+/** Also does the steps that `add` leaves for later. */
+export function addWhole(batch: Batch, record: OutputRecord): void {
+  const steps = batch.add(record)
+  if (steps) while (steps.next().done !== true);
+}
+
 export function batchOf(sink: Sink, records: readonly OutputRecord[]): Batch {
   const batch = sink.batch()
-  for (const record of records) batch.add(record)
+  for (const record of records) addWhole(batch, record)
   return batch
 }
 

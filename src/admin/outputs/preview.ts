@@ -99,7 +99,8 @@ export class Preview {
     const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch
     const batch = isNew ? this.#sink.batch() : last
     try {
-      batch.add(record)
+      const steps = batch.add(record)
+      if (steps) while (steps.next().done !== true);
     } catch (error) {
       return { result: error instanceof NothingToSend ? 'skipped' : 'dead-letter', why: (error as Error).message }
     }

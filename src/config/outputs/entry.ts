@@ -6,6 +6,7 @@ import { destinationNameRule, isDestinationName } from '../../destinations/addre
 import { isTenantName, isTenantTopic, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition, OutputDefinition } from '../../outputs/definition.ts'
+import { elementsOf, type Splitter } from '../../outputs/each.ts'
 import { compileExpression } from '../../outputs/expression.ts'
 import { findTimeZone } from '../../platform/time-zone.ts'
 import type { ParsedFile } from '../file.ts'
@@ -62,8 +63,9 @@ export interface EntrySources {
 export class Entry implements EntryContext {
   readonly name: string
   readonly tenant: string | undefined
+  readonly each: Splitter | undefined
   readonly #path: readonly string[]
-  readonly #values: BufferValues & { readonly stream?: string | undefined; readonly timezone?: string | undefined }
+  readonly #values: BufferValues & { readonly [Key in 'stream' | 'timezone' | 'each']?: string | undefined }
   readonly #sources: EntrySources
   readonly #texts: string[] = []
 
@@ -73,6 +75,11 @@ export class Entry implements EntryContext {
     this.#path = [section, name]
     this.#values = values
     this.#sources = sources
+    const { each } = this.#values
+    const list = each === undefined ? undefined : this.expression('each', each)
+    if (list && !/^(dyn|list|map|optional)/.test(list.type))
+      this.wrong('each', `must be an expression for a list or map, not of type ${list.type}`)
+    this.each = list && elementsOf(list)
   }
 
   /** The entry as written, and the files that were read for it so far. */
@@ -108,6 +115,12 @@ export class Entry implements EntryContext {
     const expression = compileExpression(source, timezone === undefined ? undefined : findTimeZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)
       this.wrong(key, 'a stream does not store client and user: use filter in place of stream')
+    if (expression.usesElement && (key === 'when' || key === 'each'))
+      this.wrong(
+        key,
+        'is about the whole message, so it has no item and key; choose elements with each: LIST.filter(x, …)',
+      )
+    else if (expression.usesElement && this.#values.each === undefined) this.wrong(key, 'item and key need each')
     return expression
   }
 

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { variables } from '../../outputs/cel/variables.ts'
 import type { Expression } from '../../outputs/expression.ts'
 import { nameOf } from '../../outputs/http/line-protocol.ts'
+import { linesOf } from '../../outputs/http/lines.ts'
 import { expression } from '../expression.ts'
 import { nonEmptyText } from '../schema-parts.ts'
 import { lazyModule } from '../../platform/descriptors.ts'
@@ -30,12 +31,23 @@ export const influxdbKind = outputKind({
         type: 'string',
         description: 'Name of the measurement, or an expression. Default: the name of the output.',
       }),
-    tags: expressions.describe('Expressions for the tags, by name. Default: `{ topic: topic }`.'),
+    tags: expressions.describe(
+      'Expressions for the tags, by name. Default: `{ topic: topic }`, and `key` for the entries of a map in `each`; none with `lines`.',
+    ),
     fields: expressions.describe('Expressions for the fields, by name. Default: the fields of the payload.'),
     integers: z
       .array(nonEmptyText, 'must be a list of fields')
       .optional()
       .describe('Fields that are integers. Other numbers are floats.'),
+    lines: expression
+      .optional()
+      .describe(
+        'Expression for a text in line protocol, such as `text`. It replaces `measurement`, `fields` and `timestamp`.',
+      ),
+    precision: z
+      .enum(['ns', 'us', 'ms', 's'], 'must be ns, us, ms, s')
+      .optional()
+      .describe('Unit of the times in `lines`. Default: `ns`.'),
     timestamp: expression.optional().describe('Expression for the time of the point. Default: the arrival time.'),
     ...httpShape,
   },
@@ -45,9 +57,18 @@ export const influxdbKind = outputKind({
     const url = given && writeUrl(given, values, entry)
     if (!url) return undefined
     const target = targetOf(url, url.href, 'Token', values, entry)
+    const { lines, measurement = JSON.stringify(entry.name) } = values
+    if (lines === undefined && values.precision !== undefined) entry.wrong('precision', 'needs lines')
+    if (lines !== undefined && entry.each) entry.wrong('each', 'is not possible together with lines')
+    for (const key of ['measurement', 'fields', 'integers', 'timestamp'] as const)
+      if (lines !== undefined && values[key] !== undefined) entry.wrong(key, 'is not possible together with lines')
+    // These are variables only with `each`.
+    const isPlainName = !entry.each && (measurement === 'item' || measurement === 'key')
     const settings = {
-      measurement: entry.expression('measurement', values.measurement ?? JSON.stringify(entry.name)),
-      tags: compiled('tags', values.tags ?? { topic: 'topic' }, entry),
+      each: lines === undefined ? entry.each : linesOf(entry.expression('lines', lines)),
+      precision: lines === undefined ? undefined : (values.precision ?? 'ns'),
+      measurement: entry.expression('measurement', isPlainName ? JSON.stringify(measurement) : measurement),
+      tags: values.tags && compiled('tags', values.tags, entry),
       fields: values.fields && compiled('fields', values.fields, entry),
       integers: new Set(values.integers),
       timestamp: values.timestamp === undefined ? undefined : entry.expression('timestamp', values.timestamp),
@@ -59,7 +80,7 @@ export const influxdbKind = outputKind({
       batch: 5000,
       async loadSink() {
         const { influxdbSink } = await sinkModule()
-        return () => influxdbSink(target, settings)
+        return (context) => influxdbSink(target, settings, context)
       },
     }
   },

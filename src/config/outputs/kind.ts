@@ -1,11 +1,14 @@
 import type { z } from 'zod'
 import type { OutputDefinition } from '../../outputs/definition.ts'
+import type { Splitter } from '../../outputs/each.ts'
 import type { Expression } from '../../outputs/expression.ts'
 
 /** What a kind needs to check one entry of `outputs` or `bridges`. */
 export interface EntryContext {
   readonly name: string
   readonly tenant: string | undefined
+  /** From the key `each`. */
+  readonly each: Splitter | undefined
   /** Reports a mistake at a key of the entry, such as `to` or `['columns', 'time']`. The message must not quote a secret. */
   wrong(key: string | readonly PropertyKey[], message: string): void
   /** Reads the file that `key` names, relative to the configuration. Undefined: the failure is reported. */
@@ -19,6 +22,8 @@ export interface EntryContext {
 export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink'> {
   /** The default of the key `batch`. */
   readonly batch: number
+  /** The sink gets messages for so many requests at a time, each with up to `batch`. Default: 1. */
+  readonly requests?: number
 }
 
 /** A kind of destination in the section `outputs`. */

@@ -38,9 +38,11 @@ export const postgresKind = outputKind({
       .optional()
       .describe('Expression for each column. Default: a table with time, topic and payload, which is created.'),
     onConflict: z
-      .enum(['reject', 'skip'], 'must be reject, skip')
+      .enum(['reject', 'skip', 'update'], 'must be reject, skip, update')
       .default('reject')
-      .describe('For a row that violates a unique constraint, `reject` makes a dead letter and `skip` leaves it out.'),
+      .describe(
+        'For a row that violates a unique constraint, `reject` makes a dead letter, `skip` leaves it out, and `update` replaces the stored row.',
+      ),
     passwordFile: fileName.optional().describe('File with the password. It overrides one in the URL.'),
   },
   accepts: (to) => /^postgres(ql)?:/i.test(to.trim()),
@@ -57,7 +59,9 @@ export const postgresKind = outputKind({
       columns:
         columns &&
         new Map(Object.entries(columns).map(([key, source]) => [key, entry.expression(['columns', key], source)])),
+      each: entry.each,
       skipsConflicts: onConflict === 'skip',
+      updatesConflicts: onConflict === 'update',
     }
     return {
       to: access.url,

@@ -34,6 +34,7 @@ export const topicKind = outputKind({
       name: entry.name,
       topic: entry.expression('topic', topic),
       isForDestination,
+      each: entry.each,
       payload: payload === undefined ? undefined : entry.expression('payload', payload),
       qos,
       retain,

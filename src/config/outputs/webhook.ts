@@ -1,3 +1,4 @@
+import { wholeNumber } from '../../api/fields.ts'
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
 import { isSecretPath, shownUrl, hidden } from '../secrets.ts'
@@ -8,12 +9,19 @@ import { type EntryContext, outputKind } from './kind.ts'
 const sinkModule = lazyModule(() => import('../../outputs/http/webhook.ts'))
 
 const example = 'https://HOST/PATH'
+/** For each open request, so many are read in advance to find messages with other topics. */
+const requestsAhead = 32
 
 export const webhookKind = outputKind({
   name: 'webhook',
   example,
   shape: {
     body: expression.optional().describe('Expression for the body of the request. Default: the whole message as JSON.'),
+    concurrency: wholeNumber(1, 64)
+      .optional()
+      .describe(
+        'Most requests that are open at a time. Each topic has at most one, so it keeps its order. Default: 1.',
+      ),
     secretFile: fileName
       .optional()
       .describe(
@@ -34,15 +42,18 @@ export const webhookKind = outputKind({
     const target = targetOf(url, to, 'Bearer', values, entry)
     const settings = {
       body: values.body === undefined ? undefined : entry.expression('body', values.body),
-      isBatched: (values.batch ?? 1) > 1,
+      each: entry.each,
+      batch: values.batch ?? 1,
+      concurrency: values.concurrency ?? 1,
       keys: values.secretFile === undefined ? [] : keysOf(values.secretFile, entry),
     }
     return {
       to,
       batch: 1,
+      requests: settings.concurrency === 1 ? 1 : settings.concurrency * requestsAhead,
       async loadSink() {
         const { webhookSink } = await sinkModule()
-        return ({ host }) => webhookSink(target, settings, host.clock)
+        return (context) => webhookSink(target, settings, context)
       },
     }
   },

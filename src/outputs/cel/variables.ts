@@ -11,14 +11,17 @@ interface CelVariable {
 }
 
 /** Computes a value once for all expressions that read the same message. */
-function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord, 'message'>) => T {
+function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord, 'message' | 'element'>) => T {
   let last: Message | undefined
   let value: T
-  return ({ message }) => {
+  return ({ message, element }) => {
+    // Other outputs run between two elements.
+    if (element?.shared.has(compute)) return element.shared.get(compute) as T
     if (message !== last) {
       value = compute(message)
       last = message
     }
+    element?.shared.set(compute, value)
     return value
   }
 }
@@ -57,4 +60,6 @@ export const variables: ReadonlyMap<string, CelVariable> = new Map<string, CelVa
   ['client', { type: 'string', read: ({ client }) => client }],
   ['user', { type: 'string', read: ({ user }) => user }],
   ['time', { type: 'google.protobuf.Timestamp', read: ({ atMs }) => new Date(atMs) }],
+  ['item', { type: 'dyn', read: ({ element }) => element?.item }],
+  ['key', { type: 'dyn', read: ({ element }) => element?.key }],
 ])

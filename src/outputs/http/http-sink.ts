@@ -1,9 +1,11 @@
-import type { Bytes } from '../../host.ts'
+import type { Bytes, PostAnswer } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
-import type { Batch, OpenResult, OutputRecord, SendResult, Sink } from '../sink.ts'
+import type { SinkContext } from '../definition.ts'
+import { type Conversion, convert, elementLabel, type Splitter } from '../each.ts'
+import type { Batch, OpenResult, OutputRecord, Position, Rejection, SendResult, Sink } from '../sink.ts'
+import { AnsweredParts, type PartPlace } from './answered-parts.ts'
 import { type AnswerRules, resultOfAnswer, resultOfError } from './answers.ts'
-
-export type { Failure } from './answers.ts'
+import { postInLanes, requestBytes, requestsOf } from './requests.ts'
 
 export interface HttpTarget extends Omit<AnswerRules, 'failure'> {
   readonly url: string
@@ -20,56 +22,98 @@ export interface OutgoingRequest {
   readonly body: Bytes
 }
 
-/** The part of a request that belongs to one message. */
+/** What a message or one of its elements adds to a request. */
 export interface Part {
-  readonly content: string | Bytes
+  readonly bytes: number
 }
 
 /** How one kind of destination wants its messages. */
 export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'> {
+  readonly each: Splitter | undefined
+  readonly partsPerRequest: number
+  /** Most open requests. Above 1, only each topic keeps its order. */
+  readonly concurrency: number
   /** @throws RecordError */
   part(record: OutputRecord): P
   request(parts: readonly P[]): OutgoingRequest
+  /** Whether a failed request is made and sent again at once. @param count of its repetitions so far */
+  repeats?(answer: string, count: number): boolean
+  confirmed?(parts: readonly P[]): void
 }
 
-/** The default limit of nginx is 1 MiB. */
-const batchBytes = 512 * 1024
+interface PlacedPart<P> extends PartPlace, Part {
+  readonly lane: string
+  /** Names the element in an error. */
+  readonly label: string
+  readonly content: P
+}
 
-/** Posts each batch as one request. Only one is under way, because a receiver may handle parallel ones in any order. */
+/** Posts one batch at a time, mostly as one request. */
 export class HttpSink<P extends Part> implements Sink {
   readonly window = 1
   readonly #target: HttpTarget
+  readonly #buffer: SinkContext['buffer']
   readonly #format: HttpFormat<P>
+  readonly #answered: AnsweredParts
   #client: HttpClient | undefined
+  #isSettling = false
 
-  constructor(target: HttpTarget, format: HttpFormat<P>) {
+  constructor(target: HttpTarget, buffer: SinkContext['buffer'], format: HttpFormat<P>) {
     this.#target = target
+    this.#buffer = buffer
     this.#format = format
+    this.#answered = new AnsweredParts(buffer)
   }
 
   open(done: (result: OpenResult) => void): void {
     const { url, ca, timeoutMs } = this.#target
-    const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: 1 }))
+    const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: this.#format.concurrency }))
+    this.#isSettling = false
     void Promise.resolve().then(() => {
       if (client === this.#client) done({ type: 'open' })
     })
   }
 
   batch(): Batch {
-    const parts: P[] = []
+    const format = this.#format
+    const { each, concurrency, partsPerRequest } = format
+    const parts: PlacedPart<P>[] = []
     let bytes = 0
+    const conversion: Conversion<PlacedPart<P>> = {
+      each,
+      part(record) {
+        const { offset, atMs, message, element } = record
+        const content = format.part(record)
+        const lane = concurrency > 1 ? message.topic.name : ''
+        const label = element ? elementLabel(each!, element.key) : ''
+        return { offset, atMs, index: element?.index ?? 0, lane, label, content, bytes: content.bytes }
+      },
+      sizeOf: (part) => part.bytes,
+      keep(added) {
+        for (const part of added) {
+          parts.push(part)
+          bytes += part.bytes
+        }
+      },
+    }
     return {
       get isFull() {
-        return bytes >= batchBytes
+        return bytes >= requestBytes * concurrency
       },
-      add: (record) => {
-        const part = this.#format.part(record)
-        parts.push(part)
-        bytes += Buffer.byteLength(part.content)
+      add: (record) => convert(record, conversion),
+      send: (end, done) => {
+        const client = this.#client!
+        void this.#send(client, parts, end).then((result) => result && client === this.#client && done(result))
       },
-      send: (_end, done) => this.#send(this.#format.request(parts), done),
-      preview: () => (parts.length === 0 ? [] : [this.#preview(this.#format.request(parts))]),
+      preview: () =>
+        requestsOf(parts, partsPerRequest).map((taken) =>
+          this.#preview(format.request(taken.map(({ content }) => content))),
+        ),
     }
+  }
+
+  settle(): void {
+    this.#isSettling = true
   }
 
   close(): void {
@@ -77,14 +121,67 @@ export class HttpSink<P extends Part> implements Sink {
     this.#client = undefined
   }
 
-  #send({ body, headers }: OutgoingRequest, done: (result: SendResult) => void): void {
-    const client = this.#client!
-    void client
-      .send(body, { ...headers, ...this.#target.headers })
-      .then((answer) => resultOfAnswer(answer, { ...this.#target, failure: this.#format.failure }), resultOfError)
-      .then((result) => {
-        if (client === this.#client) done(result)
-      })
+  /** Undefined: the sink is about to be closed, and the batch is unfinished. */
+  async #send(client: HttpClient, parts: PlacedPart<P>[], end: Position): Promise<SendResult | undefined> {
+    const { each, concurrency, partsPerRequest } = this.#format
+    const answered = this.#answered
+    answered.begin(JSON.stringify([end.stream, end.generation, this.#target.shownUrl, each?.source]))
+    const unsent = parts.filter((part) => !answered.has(part))
+    let isAccepted = false
+    const outcome = await postInLanes(unsent, {
+      concurrency,
+      parts: partsPerRequest,
+      mayStart: () => client === this.#client && !this.#isSettling && this.#buffer?.mayRun() !== false,
+      post: async (taken) => {
+        const result = await this.#post(
+          client,
+          taken.map(({ content }) => content),
+        )
+        const isAlone = result.type === 'rejected' && taken.every(({ offset }) => offset === taken[0]!.offset)
+        if (client !== this.#client || (result.type !== 'confirmed' && !isAlone)) return result
+        isAccepted ||= !isAlone
+        const label = taken.length === 1 ? taken[0]!.label : ''
+        const rejection = isAlone ? { why: label + result.why, summary: result.summary } : undefined
+        for (const part of taken) answered.add(part, rejection)
+        if (this.#isSettling) answered.save()
+        return { type: 'confirmed' }
+      },
+    })
+    if (client !== this.#client) return undefined
+    const result = outcome?.type === 'confirmed' ? this.#finish(parts, isAccepted) : outcome
+    answered.save()
+    if (result !== undefined || this.#isSettling) return result
+    return { type: 'retry', why: 'another node may have taken over' }
+  }
+
+  /** All parts have their answers. @param isAccepted the destination has accepted one in this attempt */
+  #finish(parts: readonly PlacedPart<P>[], isAccepted: boolean): SendResult {
+    const rejected: Rejection[] = []
+    for (const part of parts) {
+      const rejection = this.#answered.take(part)
+      if (rejection) rejected.push({ ...rejection, offset: part.offset })
+    }
+    const [first] = rejected
+    if (first && parts.every(({ offset }) => offset === first.offset))
+      return { type: 'rejected', why: first.why, summary: first.summary }
+    return { type: 'confirmed', ...(first && { rejected }), ...(!isAccepted && { isRemembered: true }) }
+  }
+
+  async #post(client: HttpClient, parts: readonly P[]): Promise<SendResult> {
+    const format = this.#format
+    for (let count = 0; ; count++) {
+      const { body, headers } = format.request(parts)
+      let answer: PostAnswer
+      try {
+        answer = await client.send(body, { ...headers, ...this.#target.headers })
+      } catch (error) {
+        return resultOfError(error as Error)
+      }
+      const result = resultOfAnswer(answer, { ...this.#target, failure: format.failure })
+      if (result.type === 'confirmed') format.confirmed?.(parts)
+      else if (client === this.#client && format.repeats?.(Buffer.from(answer.body).toString(), count)) continue
+      return result
+    }
   }
 
   #preview({ headers, body }: OutgoingRequest): string {

@@ -36,31 +36,44 @@ export function textOf(value: Scalar): string {
   return value instanceof Date ? value.toISOString() : String(value)
 }
 
+export type FieldKind = 'number' | 'text' | 'flag'
+
+/** The value of a field, as it is written. */
+export interface Field {
+  readonly kind: FieldKind
+  readonly text: string
+}
+
 /**
  * Numbers are floats unless `isInteger`. InfluxDB fixes the type of a field with its first value, and 20 may be followed by 20.5.
+ * It has no infinite numbers, so these are texts.
  * @throws RecordError
  */
-export function fieldValueOf(name: string, value: Scalar, isInteger: boolean): string {
-  if (isInteger) {
-    const integer = typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value
-    if (typeof integer === 'bigint' && BigInt.asIntN(64, integer) === integer) return `${integer}i`
-    throw new RecordError(`the field ${JSON.stringify(name)} is no integer of 64 bits`)
-  }
-  if (typeof value === 'number' && !Number.isFinite(value))
-    throw new RecordError(`the field ${JSON.stringify(name)} is no finite number`)
-  if (typeof value === 'string' || typeof value === 'object') return `"${textOf(value).replace(/["\\]/g, '\\$&')}"`
-  return String(value)
+export function fieldOf(name: string, value: Scalar, isInteger: boolean): Field {
+  if (typeof value === 'boolean') return { kind: 'flag', text: String(value) }
+  if (typeof value !== 'bigint' && !Number.isFinite(value))
+    return { kind: 'text', text: `"${textOf(value).replace(/["\\]/g, '\\$&')}"` }
+  if (!isInteger) return { kind: 'number', text: textOf(value) }
+  const integer = typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value
+  if (typeof integer === 'bigint' && BigInt.asIntN(64, integer) === integer)
+    return { kind: 'number', text: `${integer}i` }
+  throw new RecordError(`the field ${JSON.stringify(name)} is no integer of 64 bits`)
 }
 
 /** InfluxDB stores nanoseconds in 64 bits, which end in the year 2262. */
 const maxMs = 9_223_372_036_853
+/** Their nanoseconds are 1,000 apart, which leaves room for the neighbouring messages. */
+const maxRepeats = 1000
 
 /**
  * InfluxDB replaces a point of the same series and time. With the offset as its nanoseconds, each message of a millisecond has a
  * point of its own, and a repeated message replaces itself.
+ * @param repeats earlier points of this message with the same series and millisecond
  * @throws RecordError
  */
-export function timestampOf(ms: number, offset: number): string {
+export function timestampOf(ms: number, offset: number, repeats: number): string {
   if (!(ms >= 0 && ms <= maxMs)) throw new RecordError('the timestamp is no time between the years 1970 and 2262')
-  return `${Math.floor(ms)}${String(offset % 1_000_000).padStart(6, '0')}`
+  if (repeats >= maxRepeats)
+    throw new RecordError(`more than ${maxRepeats} points have the same measurement, tags and millisecond`)
+  return `${Math.floor(ms)}${String((offset + repeats * (1_000_000 / maxRepeats)) % 1_000_000).padStart(6, '0')}`
 }

@@ -1,6 +1,8 @@
 import { isUtf8 } from 'node:buffer'
-import type { Bytes, Clock } from '../../host.ts'
+import type { Bytes } from '../../host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
+import type { SinkContext } from '../definition.ts'
+import type { Splitter } from '../each.ts'
 import { compileExpression, type Expression, whyNoValue } from '../expression.ts'
 import { asBuffer, parseJson, toJson } from '../json.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
@@ -9,13 +11,16 @@ import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './ht
 export interface WebhookSettings {
   /** Undefined: the whole message as JSON. */
   readonly body: Expression | undefined
-  /** The body is a JSON array, also if it has one message. */
-  readonly isBatched: boolean
+  readonly each: Splitter | undefined
+  /** Most messages or elements in a request. Above 1, the body is a JSON array, also if it has one. */
+  readonly batch: number
+  readonly concurrency: number
   /** A request has a signature for each. */
   readonly keys: readonly Bytes[]
 }
 
-interface Content extends Part {
+interface Content {
+  readonly content: string | Bytes
   readonly type: string
 }
 
@@ -28,31 +33,37 @@ const properties = compileExpression('properties')
 /** Consecutive messages mostly have the same time, and formatting it is slow. */
 let lastTime = { ms: NaN, text: '' }
 
-export function webhookSink(target: HttpTarget, settings: WebhookSettings, clock: Pick<Clock, 'wall'>): Sink {
-  return new HttpSink<WebhookPart>(target, {
-    part: (record) => ({ id: record.id(), ...contentOf(record, settings) }),
-    request: (parts) => requestOf(settings.isBatched ? joined(parts) : parts[0]!, settings.keys, clock.wall()),
+export function webhookSink(target: HttpTarget, settings: WebhookSettings, { host, buffer }: SinkContext): Sink {
+  const { each, batch, concurrency, keys } = settings
+  return new HttpSink<WebhookPart & Part>(target, buffer, {
+    ...{ each, concurrency, partsPerRequest: batch },
+    part(record) {
+      const { type, content } = contentOf(record, settings)
+      return { id: record.id(), type, content, bytes: Buffer.byteLength(content) }
+    },
+    request: (parts) => requestOf(batch > 1 ? joined(parts) : parts[0]!, keys, host.clock.wall()),
   })
 }
 
-function contentOf(record: OutputRecord, { body, isBatched }: WebhookSettings): Content {
+function contentOf(record: OutputRecord, { body, batch }: WebhookSettings): Content {
   if (body === undefined) return { type: types.json, content: messageJson(record) }
   const value = body.evaluate(record)
   if (value === undefined) throw new RecordError(`body: ${whyNoValue(body, record)}`)
-  if (isBatched) return { type: types.json, content: `{"id":"${record.id()}","body":${toJson(value)}}` }
+  if (batch > 1) return { type: types.json, content: `{"id":"${record.id()}","body":${toJson(value)}}` }
   if (value instanceof Uint8Array) return { type: types.bytes, content: Buffer.from(value) }
   return typeof value === 'string' ? { type: types.text, content: value } : { type: types.json, content: toJson(value) }
 }
 
 function messageJson(record: OutputRecord): string {
-  const { message, client, user } = record
-  const { encoding, json } = payloadOf(message.payload())
+  const { message, client, user, element } = record
+  const { encoding, json } = element ? { encoding: 'json', json: toJson(element.item) } : payloadOf(message.payload())
   const { topic, qos, retain } = message
   if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }
   return (
     `{"id":"${record.id()}","time":"${lastTime.text}","topic":${JSON.stringify(topic.shown)},"qos":${qos},"retain":${retain},` +
     `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},"encoding":"${encoding}",` +
-    `"properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},"payload":${json}}`
+    `"properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},` +
+    `${element ? `"key":${toJson(element.key)},` : ''}"payload":${json}}`
   )
 }
 

@@ -2,6 +2,8 @@ import type pg from 'pg'
 import { copyFrom } from '../../platform/postgres/copy.ts'
 import type { CopyRows } from './rows.ts'
 import type { TargetTable } from './table.ts'
+import { upsertRows } from './upsert.ts'
+import type { Cell } from './values.ts'
 
 // With synchronous_commit=off, a crash of the database would lose confirmed rows. Other values are the administrator's choice.
 // The time limits keep abandoned sessions from accumulating behind a lock, and from holding one.
@@ -23,11 +25,16 @@ interface RowInsertion {
 export async function insertRows(client: pg.Client, insertion: RowInsertion): Promise<void> {
   const { table, rows, skipsConflicts, last } = insertion
   const target = `${table.name} (${table.columns.join()})`
-  if (table.takesCopy && !skipsConflicts)
+  if (table.takesCopy && !skipsConflicts && !table.key)
     return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, rows.bytes())
   await client.query(begin)
-  const cells = rows.cells()
-  const step = Math.floor(mostParameters / table.columns.length)
+  if (table.key) await upsertRows(client, table, table.key, rows.cells())
+  else await insertCells(client, target, rows.cells(), skipsConflicts)
+  await client.query(`${last}; commit`)
+}
+
+async function insertCells(client: pg.Client, target: string, cells: Cell[][], skipsConflicts: boolean): Promise<void> {
+  const step = Math.floor(mostParameters / cells[0]!.length)
   for (let at = 0; at < cells.length; at += step) {
     const part = cells.slice(at, at + step)
     let count = 0
@@ -37,5 +44,4 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
       part.flat(),
     )
   }
-  await client.query(`${last}; commit`)
 }

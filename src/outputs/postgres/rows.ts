@@ -12,22 +12,27 @@ const specials = new RegExp(special, 'g')
 const escaped: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' }
 const unescaped = Object.fromEntries(Object.entries(escaped).map(([character, escape]) => [escape, character]))
 
+/** @throws RecordError */
+export function copyLine(row: readonly Cell[]): string {
+  let line = ''
+  for (let at = 0; at < row.length; at++) {
+    const cell = row[at] ?? null
+    if (line.length + (cell?.length ?? 0) > rowCharacters)
+      throw new RecordError('the row is larger than 250 MiB as text')
+    line += cell === null ? '\\N' : special.test(cell) ? cell.replace(specials, (one) => escaped[one]!) : cell
+    line += at === row.length - 1 ? '\n' : '\t'
+  }
+  return line
+}
+
 /** The rows of a batch, in the text format of COPY. */
 export class CopyRows {
   characters = 0
   readonly #pieces: Buffer[] = []
   #text = ''
 
-  /** @throws RecordError, and is unchanged then */
-  add(row: readonly Cell[]): void {
-    let line = ''
-    for (let at = 0; at < row.length; at++) {
-      const cell = row[at] ?? null
-      if (line.length + (cell?.length ?? 0) > rowCharacters)
-        throw new RecordError('the row is larger than 250 MiB as text')
-      line += cell === null ? '\\N' : special.test(cell) ? cell.replace(specials, (one) => escaped[one]!) : cell
-      line += at === row.length - 1 ? '\n' : '\t'
-    }
+  /** @param line from `copyLine` */
+  add(line: string): void {
     this.characters += line.length
     this.#text += line
     if (this.#text.length < pieceCharacters) return

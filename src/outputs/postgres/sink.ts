@@ -4,13 +4,16 @@
 import type pg from 'pg'
 import type { Clock } from '../../host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
+import { convert, type Splitter } from '../each.ts'
 import type { Expression } from '../expression.ts'
-import { type Batch, type OpenResult, type Position, type SendResult, type Sink } from '../sink.ts'
+import { type Batch, type OpenResult, type OutputRecord, type Position, type SendResult, type Sink } from '../sink.ts'
+import { elementShape } from './default-table.ts'
 import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
 import { insertRows } from './insert.ts'
 import { movePosition, positionsName, readPosition } from './positions.ts'
-import { CopyRows } from './rows.ts'
+import { copyLine, CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
+import { inUpsertOrder, upsertRow } from './upsert.ts'
 import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
@@ -20,7 +23,9 @@ export interface PostgresSinkSettings extends PostgresAccess {
   readonly table: readonly string[]
   /** Undefined: those of the default table. */
   readonly columns: ReadonlyMap<string, Expression> | undefined
+  readonly each?: Splitter | undefined
   readonly skipsConflicts: boolean
+  readonly updatesConflicts?: boolean
 }
 
 const batchCharacters = 2 ** 20
@@ -53,7 +58,7 @@ export class PostgresSink implements Sink {
   constructor(settings: PostgresSinkSettings, clock: Clock) {
     this.#settings = settings
     this.#clock = clock
-    this.#shape = settings.columns ? shapeOf(settings.columns) : defaultShape
+    this.#shape = settings.columns ? shapeOf(settings.columns) : settings.each ? elementShape : defaultShape
   }
 
   open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void {
@@ -84,13 +89,25 @@ export class PostgresSink implements Sink {
 
   batch(): Batch {
     const shape = this.#shape
-    const types = this.#session?.table?.types ?? shape.columns.map(() => anyType)
+    const { each } = this.#settings
+    const table = this.#session?.table
+    const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
+    const part = (record: OutputRecord): string => {
+      const row = shape.row(record, types)
+      return copyLine(table?.key ? upsertRow(row, record, table, table.key) : row)
+    }
     return {
       get isFull() {
         return rows.characters >= batchCharacters
       },
-      add: (record) => rows.add(shape.row(record, types)),
+      add: (record) =>
+        convert(record, {
+          each,
+          part,
+          sizeOf: (line) => line.length,
+          keep: (lines) => inUpsertOrder(lines, record, table?.key).forEach((line) => rows.add(line)),
+        }),
       send: (end, done) => this.#send(rows, end, silenceMs + rows.characters / slowLinkCharactersPerMs, done),
       preview: () =>
         rows
@@ -151,7 +168,12 @@ export class PostgresSink implements Sink {
   }
 
   async #inspect(client: pg.Client, stream: string): Promise<{ table: TargetTable; position: Position | undefined }> {
-    const table = await prepareTable(client, this.#settings.table, this.#shape)
+    const table = await prepareTable(
+      client,
+      this.#settings.table,
+      this.#shape,
+      this.#settings.updatesConflicts === true,
+    )
     return { table, position: await readPosition(client, table.positions, this.#settings.name, stream) }
   }
 }

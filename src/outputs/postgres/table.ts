@@ -1,9 +1,11 @@
 // Finds the table of an output in the catalog, and creates what may be created.
 
 import pg from 'pg'
+import { defaultKey } from './default-table.ts'
 import { TableSetupError } from './failures.ts'
 import { createPositions, positionsName } from './positions.ts'
-import { type ColumnType, defaultShape, type RowShape } from './values.ts'
+import { findKey, type RowKey } from './upsert.ts'
+import type { ColumnType, RowShape } from './values.ts'
 
 export interface TargetTable {
   /** This and the other names are qualified and quoted. */
@@ -14,6 +16,8 @@ export interface TargetTable {
   readonly types: readonly ColumnType[]
   /** COPY does not work with views and row-level security, and ignores rules. */
   readonly takesCopy: boolean
+  /** Only with `onConflict: update`. */
+  readonly key?: RowKey
 }
 
 interface CatalogColumn extends ColumnType {
@@ -50,25 +54,33 @@ const catalogColumns = `
 /**
  * A name is first taken as written, and then in small letters, as SQL stores a name without quotes.
  * @param path the name of the table, after that of its schema if one is given
+ * @param needsKey rows are updated
  * @throws TableSetupError
  */
-export async function prepareTable(client: pg.Client, path: readonly string[], shape: RowShape): Promise<TargetTable> {
+export async function prepareTable(
+  client: pg.Client,
+  path: readonly string[],
+  shape: RowShape,
+  needsKey: boolean,
+): Promise<TargetTable> {
   const written = path.map(pg.escapeIdentifier).join('.')
   const inspect = async (): Promise<CatalogColumn[]> =>
     (await client.query<CatalogColumn>(catalogColumns, [written])).rows
   let found = await inspect()
   if (found.length === 0) {
     const columns = shape.columns.map(({ name, definition }) => `${pg.escapeIdentifier(name)} ${definition}`)
+    const key = defaultKey(shape)
+    if (needsKey) columns.push(`primary key (${key ?? '…'})`)
     const statement = `create table ${written} (${columns.join(', ')})`
-    if (shape !== defaultShape)
+    if (key === undefined)
       throw new TableSetupError(`the table ${written} does not exist. Create it, with the types you need: ${statement}`)
-    await create(client, written, statement, 'insert')
+    await create(client, written, statement, needsKey ? 'select, insert, update' : 'insert')
     found = await inspect()
   }
   const table = tableOf(found, shape)
   if (!found[0]!.hasPositions)
     await create(client, table.positions, createPositions(table.positions), 'select, insert, update')
-  return table
+  return needsKey ? { ...table, key: await findKey(client, table, shape) } : table
 }
 
 /** The quoted columns in the partition key of a table, also those in its expressions. */

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { NothingToSend } from '../../../src/outputs/sink.ts'
 import { batchOf, receiver, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 
 async function lineOf(settings: object, record: ReturnType<typeof recordOf>): Promise<string> {
@@ -14,6 +15,10 @@ test.each<[string | Buffer, object, string]>([
     'out,topic=plant/7 gps_lat=1,v_0=2,v_1=3,payload_time=4,payload_topic="t"',
   ],
   ['21.5', { tags: {} }, 'out value=21.5'],
+  [' 07.5', { tags: {} }, 'out value=7.5,text=" 07.5"'],
+  ['+5', { tags: {} }, 'out value=5,text="+5"'],
+  ['{"a":1e999,"b":1}', { tags: {} }, 'out a="Infinity",b=1'],
+  ['{"a":"n/a","b":1}', { tags: {}, integers: ['a', 'b'] }, 'out a="n/a",b=1i'],
   ['ON', { tags: {} }, 'out text="ON"'],
   ['true', { tags: {} }, 'out flag=true'],
   [Buffer.of(0xff), { tags: {} }, 'out text="/w=="'],
@@ -42,11 +47,9 @@ test.each([
 test.each<[string, object, string]>([
   ['', {}, 'the payload is empty'],
   ['', { fields: { v: 'payload.v' } }, 'the payload is empty'],
-  ['{"a":null}', {}, 'gives no field'],
   ['{"":1}', {}, 'the name of a field is empty'],
   ['{"a\\nb":1}', {}, 'the name of a field has a control character'],
   ['{"a":{"b":1},"a_b":2}', {}, 'the field "a_b" twice'],
-  ['{"a":1e999}', {}, 'no finite number'],
   ['{"a":1.5}', { integers: ['a'] }, 'no integer'],
   ['{"a":9223372036854775808}', { integers: ['a'] }, 'no integer'],
   [JSON.stringify(Array(1001).fill(0)), {}, 'more than 1000 fields'],
@@ -54,7 +57,8 @@ test.each<[string, object, string]>([
   ['a\\', { tags: { t: 'payload' } }, 'the tag "t" has a control character, or a backslash'],
   ['[1]', { tags: { t: 'payload' } }, 'the tag "t" is a list or map'],
   ['#a', { measurement: 'payload' }, 'comment'],
-  ['{}', { measurement: 'payload.none' }, 'the measurement is empty'],
+  ['{"a":1}', { fields: { v: 'payload.b' } }, 'gives no field'],
+  ['{"a":1}', { measurement: 'payload.none' }, 'the measurement is empty'],
   ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is no time'],
   ['9999999999999', { timestamp: 'payload' }, 'the timestamp is no time'],
 ])('dead letter %#', async (payload, settings, why) => {
@@ -62,6 +66,63 @@ test.each<[string, object, string]>([
     name: 'RecordError',
     message: expect.stringContaining(why) as string,
   })
+})
+
+test.each<[string, object]>([
+  ['{"value":null}', {}],
+  ['null', {}],
+  ['{"a":[null,{"b":null}]}', {}],
+  ['{"v":null,"id":7}', { fields: { v: 'payload.v', w: 'payload.w' } }],
+  ['{"a":null}', { fields: { v: 'payload.a.v' } }],
+  ['# comment\n\nair t=nan', { lines: 'text' }],
+])('%j with %j is skipped', async (payload, settings) => {
+  await expect(lineOf(settings, recordOf(payload))).rejects.toThrow(NothingToSend)
+})
+
+const arrival = '1700000000123000001'
+
+test.each<[string, object, string]>([
+  ['air,z=1,a=2 t=1.50,n=-2i,u=3u,f=T,s="x, y=\\"" 5', {}, 'air,a=2,z=1 t=1.5,n=-2i,u=3u,f=true,s="x, y=\\"" 5'],
+  ['# a="\r\n\n air  t=1  5 \r\nair t=2,h=nan 6\0', { precision: 's' }, 'air t=1 5000000000\nair t=2 6000000000'],
+  ['air t=1 -5', { precision: 'us' }, 'air t=1 -5000'],
+  [
+    'air t=1\nair h=2\nair t=3',
+    { precision: 's' },
+    `air t=1 ${arrival}\nair h=2 ${arrival}\nair t=3 1700000000123001001`,
+  ],
+  ['air,by=admin t=1 5', { tags: { by: 'user' } }, 'air,by=ann t=1 5'],
+  ['air s="a\nb c=1" 5\na\\ b,c\\==\\, d\\ =1 6', {}, 'air s="a\nb c=1" 5\na\\ b,c\\==\\, d\\ =1 6'],
+])('the lines %j with %j', async (payload, settings, lines) => {
+  expect(await lineOf({ lines: 'text', ...settings }, recordOf(payload))).toBe(lines)
+})
+
+test.each([
+  ['air', 'a space and a field must follow at column 4'],
+  ['air,a t=1', 'a tag like name=value'],
+  ['air t=1,', 'a field like'],
+  ['air t=', '"t" is no number'],
+  ['air t=on', '"t" is no number'],
+  ['air t="open\nair t=1', '"t" is no number'],
+  ['air t=9223372036854775808i', 'no integer'],
+  ['air t=1,t=2', 'the field "t" twice'],
+  ['air time=1', 'no field named "time"'],
+  ['air t=1 1.5', 'a whole number for the time'],
+  ['air t=1 1700000000123', 'with precision: s'],
+  [`air t="${'x'.repeat(300_000)}"`, 'more than 262144 characters'],
+])('bad line %#', async (line, why) => {
+  const written = lineOf({ lines: 'text', precision: 's' }, recordOf(`air t=1\n${line}`))
+  await expect(written).rejects.toThrow(new RegExp(`^line 2.*${why}`))
+})
+
+test('a type conflict in the words of version 3 renames the field', async () => {
+  const error_message =
+    "invalid column type for column 'v', expected iox::column_type::field::float, got iox::column_type::field::string"
+  const { port, requests } = await receiver((response, { body }) =>
+    body.includes(' v="') ? response.writeHead(400).end(JSON.stringify({ data: [{ error_message }] })) : response.end(),
+  )
+  const sink = await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot`, tags: {} })
+  expect(await send(sink, recordOf('{"v":"n/a"}'))).toEqual({ type: 'confirmed' })
+  expect(String(requests.at(-1)!.body)).toBe(`out v_text="n/a" ${arrival}\n`)
 })
 
 test.each([

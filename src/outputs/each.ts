@@ -1,0 +1,105 @@
+// One message can give several rows, points, requests or messages. It stays the unit of progress and of dead letters: a batch gets
+// all its parts, or none.
+
+import { isMap, typeName } from './cel/operators.ts'
+import { type Expression, type Value, whyNoValue } from './expression.ts'
+import { isList } from './json.ts'
+import { NothingToSend, type OutputRecord, RecordError } from './sink.ts'
+
+const maxElements = 10_000
+/** Each part may repeat the whole message. */
+const maxPartsMiB = 16
+
+/** Divides a message into elements. */
+export interface Splitter {
+  /** Names an element in errors, before its key. */
+  readonly noun: string
+  readonly source: string
+  /** @throws RecordError */
+  entries(record: OutputRecord): Iterable<readonly [key: bigint | string, item: Value]>
+}
+
+/** How a sink converts messages. */
+export interface Conversion<P> {
+  /** Undefined: a message gives one part. */
+  readonly each: Splitter | undefined
+  /** @throws RecordError */
+  part(record: OutputRecord): P
+  /** In bytes or characters. */
+  sizeOf(part: P): number
+  keep(parts: P[]): void
+}
+
+/** For the key `each`. */
+export function elementsOf(expression: Expression): Splitter {
+  return {
+    noun: 'element',
+    source: expression.source,
+    entries(record) {
+      const value = expression.evaluate(record)
+      if (value === undefined) throw new NothingToSend(`each: ${whyNoValue(expression, record)}`)
+      if (value === null) return []
+      if (!isList(value) && !isMap(value))
+        throw new RecordError(`each: ${expression.source} is of type ${typeName(value)}, not a list or map`)
+      const { length } = isList(value) ? value : Object.keys(value)
+      if (length > maxElements)
+        throw new RecordError(`each: ${expression.source} has ${length} elements, and the limit is ${maxElements}`)
+      return isList(value)
+        ? value.map((item, at) => [BigInt(at), item])
+        : Object.entries(value as Record<string, Value>)
+    },
+  }
+}
+
+/** Begins an error about an element. */
+export function elementLabel({ noun }: Splitter, key: bigint | string): string {
+  return `${noun} ${typeof key === 'string' ? JSON.stringify(key.slice(0, 100)) : key}: `
+}
+
+/** Does the work of `Batch.add`. */
+export function convert<P>(record: OutputRecord, conversion: Conversion<P>): Iterator<void> | undefined {
+  if (conversion.each === undefined) return void conversion.keep([conversion.part(record)])
+  // The steps continue in later turns.
+  record.message.keep()
+  return convertElements(record, conversion.each, conversion)
+}
+
+function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: Conversion<P>): Generator<void> {
+  const parts: P[] = []
+  const shared = new Map<unknown, unknown>()
+  let size = 0
+  let index = 0
+  let nothing: NothingToSend | undefined
+  for (const [key, item] of entriesOf(record, each)) {
+    yield
+    try {
+      const part = conversion.part(withElement(record, { key, item, index: index++, shared }))
+      parts.push(part)
+      size += conversion.sizeOf(part)
+    } catch (error) {
+      if (!(error instanceof RecordError)) throw error
+      if (!(error instanceof NothingToSend)) throw new RecordError(elementLabel(each, key) + error.message)
+      nothing = error
+    }
+    if (size > maxPartsMiB * 2 ** 20)
+      throw new RecordError(`the ${each.noun}s of the message give more than ${maxPartsMiB} MiB`)
+  }
+  if (parts.length === 0) throw nothing ?? new NothingToSend(`the message has no ${each.noun}s`)
+  conversion.keep(parts)
+}
+
+/** An empty payload deletes a retained message, so it is no error if it has no list. */
+function entriesOf(record: OutputRecord, each: Splitter): ReturnType<Splitter['entries']> {
+  try {
+    return each.entries(record)
+  } catch (error) {
+    if (error instanceof RecordError && record.message.payloadLength === 0) return []
+    throw error
+  }
+}
+
+function withElement(record: OutputRecord, element: OutputRecord['element'] & {}): OutputRecord {
+  const { message, offset, firstOffset, atMs, client, user, fields } = record
+  const id = (): string => `${record.id()}-${element.index}`
+  return { message, offset, firstOffset, atMs, client, user, fields, element, id }
+}

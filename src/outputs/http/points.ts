@@ -1,0 +1,206 @@
+// How a message, an element or a line becomes a point of InfluxDB.
+
+import { compileExpression, type Expression, type Value } from '../expression.ts'
+import { isList } from '../json.ts'
+import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
+import { instantOf } from '../time-value.ts'
+import {
+  type Field,
+  fieldOf,
+  isScalar,
+  measurementOf,
+  nameOf,
+  type Scalar,
+  textOf,
+  timestampOf,
+} from './line-protocol.ts'
+import { parseLine, type Precision } from './lines.ts'
+
+export interface PointSettings {
+  readonly measurement: Expression
+  /** Undefined: the topic, and the key of an entry of a map. Lines have their own. */
+  readonly tags: ReadonlyMap<string, Expression> | undefined
+  /** Undefined: those of the payload or element. */
+  readonly fields: ReadonlyMap<string, Expression> | undefined
+  readonly integers: ReadonlySet<string>
+  /** Undefined: the arrival time. */
+  readonly timestamp: Expression | undefined
+  /** Defined if the elements are lines of line protocol. */
+  readonly precision: Precision | undefined
+}
+
+export interface Point {
+  readonly measurement: string
+  /** The measurement and the tags, as they are written. */
+  readonly series: string
+  readonly fields: readonly (Field & { readonly name: string; readonly escapedName: string })[]
+  readonly time: string
+  /** About the length of its line. */
+  readonly bytes: number
+}
+
+/** Each field of a point repeats the names of its parents, so a payload must not have any number and depth of them. */
+const maxFields = 1000
+const maxNameLength = 256
+const wholePayload = compileExpression('payload')
+/** As printf writes one, which JSON does not allow. */
+const paddedNumber = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)\s*$/
+
+/** @throws RecordError */
+export function pointOf(record: OutputRecord, settings: PointSettings): Point {
+  try {
+    return settings.precision ? linePoint(record, settings, settings.precision) : valuePoint(record, settings)
+  } catch (error) {
+    if (!(error instanceof RecordError) || record.message.payloadLength > 0) throw error
+    // An empty payload deletes a retained message.
+    throw new NothingToSend('the payload is empty, and gives no point')
+  }
+}
+
+function valuePoint(record: OutputRecord, settings: PointSettings): Point {
+  const tags = settings.tags ? tagsOf(record, settings.tags) : defaultTags(record)
+  const fields = new Map<string, Field>()
+  for (const [name, value] of valuesOf(record, settings.fields, tags))
+    fields.set(name, fieldOf(name, value, settings.integers.has(name)))
+  const measurement = labelOf(settings.measurement.evaluate(record), 'the measurement')
+  return assemble(measurement, tags, fields, (series) => {
+    const ms = timeOf(record, settings.timestamp)
+    const repeats = record.element ? countRepeats(record, `${series} ${Math.floor(ms)}`) : 0
+    return timestampOf(ms, record.firstOffset ?? record.offset, repeats)
+  })
+}
+
+function linePoint(record: OutputRecord, settings: PointSettings, precision: Precision): Point {
+  const { measurement, tags, fields, time } = parseLine(record.element!.item as string, precision)
+  if (fields.size > maxFields) throw new RecordError(`it has more than ${maxFields} fields`)
+  for (const [name, text] of tagsOf(record, settings.tags ?? new Map())) tags.set(name, text)
+  for (const name of fields.keys()) checkName(name)
+  const sorted = new Map([...tags].sort(([a], [b]) => (a < b ? -1 : 1)))
+  return assemble(measurement, sorted, fields, (series) => {
+    if (time !== undefined) return String(time)
+    // Lines with different fields are one point, as in a request without times.
+    const repeats = Math.max(...[...fields.keys()].map((name) => countRepeats(record, `${series}\n${name}`)))
+    for (const name of fields.keys()) record.element!.shared.set(`${series}\n${name}`, repeats + 1)
+    return timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats)
+  })
+}
+
+/** How often the elements of a message have given a text before. */
+function countRepeats({ element }: OutputRecord, text: string): number {
+  const count = (element!.shared.get(text) as number | undefined) ?? 0
+  element!.shared.set(text, count + 1)
+  return count
+}
+
+function assemble(
+  measurement: string,
+  tags: ReadonlyMap<string, string>,
+  values: ReadonlyMap<string, Field>,
+  timeOf: (series: string) => string,
+): Point {
+  if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
+  let series = measurementOf(measurement)
+  for (const [name, text] of tags) {
+    const what = `the tag ${JSON.stringify(name.slice(0, 100))}`
+    series += `,${nameOf(name, what)}=${nameOf(text, what)}`
+  }
+  const time = timeOf(series)
+  let bytes = Buffer.byteLength(series) + time.length + 2
+  const fields = []
+  for (const [name, { kind, text }] of values) {
+    const escapedName = nameOf(name, 'the name of a field')
+    fields.push({ name, escapedName, kind, text })
+    bytes += Buffer.byteLength(escapedName) + (kind === 'text' ? Buffer.byteLength(text) : text.length) + 2
+  }
+  return { measurement, series, fields, time, bytes }
+}
+
+function tagsOf(record: OutputRecord, expressions: ReadonlyMap<string, Expression>): Map<string, string> {
+  const tags = new Map<string, string>()
+  for (const [name, expression] of expressions) {
+    const text = labelOf(expression.evaluate(record), `the tag "${name}"`)
+    if (text !== '') tags.set(name, text)
+  }
+  return tags
+}
+
+function defaultTags({ message, element }: OutputRecord): Map<string, string> {
+  const tags = new Map<string, string>()
+  if (typeof element?.key === 'string' && element.key !== '') tags.set('key', element.key)
+  return tags.set('topic', message.topic.shown)
+}
+
+function labelOf(value: Value | undefined, what: string): string {
+  if (value === undefined || value === null) return ''
+  if (!isScalar(value)) throw new RecordError(`${what} is a list or map`)
+  return textOf(value)
+}
+
+function valuesOf(
+  record: OutputRecord,
+  given: PointSettings['fields'],
+  tags: ReadonlyMap<string, string>,
+): Map<string, Scalar> {
+  const fields = new Map<string, Scalar>()
+  if (given) {
+    let isFound = false
+    for (const [name, expression] of given) {
+      const value = expression.evaluate(record)
+      isFound ||= value !== undefined
+      addField(fields, name, value)
+    }
+    // The names may be misspelled, so the values are kept as a dead letter.
+    if (!isFound && hasValue(contentOf(record))) throw new RecordError('it gives no field, and a point needs one')
+    return fields
+  }
+  if (record.message.payloadLength === 0 && !record.element) return fields
+  const payload = contentOf(record)
+  if (payload === null || isScalar(payload) || isList(payload)) {
+    // The text stays too, because it may be a serial number.
+    if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload))
+      addField(fields, 'value', Number(payload))
+    addField(fields, plainNames[typeof payload] ?? (isList(payload) ? 'value' : 'text'), payload)
+    return fields
+  }
+  for (const [name, value] of Object.entries(payload)) {
+    if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) continue
+    // InfluxDB drops a field named "time", and version 3 refuses one with the name of a tag.
+    addField(fields, name === 'time' || tags.has(name) ? `payload_${name}` : name, value)
+  }
+  return fields
+}
+
+function contentOf(record: OutputRecord): Value {
+  return record.element ? record.element.item : (wholePayload.evaluate(record) ?? null)
+}
+
+function hasValue(value: Value): boolean {
+  if (value === null) return false
+  return isScalar(value) ? !Number.isNaN(value) : Object.values(value).some(hasValue)
+}
+
+/** Topics with plain payloads of different types share a measurement, so each type has a field of its own. */
+const plainNames: Readonly<Record<string, string>> = { number: 'value', bigint: 'value', boolean: 'flag' }
+
+/** Lists and maps give a field for each member. */
+function addField(fields: Map<string, Scalar>, name: string, value: Value | undefined): void {
+  if (value === undefined || value === null || Number.isNaN(value)) return
+  checkName(name)
+  if (isList(value)) value.forEach((member, index) => addField(fields, `${name}_${index}`, member))
+  else if (!isScalar(value))
+    for (const [key, member] of Object.entries(value)) addField(fields, `${name}_${key}`, member)
+  else if (fields.has(name)) throw new RecordError(`the message gives the field ${JSON.stringify(name)} twice`)
+  else if (fields.set(name, value).size > maxFields)
+    throw new RecordError(`the message gives more than ${maxFields} fields`)
+}
+
+function checkName(name: string): void {
+  if (name.length > maxNameLength)
+    throw new RecordError(`the name of a field has more than ${maxNameLength} characters`)
+}
+
+/** Unix milliseconds. */
+function timeOf(record: OutputRecord, expression: Expression | undefined): number {
+  const value = expression?.evaluate(record) ?? null
+  return value === null ? record.atMs : instantOf(value, expression!.timezone, record.atMs).ms
+}
