@@ -74,6 +74,12 @@ const tls = object(
       .min(1, 'must list a file, or be left out')
       .optional()
       .describe('Revocation lists (PEM), one of each authority in the chain. Needs `requestCert`.'),
+    crlScope: z
+      .enum(['chain', 'client'], 'must be chain or client')
+      .optional()
+      .describe(
+        'Certificates that are looked up in `crl`: the whole `chain` (default), or only that of the `client`, which needs only the list of its issuer.',
+      ),
     sni: z
       .array(sni, 'must be a list')
       .optional()

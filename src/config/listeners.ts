@@ -94,10 +94,11 @@ function openTls(
   readFile: ReadFile,
   problems: Problem[],
 ): TlsSettings {
-  const { requestCert, ca, crl, sni, minVersion, ciphers } = tls
+  const { requestCert, ca, crl, crlScope, sni, minVersion, ciphers } = tls
   if (requestCert && ca === undefined)
     problems.push({ ...where('tls', 'requestCert'), message: 'needs a ca, to check the certificates of clients' })
   if (crl && !requestCert) problems.push({ ...where('tls', 'crl'), message: 'has no effect without requestCert: true' })
+  if (crlScope && !crl) problems.push({ ...where('tls', 'crlScope'), message: 'has no effect without crl' })
   const pem = (block: string, path: string, ...key: PropertyKey[]): PemFile => {
     const place = where('tls', ...key)
     const file = besideFile(place.source, path)
@@ -138,7 +139,7 @@ function openTls(
     requestCert,
     ...(ca !== undefined && { ca: authorities(ca) }),
     ...(String(minVersion) === '1.3' && { minVersion: 'TLSv1.3' as const }),
-    ...definedOnly({ ciphers }),
+    ...definedOnly({ ciphers, crlScope }),
     ...(crl && { crl: crl.map((file, at) => pem('-----BEGIN X509 CRL-----', file, 'crl', at)) }),
     ...(sni && { sni: sni.map(({ hosts, ...named }, at) => ({ hosts, ...pair(named, 'sni', at) })) }),
   }

@@ -40,6 +40,9 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
   packetBytesBeforeConnect: wholeNumber(128, 268_435_460).describe(
     'Largest packet that a client may send before its CONNECT has been accepted.',
   ),
+  payloadBytes: wholeNumber(1, 268_435_455).describe(
+    'Largest payload of a message or will. A larger message is refused; its client stays connected, except with MQTT 3.x and QoS 1 or 2.',
+  ),
   bytesBeforeConnectTotal: wholeNumber(mebibyte, tebibyte).describe(
     'Most memory that all connections together may take up before CONNECT. Log-ins that wait for their password check may use as much again.',
   ),

@@ -112,7 +112,9 @@ export class PublishHandler {
     const before = sent.qos === 2 ? from.session!.incomingLsn(packetId) : undefined
     const isWithinRate = from.allowance === undefined || from.allowance.admits(sent)
     if (before !== undefined) return this.#parts.gate.sendWhenDurable(from, before, pubrecAgain, packetId)
-    if (!isWithinRate) return this.#overRate(from, sent, packetId)
+    if (!isWithinRate) return this.#overLimit(from, sent, packetId, tooFast)
+    if (sent.payloadLength > this.#parts.limits.payloadBytes)
+      return this.#overLimit(from, sent, packetId, payloadTooLarge)
     const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
     // The usual case, in which all that `Admission` checks is one cached permission.
     const { tree, hooks } = this.#parts
@@ -162,9 +164,9 @@ export class PublishHandler {
     else whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, packetId, address))
   }
 
-  #overRate(from: Client, message: Message, packetId: number): void {
-    if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, tooFast)
-    else this.refusals.reject(from, message, packetId, tooFast.message, tooFast.reason)
+  #overLimit(from: Client, message: Message, packetId: number, error: MqttError): void {
+    if (isTransactional(message.topic)) this.#transactional.publish(from, message, packetId, error)
+    else this.refusals.reject(from, message, packetId, error.message, error.reason)
   }
 
   #authorize(from: Client, message: Message, packetId: number, address: Address): void {
@@ -254,6 +256,8 @@ const tooFast = new MqttError(
   'MQTT-4.3.2',
   'more messages or bytes a second than this client, its user or its tenant may send',
 )
+
+const payloadTooLarge = new MqttError(Reason.packetTooLarge, 'godwit', 'the payload is larger than limits.payloadBytes')
 
 // By durability and QoS, created once: a PUBLISH creates no closure.
 const ackSenders = {

@@ -90,6 +90,7 @@ function isInvalid(error: MqttError): boolean {
 /** Undefined: the ledger knows it by the reason code. */
 function problemOf(reason: Reason): MessageProblem | undefined {
   if (reason === Reason.topicNameInvalid) return 'invalid-topic'
+  if (reason === Reason.packetTooLarge) return 'quota-exceeded'
   const isKnown =
     reason === Reason.quotaExceeded || reason === Reason.messageRateTooHigh || reason === Reason.notAuthorized
   return isKnown ? undefined : 'transaction-failed'

@@ -8,6 +8,8 @@ export interface Limits {
   readonly packetBytes: number
   /** As `packetBytes`, before CONNECT has been accepted. */
   readonly packetBytesBeforeConnect: number
+  /** Largest payload of a message or will. Unlike `packetBytes`, it refuses only the message. */
+  readonly payloadBytes: number
   /** Memory for all connections that have not sent CONNECT: their unread bytes and an estimate for each connection. */
   readonly bytesBeforeConnectTotal: number
   /** Time for the TLS and WebSocket handshakes and CONNECT together. */
@@ -84,6 +86,7 @@ export interface Limits {
 export const defaultLimits: Limits = {
   packetBytes: 2_000_000,
   packetBytesBeforeConnect: 65_536,
+  payloadBytes: 268_435_455,
   bytesBeforeConnectTotal: 64 * mebibyte,
   connectSeconds: 10,
   hookSeconds: 5,

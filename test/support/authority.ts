@@ -33,13 +33,16 @@ export class Authority {
     this.cert = cert
   }
 
-  static async make(name: string): Promise<Authority> {
+  /** @param parent signs it; default: it is a root */
+  static async make(name: string, parent?: Authority): Promise<Authority> {
     x509.cryptoProvider.set(webcrypto)
     const keys = await newKeys()
-    const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-      serialNumber: '01',
-      name: `CN=${name}`,
-      keys,
+    const certificate = await x509.X509CertificateGenerator.create({
+      serialNumber: parent ? parent.#nextSerial() : '01',
+      subject: `CN=${name}`,
+      issuer: `CN=${parent ? parent.#name : name}`,
+      publicKey: keys.publicKey,
+      signingKey: (parent ? parent.#keys : keys).privateKey,
       signingAlgorithm: algorithm,
       notBefore: new Date(Date.now() - 1000 * hourMs),
       notAfter: new Date(Date.now() + 1000 * hourMs),
@@ -57,7 +60,7 @@ export class Authority {
   ): Promise<IssuedCertificate> {
     const keys = await newKeys()
     const title = typeof subject === 'string' ? subject : 'odd'
-    const serialNumber = (++this.#serial).toString(16).padStart(4, '0')
+    const serialNumber = this.#nextSerial()
     const certificate = await x509.X509CertificateGenerator.create({
       serialNumber,
       subject,
@@ -95,6 +98,10 @@ export class Authority {
       entries: revoked.map(({ serialNumber }) => ({ serialNumber, revocationDate: new Date(Date.now() - hourMs) })),
     })
     return { file: `${this.#name}.crl`, pem: x509.PemConverter.encode(list.rawData, 'X509 CRL') }
+  }
+
+  #nextSerial(): string {
+    return (++this.#serial).toString(16).padStart(4, '0')
   }
 }
 

@@ -106,6 +106,8 @@ export class ConnectHandshake {
     if (!will) return then(undefined)
     const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
     if (unsupported) return client.fail(unsupported)
+    if (will.payload.length > this.#parts.limits.payloadBytes)
+      return client.fail(new MqttError(Reason.packetTooLarge, 'godwit', 'the will is larger than limits.payloadBytes'))
     const { topicPrefix } = client
     const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
     this.#parts.wills.authorize(client, prefixed, (denied) => {

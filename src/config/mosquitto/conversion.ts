@@ -28,7 +28,7 @@ export class Conversion {
   /** Listeners and bridges that are left out, each at the line to change. */
   readonly leftOut: Problem[] = []
   readonly omitsListeners: boolean
-  /** Defaults of Mosquitto 2.0 that the author of the file may not expect. */
+  /** Behaviour that the author of the file may not expect. */
   readonly hints: Problem[] = []
   readonly #source: string
   readonly #places = new Map<string, ConfLine>()
@@ -58,6 +58,7 @@ export class Conversion {
     }
     for (const [key, option] of Object.entries(globalKeys)) this.#place(key, global.get(option))
     for (const [option, [key]] of limitKeys) this.#place(`limits.${key}`, global.get(option))
+    this.#hintAtPayloadLimit(global.get('message_size_limit'))
     this.config = kept.length === 0 ? undefined : stringify(values, { lineWidth: 0, aliasDuplicateObjects: false })
   }
 
@@ -104,6 +105,14 @@ export class Conversion {
       )
     if (listener.refusesAll)
       hint(`as in Mosquitto 2.0, ${name} refuses all clients: add a password_file, or set "allow_anonymous true"`)
+  }
+
+  /** Mosquitto acknowledges such a message and drops it. godwit acknowledges no message that it does not take. */
+  #hintAtPayloadLimit(line: ConfLine | undefined): void {
+    const message =
+      'a larger message with QoS 1 or 2 closes the connection of an MQTT 3.x client, which cannot be told of a refusal'
+    if (line && line.number() > 0 && line.number() < limitKeys.get(line.option)![1])
+      this.hints.push(line.problem(message))
   }
 
   /** `listeners`, with one `auth` for all where that is possible. */

@@ -6,7 +6,7 @@ import type { Section } from './sections.ts'
 /** The limit for each option, and its value for 0, which mostly means "no limit" in Mosquitto. */
 export const limitKeys = new Map<string, readonly [key: keyof Limits, zero: number]>([
   ['max_packet_size', ['packetBytes', 268_435_460]],
-  ['message_size_limit', ['packetBytes', 268_435_460]],
+  ['message_size_limit', ['payloadBytes', 268_435_455]],
   ['max_inflight_messages', ['inflightMessages', 65_535]],
   ['max_queued_messages', ['queueMessages', 1_000_000_000]],
   ['max_queued_bytes', ['queueBytes', 2 ** 40]],
@@ -41,7 +41,7 @@ export function limitsOf(global: Section, listeners: readonly Section[]): Partia
     const line = global.get(option)
     if (!line) continue
     const value = (key === 'sessionExpirySeconds' ? secondsOf(line) : line.number()) || zero
-    limits.set(key, Math.min(value, limits.get(key) ?? (zero || value)))
+    limits.set(key, Math.min(value, zero || value))
   }
   const aliases = listeners.flatMap((own) => aliasOptions.flatMap((option) => own.get(option)?.number() ?? []))
   if (aliases.length > 0) limits.set('topicAliases', Math.min(65_535, ...aliases))

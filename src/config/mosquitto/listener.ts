@@ -136,11 +136,22 @@ export class ConfListener {
     // OpenSSL also completes the chain of the broker's certificate from the authorities.
     const ca = requestCert && this.get('capath') ? this.#authorities() : file('cafile')
     const version = this.get('tls_version')?.choice('tlsv1', 'tlsv1.1', 'tlsv1.2', 'tlsv1.3')
+    if (version === 'tlsv1' || version === 'tlsv1.1')
+      this.get('tls_version')!.mark('unsupported', 'clients need TLS 1.2 or newer')
     return {
-      ...{ cert: file('certfile'), key: file('keyfile'), ca, ciphers: this.get('ciphers')?.text() },
+      ...{ cert: file('certfile'), key: file('keyfile'), ca, ciphers: this.#ciphers() },
       ...(requestCert && { requestCert, crl: crl && [crl] }),
+      // Mosquitto looks up only the client's own certificate in the lists.
+      ...(requestCert && crl && { crlScope: 'client' }),
       ...(version === 'tlsv1.3' && { minVersion: '1.3' }),
     }
+  }
+
+  /** Mosquitto has the default of OpenSSL, and skips the suites of TLS 1.3 in this option. */
+  #ciphers(): string {
+    const named = this.get('ciphers')?.text()
+    const others = named?.split(/[:,\s]+/).filter((name) => !/^[!+-]?TLS_(AES|CHACHA20)_/.test(name))
+    return others?.join(':') || (named ?? 'DEFAULT')
   }
 
   /** In a directory, OpenSSL trusts only the files that are named by the hash of their subject. */

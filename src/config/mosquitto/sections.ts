@@ -99,7 +99,7 @@ export function sectionsOf(lines: readonly ConfLine[]): Sections {
     const known = confOptions.get(line.option.replace(/^(auth_opt_|plugin_opt_).*/, '$1*'))
     if (!known) throw line.mistake(`unknown option${didYouMean(line.option, [...confOptions.keys()])}`)
     const { scope, effect, note, neutral } = known
-    if (neutral?.test(line.words.join(' '))) line.mark('ignored', 'this value needs no setting', true)
+    if (neutral?.test(line.words.join(' '))) markNeutral(line)
     else if (effect === 'restricts') sectionOf(line, scope).restrict(line, note)
     else {
       line.mark(effect, note)
@@ -112,6 +112,12 @@ export function sectionsOf(lines: readonly ConfLine[]): Sections {
   if (listeners.length === 0 || byDefault.get('port') || byDefault.get('bind_address')) listeners.unshift(byDefault)
   else byDefault.leaveOut('it applies to no listener: move it below a line with listener', false)
   return { global, listeners, bridges }
+}
+
+function markNeutral(line: ConfLine): void {
+  if (line.option === 'ciphers_tls1.3' && line.value.includes('CCM'))
+    line.mark('unsupported', 'clients that have only the cipher suites with CCM are refused')
+  else line.mark('ignored', 'this value needs no setting', true)
 }
 
 function isPerListener(lines: readonly ConfLine[]): boolean {

@@ -176,6 +176,8 @@ export class BridgeIncoming {
     const block = this.#properties
     if (this.#link.version === 5) checkProperties(reader, PropertyPlace.publish, limits, block)
     const { at: payloadStart, end: payloadEnd } = reader
+    if (payloadEnd - payloadStart > limits.payloadBytes)
+      throw new MqttError(Reason.implementationError, 'godwit', 'its payload is larger than limits.payloadBytes')
     const properties = forwardedProperties(source, block)
     if (block.payloadIsText) checkPayloadFormat(source.subarray(payloadStart, payloadEnd))
     if (this.#mark.isOn({ properties, source, payloadStart, payloadEnd })) return undefined

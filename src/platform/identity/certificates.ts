@@ -8,7 +8,9 @@ import {
   type X509Certificate,
 } from 'node:crypto'
 import type { PeerCertificate } from '../../host.ts'
+import { attempt } from '../attempt.ts'
 import { lazyModule } from '../descriptors.ts'
+import { parseAuthorities } from './authorities.ts'
 import { authorityUri, nodeUri } from './cluster-names.ts'
 
 // The X.509 library is slow to load and rarely needed, so it is loaded on first use.
@@ -108,23 +110,44 @@ function validityOf({ validFrom, validTo }: X509Certificate): [fromMs: number, t
 
 export interface RevocationList {
   readonly issuer: string
+  readonly startsMs: number
   readonly endsMs: number | undefined
   readonly isEmpty: boolean
-  has(certificate: PeerCertificate): boolean
+  /** Authorities with the name of its issuer are known, but none has signed it. */
+  readonly hasWrongSignature: boolean
+  /** Whether it is a list of the issuer of this certificate (DER). */
+  isFor(certificate: Uint8Array): boolean
+  has(certificate: Pick<PeerCertificate, 'serialNumber' | 'raw'>): boolean
 }
 
-/** Parses revocation lists (PEM). */
-export async function revocationLists(pems: readonly string[]): Promise<RevocationList[]> {
+/** Parses revocation lists (PEM). @param authorities PEM */
+export async function revocationLists(pems: readonly string[], authorities = ''): Promise<RevocationList[]> {
   const x509 = await load()
   const plain = (serial: string): string => serial.toLowerCase().replace(/^0+/, '')
-  return pems.map((text) => {
-    const { issuer, nextUpdate, entries } = new x509.X509Crl(text)
+  const parsed = (certificate: Uint8Array) => attempt(() => new x509.X509Certificate(new Uint8Array(certificate)))
+  const known = (attempt(() => parseAuthorities(authorities)) ?? []).flatMap(({ raw }) => parsed(raw) ?? [])
+  const lists = pems.map(async (text): Promise<RevocationList> => {
+    const list = new x509.X509Crl(text)
+    const { issuer, thisUpdate, nextUpdate, entries } = list
     const serials = new Set(entries.map(({ serialNumber }) => plain(serialNumber)))
-    // The library is slow, so it reads a certificate only if its serial number is listed.
-    const has = ({ serialNumber = '', raw }: PeerCertificate): boolean =>
-      serials.has(plain(serialNumber)) && new x509.X509Certificate(new Uint8Array(raw!)).issuer === issuer
-    return { issuer, endsMs: nextUpdate?.getTime(), isEmpty: serials.size === 0, has }
+    const signers = known.filter(({ subject }) => subject === issuer)
+    const isSigned = signers.map(({ publicKey }) =>
+      // Web Crypto lacks some algorithms of OpenSSL. Their signatures are not checked here.
+      publicKey
+        .export()
+        .then(() => list.verify({ publicKey }))
+        .catch(() => true),
+    )
+    const isFor = (certificate: Uint8Array): boolean => parsed(certificate)?.issuer === issuer
+    return {
+      ...{ issuer, startsMs: thisUpdate.getTime(), endsMs: nextUpdate?.getTime(), isEmpty: serials.size === 0 },
+      hasWrongSignature: signers.length > 0 && !(await Promise.all(isSigned)).includes(true),
+      isFor,
+      // The library is slow, so it reads a certificate only if its serial number is listed.
+      has: ({ serialNumber = '', raw }) => serials.has(plain(serialNumber)) && isFor(raw!),
+    }
   })
+  return Promise.all(lists)
 }
 
 const load = lazyModule(async () => {

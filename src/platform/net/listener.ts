@@ -81,6 +81,7 @@ class ConnectionAcceptor {
     this.#isSecure = isSecure(options)
     this.#isHttp = upgraded !== undefined
     this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
+    this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => this.#checkRevocation(socket))
     this.#protocolServer?.prependListener('secureConnection', guardTls)
     this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
   }
@@ -133,7 +134,7 @@ class ConnectionAcceptor {
   #tls(): Server {
     return createTlsServer(this.#tlsOptions(), (socket) => {
       const connection = this.#pendingOf(socket)
-      if (connection) this.#openStream(connection, socket)
+      if (connection && !socket.destroyed) this.#openStream(connection, socket)
     })
   }
 
@@ -166,6 +167,11 @@ class ConnectionAcceptor {
       ...certificateRequest(tls),
       SNICallback: (host, done) => done(null, this.#settings.tls?.contextFor(host)),
     }
+  }
+
+  #checkRevocation(socket: TLSSocket): void {
+    const fault = this.#settings.tls?.revocationFault(socket, Date.now())
+    if (fault !== undefined) this.#tlsFailed(new Error(fault), socket)
   }
 
   #tlsFailed(err: Error, socket: TLSSocket): void {

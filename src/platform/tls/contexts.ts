@@ -1,7 +1,7 @@
 import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls'
+import { createSecureContext, type SecureContext, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import type { ByteStream } from '../../host.ts'
 import { type RevocationList, revocationLists } from '../identity/certificates.ts'
 import { tlsErrorText } from './error-text.ts'
@@ -35,6 +35,8 @@ export interface TlsSettings extends KeyPair {
   readonly ciphers?: string
   /** Revocation lists. If there is one, each authority of a chain needs one that has not expired. */
   readonly crl?: readonly PemFile[]
+  /** With `client`, only the issuer of the client's certificate needs a list. Default: `chain`. */
+  readonly crlScope?: 'chain' | 'client'
   /** Certificates for host names that clients ask for: a name, or `*.` and the rest of one. */
   readonly sni?: readonly (KeyPair & { readonly hosts: readonly string[] })[]
 }
@@ -59,11 +61,10 @@ export class TlsContexts {
   /** When the first of the certificates expires, in Unix time. */
   readonly expiresMs: number
   readonly #hosts: ReadonlyMap<string, SecureContext>
-  /** Those with entries. */
   readonly #lists: readonly RevocationList[]
 
   private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly RevocationList[]) {
-    this.#lists = lists.filter(({ isEmpty }) => !isEmpty)
+    this.#lists = lists
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
     this.settings = settings
@@ -89,8 +90,23 @@ export class TlsContexts {
 
   /** Whether a revocation list names the certificate of the peer. */
   revokes(peer: Pick<ByteStream, 'certificate'>): boolean {
-    const certificate = this.#lists.length > 0 ? peer.certificate : undefined
+    const certificate = this.#lists.some(({ isEmpty }) => !isEmpty) ? peer.certificate : undefined
     return certificate !== undefined && this.#lists.some((list) => list.has(certificate))
+  }
+
+  /**
+   * The check of `crlScope: client` for the Node.js engine, which can only give lists to OpenSSL for the whole chain.
+   * @returns why the client is refused, by the name that OpenSSL has for it
+   */
+  revocationFault(socket: TLSSocket, nowMs: number): string | undefined {
+    if (this.settings.crlScope !== 'client' || !this.settings.crl) return undefined
+    const { raw, serialNumber } = socket.getPeerCertificate() ?? {}
+    const lists = raw ? this.#lists.filter((list) => !list.hasWrongSignature && list.isFor(raw)) : []
+    if (lists.length === 0) return 'UNABLE_TO_GET_CRL'
+    const started = lists.filter(({ startsMs }) => startsMs <= nowMs)
+    if (started.length === 0) return 'CRL_NOT_YET_VALID'
+    if (started.every(({ endsMs = Infinity }) => endsMs <= nowMs)) return 'CRL_HAS_EXPIRED'
+    return lists.some((list) => list.has({ raw, serialNumber })) ? 'CERT_REVOKED' : undefined
   }
 
   /** @param host from the client @returns undefined for the default certificate */
@@ -121,15 +137,18 @@ function identityOptions({ cert, key, passphrase }: KeyPair): SecureContextOptio
 function verificationOptions({
   ca,
   crl,
+  crlScope,
   requestCert,
   minVersion,
   ciphers = defaultCiphers,
 }: TlsSettings): SecureContextOptions {
   return {
     ...(ca && { ca: ca.pem }),
-    ...(crl && { crl: crl.flatMap(({ pem }) => listsIn(pem)) }),
+    ...(crl && crlScope !== 'client' && { crl: crl.flatMap(({ pem }) => listsIn(pem)) }),
     minVersion: minVersion ?? 'TLSv1.2',
     ciphers,
+    // Without parameters, OpenSSL skips the suites with DHE.
+    dhparam: 'auto',
     secureOptions: secureOptions({ requestCert }),
   }
 }
@@ -171,9 +190,11 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: str
     // An empty file would turn the check off.
     if (lists.length === 0) throw new TlsFileError(`${file.file} contains no revocation list`)
     checked(file, () => createSecureContext({ crl: lists }))
-    for (const list of await revocationLists(lists)) {
+    for (const list of await revocationLists(lists, ca?.pem)) {
       all.push(list)
-      const { issuer, endsMs } = list
+      const { issuer, endsMs, hasWrongSignature } = list
+      if (hasWrongSignature)
+        warnings.push(`${file.file}: the revocation list of ${issuer} is not signed by that authority in ca`)
       if (endsMs !== undefined && endsMs <= nowMs)
         warnings.push(
           `${file.file}: the revocation list of ${issuer} has expired (${new Date(endsMs).toISOString()}): ` +

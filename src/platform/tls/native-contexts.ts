@@ -9,14 +9,14 @@ export interface NativeContexts {
 }
 
 /** Commands of `SSL_CTX_ctrl`. */
-const Control = { mode: 33, sessionCache: 44, addChainCertificate: 89, minVersion: 123 } as const
+const Control = { mode: 33, sessionCache: 44, addChainCertificate: 89, automaticDh: 118, minVersion: 123 } as const
 const tls12 = 0x0303
 const tls13 = 0x0304
 const releaseBuffers = 0x10
 /** `SSL_VERIFY_PEER` and `SSL_VERIFY_FAIL_IF_NO_PEER_CERT` */
 const requireCertificate = 1 | 2
-/** `X509_V_FLAG_CRL_CHECK` and `X509_V_FLAG_CRL_CHECK_ALL` */
-const checkRevocation = 4 | 8
+/** `X509_V_FLAG_CRL_CHECK`, and for the chain also `X509_V_FLAG_CRL_CHECK_ALL` */
+const checkRevocation = { client: 4, chain: 4 | 8 } as const
 
 const unused = new FinalizationRegistry<() => void>((free) => free())
 
@@ -43,6 +43,7 @@ function createContext(ssl: OpenSsl, pair: KeyPair, settings: TlsSettings): Poin
   const control = declare('long SSL_CTX_ctrl(void*, int, long, void*)')
   check(ssl, control(context, Control.minVersion, settings.minVersion ? tls13 : tls12, null))
   control(context, Control.mode, releaseBuffers, null)
+  check(ssl, control(context, Control.automaticDh, 1, null))
   // Sessions are resumed only with tickets, which take no memory here.
   control(context, Control.sessionCache, 0, null)
   check(ssl, declare('int SSL_CTX_set_num_tickets(void*, size_t)')(context, settings.requestCert ? 0 : 1))
@@ -66,7 +67,11 @@ function useKeyPair(ssl: OpenSsl, context: Pointer, { cert, key, passphrase }: K
   check(ssl, declare('int SSL_CTX_check_private_key(void*)')(context))
 }
 
-function useAuthorities(ssl: OpenSsl, context: Pointer, { ca, crl, requestCert }: TlsSettings): void {
+function useAuthorities(
+  ssl: OpenSsl,
+  context: Pointer,
+  { ca, crl, crlScope = 'chain', requestCert }: TlsSettings,
+): void {
   const { declare } = ssl
   const store = declare<Pointer>('void* SSL_CTX_get_cert_store(void*)')(context)
   if (ca)
@@ -76,7 +81,7 @@ function useAuthorities(ssl: OpenSsl, context: Pointer, { ca, crl, requestCert }
     })
   for (const file of crl ?? [])
     eachIn(ssl, file, 'X509_CRL', 'X509_CRL', (list) => declare('int X509_STORE_add_crl(void*, void*)')(store, list))
-  if (crl) check(ssl, declare('int X509_STORE_set_flags(void*, unsigned long)')(store, checkRevocation))
+  if (crl) check(ssl, declare('int X509_STORE_set_flags(void*, unsigned long)')(store, checkRevocation[crlScope]))
   if (requestCert) declare('void SSL_CTX_set_verify(void*, int, void*)')(context, requireCertificate, null)
 }
 

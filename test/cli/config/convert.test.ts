@@ -173,7 +173,7 @@ test('a certificate does not replace a password, and the new file passes config 
   const output = join(folder, 'godwit.yaml')
   await convert(`password_file @/pw;listener 1;${tls};use_identity_as_username true;listener 2;${tls}`, '-o', output)
   expect((await convert('', '-o', output)).err).toContain('it exists already')
-  const files = { cert, key, ca: cert, requestCert: true }
+  const files = { cert, key, ca: cert, ciphers: 'DEFAULT', requestCert: true }
   expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
     listeners: [
       { url: `tls://${any}:1`, tls: files, auth: { certificate: { user: 'cn' } } },
