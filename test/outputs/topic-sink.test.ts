@@ -7,9 +7,11 @@ import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/mqtt/message.ts'
 import { TopicTable } from '../../src/mqtt/topic.ts'
 import type { CreateSink, SinkContext } from '../../src/outputs/definition.ts'
+import { elementsOf } from '../../src/outputs/each.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { type OutputRecord, RecordError, type SendResult, type Sink } from '../../src/outputs/sink.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { addWhole } from '../support/http-outputs.ts'
 
 const topics = new TopicTable()
 
@@ -18,13 +20,16 @@ function record(topic: string, payload: string, offset = 0, retain = false): Out
   return { message, offset, atMs: 1000 + offset, client: 'c', user: '', id: () => 'id' }
 }
 
-function load(values: object): Promise<CreateSink> {
+function load(values: object, list?: string): Promise<CreateSink> {
   const wrong = (_: unknown, message: string): never => {
     throw new Error(message)
   }
   const expression: EntryContext['expression'] = (_, source) => compileExpression(source)
   const checked = { ...z.object(topicKind.shape).parse(values), to: 'topic' }
-  return topicKind.destination(checked, { name: 'copy', wrong, expression } as unknown as EntryContext)!.loadSink()
+  const each = list && elementsOf(compileExpression(list))
+  return topicKind
+    .destination(checked, { name: 'copy', each, wrong, expression } as unknown as EntryContext)!
+    .loadSink()
 }
 
 async function preview(values: object, sample: OutputRecord): Promise<string[]> {
@@ -39,7 +44,7 @@ function send(cluster: TestCluster, create: CreateSink, records: OutputRecord[],
   const host = { clock: broker.parts.clock } as Host
   const attempt: { sink: Sink; result?: SendResult } = { sink: create({ host, broker }) }
   const batch = attempt.sink.batch()
-  for (const each of records) batch.add(each)
+  for (const each of records) addWhole(batch, each)
   const end = { stream: 's', generation, offset: records.length, atMs: 0 }
   cluster.until(() => broker.parts.cluster.ready)
   process.enter(() => batch.send(end, (result) => (attempt.result = result)))
@@ -140,4 +145,47 @@ test('a batch that a full queue has interrupted is continued on another node', a
   const second = sendOn('b')
   cluster.run(500)
   expect([first.result?.type, second.result?.type, consumer.texts]).toEqual(['retry', 'confirmed', numbers])
+})
+
+const longList = Array.from({ length: 600 }, (_, at) => String(at))
+
+test(
+  'the elements of a long list are published in several turns, and once each after a crash',
+  { tags: ['slow'] },
+  async () => {
+    const create = await load({ topic: "'out'", qos: 1 }, 'payload')
+    const cluster = new TestCluster(['a'])
+    cluster.persistentSubscriber('a', 's', 'out').disconnect()
+    cluster.run(300)
+    const records = [record('in', JSON.stringify(longList))]
+    const rows = new Map<string, unknown>()
+    const buffer = { state: rows, mayRun: () => false } as unknown as SinkContext['buffer']
+    const first = send(cluster, (context) => create({ ...context, buffer }), records)
+    cluster.run(300)
+    expect([first.result?.type, rows.get('published')]).toMatchObject(['retry', { offset: 1, elements: 500 }])
+    cluster.crash('a', 'power')
+    cluster.restart('a')
+    cluster.until(() => cluster.machine('a').ready)
+    const again = send(cluster, create, records)
+    cluster.run(300)
+    const subscriber = cluster.client('a', 's', { clean: false, expirySeconds: 10_000 })
+    cluster.run(1000)
+    expect([again.result, subscriber.texts]).toEqual([{ type: 'confirmed' }, longList])
+  },
+)
+
+test('a full queue interrupts the elements of a message, and none is repeated', async () => {
+  const cluster = new TestCluster(['a'])
+  const create = await load({ topic: "'$queue/jobs'" }, 'payload')
+  const { broker, process } = cluster.machine('a')
+  process.enter(() => broker.destinations.declare('$queue/jobs', { ...queueDefaults, maxMessages: 4 }, 'api'))
+  const attempt = (): string | undefined => {
+    const sent = send(cluster, create, [record('in', '[0,1,2]', 0), record('in', '[3,4,5]', 1)])
+    cluster.run(200)
+    return sent.result?.type
+  }
+  expect([attempt(), attempt()]).toEqual(['retry', 'retry'])
+  const consumer = cluster.persistentSubscriber('a', 's', '$queue/jobs', 1)
+  cluster.run(200)
+  expect([attempt(), attempt(), consumer.texts]).toEqual(['confirmed', 'confirmed', numbers])
 })

@@ -9,8 +9,6 @@ import { type EntryContext, outputKind } from './kind.ts'
 const sinkModule = lazyModule(() => import('../../outputs/http/webhook.ts'))
 
 const example = 'https://HOST/PATH'
-/** For each open request, so many are read in advance to find messages with other topics. */
-const requestsAhead = 32
 
 export const webhookKind = outputKind({
   name: 'webhook',
@@ -50,7 +48,8 @@ export const webhookKind = outputKind({
     return {
       to,
       batch: 1,
-      requests: settings.concurrency === 1 ? 1 : settings.concurrency * requestsAhead,
+      // Consecutive batches mostly have the same topics, so they could not be sent at the same time.
+      requests: settings.batch > 1 ? settings.concurrency : 1,
       async loadSink() {
         const { webhookSink } = await sinkModule()
         return (context) => webhookSink(target, settings, context)

@@ -39,9 +39,6 @@ export class AnsweredParts {
       this.#messages = new Map(stored?.scope === scope ? stored.messages.map((one) => [one.offset, one]) : [])
       this.#scope = scope
     }
-    if (this.#messages.size === 0) return
-    const first = this.#buffer?.progress.offset ?? 0
-    for (const offset of this.#messages.keys()) if (offset < first) this.#messages.delete(offset)
   }
 
   has(part: PartPlace): boolean {
@@ -64,6 +61,8 @@ export class AnsweredParts {
   /** For the sink that follows a reload, a restart or a move. */
   save(): void {
     if (this.#buffer?.mayRun() !== true) return
+    const first = this.#buffer.progress.offset
+    for (const offset of this.#messages.keys()) if (offset < first) this.#messages.delete(offset)
     const messages = [...this.#messages.values()]
     this.#buffer.state.set(stateKey, messages.length === 0 ? undefined : { scope: this.#scope, messages })
   }

@@ -5,7 +5,7 @@ import { type Conversion, convert, elementLabel, type Splitter } from '../each.t
 import type { Batch, OpenResult, OutputRecord, Position, Rejection, SendResult, Sink } from '../sink.ts'
 import { AnsweredParts, type PartPlace } from './answered-parts.ts'
 import { type AnswerRules, resultOfAnswer, resultOfError } from './answers.ts'
-import { postInLanes, requestBytes, requestsOf } from './requests.ts'
+import { requestBytes, RequestLanes, requestsOf } from './requests.ts'
 
 export interface HttpTarget extends Omit<AnswerRules, 'failure'> {
   readonly url: string
@@ -48,14 +48,18 @@ interface PlacedPart<P> extends PartPlace, Part {
   readonly content: P
 }
 
-/** Posts one batch at a time, mostly as one request. */
+/** For each open request, so many batches are read in advance to find messages with other topics. */
+const batchesAhead = 32
+const bytesAhead = 8 * 1024 * 1024
+
+/** Posts batches, most of them as one request. */
 export class HttpSink<P extends Part> implements Sink {
-  readonly window = 1
   readonly #target: HttpTarget
   readonly #buffer: SinkContext['buffer']
   readonly #format: HttpFormat<P>
   readonly #answered: AnsweredParts
   #client: HttpClient | undefined
+  #lanes: RequestLanes<PlacedPart<P>> | undefined
   #isSettling = false
 
   constructor(target: HttpTarget, buffer: SinkContext['buffer'], format: HttpFormat<P>) {
@@ -65,9 +69,16 @@ export class HttpSink<P extends Part> implements Sink {
     this.#answered = new AnsweredParts(buffer)
   }
 
+  get window(): number {
+    const { concurrency } = this.#format
+    return concurrency === 1 || (this.#lanes?.bytes ?? 0) >= bytesAhead ? 1 : concurrency * batchesAhead
+  }
+
   open(done: (result: OpenResult) => void): void {
     const { url, ca, timeoutMs } = this.#target
     const client = (this.#client = new HttpClient({ url, ca, timeoutMs, sockets: this.#format.concurrency }))
+    const mayStart = (): boolean => client === this.#client && !this.#isSettling && this.#buffer?.mayRun() !== false
+    this.#lanes = new RequestLanes(this.#format, mayStart)
     this.#isSettling = false
     void Promise.resolve().then(() => {
       if (client === this.#client) done({ type: 'open' })
@@ -98,13 +109,10 @@ export class HttpSink<P extends Part> implements Sink {
     }
     return {
       get isFull() {
-        return bytes >= requestBytes * concurrency
+        return bytes >= Math.min(requestBytes * concurrency, bytesAhead)
       },
       add: (record) => convert(record, conversion),
-      send: (end, done) => {
-        const client = this.#client!
-        void this.#send(client, parts, end).then((result) => result && client === this.#client && done(result))
-      },
+      send: (end, done) => this.#send(parts, end, done),
       preview: () =>
         requestsOf(parts, partsPerRequest).map((taken) =>
           this.#preview(format.request(taken.map(({ content }) => content))),
@@ -119,24 +127,19 @@ export class HttpSink<P extends Part> implements Sink {
   close(): void {
     this.#client?.close()
     this.#client = undefined
+    this.#lanes = undefined
   }
 
-  /** Undefined: the sink is about to be closed, and the batch is unfinished. */
-  async #send(client: HttpClient, parts: PlacedPart<P>[], end: Position): Promise<SendResult | undefined> {
-    const { each, concurrency, partsPerRequest } = this.#format
+  #send(parts: PlacedPart<P>[], end: Position, done: (result: SendResult) => void): void {
+    const client = this.#client!
     const answered = this.#answered
-    answered.begin(JSON.stringify([end.stream, end.generation, this.#target.shownUrl, each?.source]))
-    const unsent = parts.filter((part) => !answered.has(part))
+    answered.begin(JSON.stringify([end.stream, end.generation, this.#target.shownUrl, this.#format.each?.source]))
     let isAccepted = false
-    const outcome = await postInLanes(unsent, {
-      concurrency,
-      parts: partsPerRequest,
-      mayStart: () => client === this.#client && !this.#isSettling && this.#buffer?.mayRun() !== false,
+    this.#lanes!.add({
+      parts: parts.filter((part) => !answered.has(part)),
       post: async (taken) => {
-        const result = await this.#post(
-          client,
-          taken.map(({ content }) => content),
-        )
+        const contents = taken.map(({ content }) => content)
+        const result = await this.#post(client, contents)
         const isAlone = result.type === 'rejected' && taken.every(({ offset }) => offset === taken[0]!.offset)
         if (client !== this.#client || (result.type !== 'confirmed' && !isAlone)) return result
         isAccepted ||= !isAlone
@@ -146,12 +149,14 @@ export class HttpSink<P extends Part> implements Sink {
         if (this.#isSettling) answered.save()
         return { type: 'confirmed' }
       },
+      done: (result) => {
+        if (client !== this.#client) return
+        if (result?.type === 'confirmed') return done(this.#finish(parts, isAccepted))
+        answered.save()
+        if (result !== undefined) done(result)
+        else if (!this.#isSettling) done({ type: 'retry', why: 'another node may have taken over' })
+      },
     })
-    if (client !== this.#client) return undefined
-    const result = outcome?.type === 'confirmed' ? this.#finish(parts, isAccepted) : outcome
-    answered.save()
-    if (result !== undefined || this.#isSettling) return result
-    return { type: 'retry', why: 'another node may have taken over' }
   }
 
   /** All parts have their answers. @param isAccepted the destination has accepted one in this attempt */
@@ -162,7 +167,8 @@ export class HttpSink<P extends Part> implements Sink {
       if (rejection) rejected.push({ ...rejection, offset: part.offset })
     }
     const [first] = rejected
-    if (first && parts.every(({ offset }) => offset === first.offset))
+    // After `rejected`, the output closes the sink, which would end the open requests of later batches.
+    if (first && this.#format.concurrency === 1 && parts.every(({ offset }) => offset === first.offset))
       return { type: 'rejected', why: first.why, summary: first.summary }
     return { type: 'confirmed', ...(first && { rejected }), ...(!isAccepted && { isRemembered: true }) }
   }
