@@ -77,6 +77,8 @@ export class Destinations {
   /** With the buffers of outputs. */
   configured: Definitions
   onTick = (): void => {}
+  /** Configured destinations may have been created or changed. */
+  onConfigured = (): void => {}
   /** Called on the node of a destination, before it is created or gets a consumer. @throws MqttError */
   checkRequest = (_request: AttachRequest): void => {}
   readonly #parts: DestinationParts
@@ -427,8 +429,10 @@ export class Destinations {
         this.#votes.request(address, node !== undefined, (why) => {
           if (why === undefined && this.configured.get(address) === definition)
             this.declare(address, definition, 'configuration')
+          this.onConfigured()
         })
     }
+    this.onConfigured()
   }
 
   /** The other nodes must know how far its offsets may go if it is lost with this node. */

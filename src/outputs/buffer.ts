@@ -10,6 +10,7 @@ import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
+import { endIn, isGivenByOther, type OutputIntake } from './intakes.ts'
 import { nextWanted } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
@@ -50,8 +51,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   readonly #stream: BufferStream | MessageStream
   readonly #log: MessageLog
   readonly #idPrefix: string
+  readonly #intakes: () => readonly OutputIntake[]
 
-  constructor(name: string, hosted: HostedDestination) {
+  constructor(name: string, hosted: HostedDestination, intakes: () => readonly OutputIntake[] = () => []) {
+    this.#intakes = intakes
     this.name = name
     this.hosted = hosted
     this.#stream = hosted.destination as BufferStream | MessageStream
@@ -60,7 +63,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   }
 
   /** A limit may move the offset forward at any time. */
-  get progress(): OutputProgress & Pick<OutputRow, 'periods'> {
+  get progress(): OutputProgress {
     const { generation, offset, atMs, sent, rejected, periods } = this.#row
     return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods }
   }
@@ -80,7 +83,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   /** Only durable messages are read, so an offset never names two messages. */
   get end(): number {
-    return this.#log.durable
+    const { durable } = this.#log
+    return this.#stream.keepsSenders ? durable : Math.min(durable, endIn(this.#intakes(), this.hosted.state.id!))
   }
 
   /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */
@@ -88,9 +92,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const log = this.#log
     if (this.hosted.isLeaving && !blocks) return undefined
     const row = this.#row
+    const { end } = this
     // A look at earlier messages is no part of a refill.
     const seek = (offset: number): number => (from < row.offset ? log.seek(offset) : this.#seek(row, offset))
-    for (let offset = seek(from); offset < log.durable; offset = seek(offset + 1)) {
+    for (let offset = seek(from); offset < end; offset = seek(offset + 1)) {
       const message = log.read(offset, blocks)
       if (message !== undefined) return this.#record(message, offset)
       if (!blocks) break
@@ -98,11 +103,11 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     return undefined
   }
 
-  save(progress: OutputProgress & Pick<OutputRow, 'periods'>): void {
-    const { generation, atMs, sent, rejected, periods } = progress
+  save(progress: OutputProgress): void {
+    const { generation, atMs, sent, rejected, periods, rewoundEnd = this.#row.rewoundEnd } = progress
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
-    this.#update({ generation, offset, atMs, sent, rejected, periods })
+    this.#update({ generation, offset, atMs, sent, rejected, periods, rewoundEnd })
     if (this.#stream instanceof BufferStream) this.#stream.trim()
   }
 
@@ -203,7 +208,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
       message.sender = note
     }
-    return new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
+    const record = new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
+    if (!keepsSenders && isGivenByOther(this.#intakes(), this.hosted.state.id!, record))
+      record.isDone = offset >= (this.#row.rewoundEnd ?? 0)
+    return record
   }
 }
 
@@ -213,6 +221,7 @@ class StoredRecord implements OutputRecord {
   readonly atMs: number
   readonly storedMs: number
   readonly firstOffset: number | undefined
+  isDone = false
   readonly #idPrefix: string
   #sender: Sender | undefined = undefined
 

@@ -8,10 +8,19 @@ import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
+import { intakesKey } from './intakes.ts'
+import { SourceChanges } from './source-changes.ts'
 import { OutputStates } from './states.ts'
 
 /** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
 const closeAfterMs = 2000
+/** The state of a deleted output is removed after one to two of these periods. */
+const forgetMs = 10_000
+/**
+ * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
+ * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
+ */
+const disposableKeys = [intakesKey, 'published']
 
 export interface BufferListener {
   /** The output must run on this node now. */
@@ -26,6 +35,7 @@ export interface BufferListener {
  * None runs while this node may have been replaced. That is checked before each step, because a process can be paused between two ticks.
  *
  * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
+ * The same holds for a former source after a reload.
  */
 export class OutputBuffers {
   /** Why the outputs of this node are stopped. */
@@ -34,6 +44,7 @@ export class OutputBuffers {
   readonly #destinations: Destinations
   readonly #listener: BufferListener
   readonly #states: OutputStates
+  readonly #sources: SourceChanges
   /** By name. */
   readonly #running = new Map<string, OutputBuffer>()
   #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
@@ -42,12 +53,15 @@ export class OutputBuffers {
   /** An output has left out a step because of a risk, and must be woken. */
   #isAwaited = false
   #isConverted = false
+  /** The outputs of which no node had a trace at the last look. */
+  #gone = { names: new Set<string>(), atMs: -Infinity }
 
   constructor(broker: Broker, listener: BufferListener) {
     this.#broker = broker
     this.#destinations = broker.destinations
     this.#listener = listener
     this.#states = new OutputStates(broker.parts)
+    this.#sources = new SourceChanges(this.#destinations, this.#states, (name) => this.#running.get(name)?.state)
     this.#states.onReplaced = (name) => this.#running.get(name)?.interrupt()
   }
 
@@ -60,9 +74,10 @@ export class OutputBuffers {
       if (!this.#definitions.has(name)) destinations.outputNodes.announce(name, OutputClaim.none)
     for (const { name } of definitions)
       if (!before.has(name)) destinations.outputNodes.announce(name, OutputClaim.configured)
-    for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
+    destinations.onConfigured = () => this.#followSources()
     const own = definitions.filter(({ stream }) => stream === undefined)
     destinations.configureBuffers(new Map(own.map((one) => [bufferAddress(one.name), streamDefinition(one)])))
+    for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
     destinations.onTick = () => this.#tick()
   }
 
@@ -75,7 +90,7 @@ export class OutputBuffers {
   /** The buffer of a configured output if it is on this node, also while the output does not run. */
   stored(name: string): OutputBuffer | undefined {
     const hosted = this.#hostedOf(name)
-    return this.#running.get(name) ?? (hosted && new OutputBuffer(name, hosted))
+    return this.#running.get(name) ?? (hosted && this.#bufferOf(name, hosted))
   }
 
   /** The buffers on this node that no output of its configuration has. */
@@ -93,7 +108,7 @@ export class OutputBuffers {
   }
 
   stop(): void {
-    this.#destinations.onTick = () => {}
+    this.#destinations.onTick = this.#destinations.onConfigured = () => {}
     for (const buffer of this.#running.values()) this.#stop(buffer)
   }
 
@@ -105,14 +120,48 @@ export class OutputBuffers {
     for (const name of this.#definitions.keys()) {
       const hosted = this.#hostedOf(name)
       const running = this.#running.get(name)
-      const isFinishing = hosted?.state.isRetired === true && hasUnsent(hosted, name)
-      this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
+      this.#claim(name, hosted)
       const isDue = hosted !== undefined && this.#isTurnOf(hosted, name) && this.stoppedBy === undefined
-      if (running !== undefined && !isDue) this.#stop(running)
-      else if (running === undefined && isDue && isSafe && !hosted.isMoving && !cluster.awaitsEvicted())
-        this.#start(new OutputBuffer(name, hosted))
+      if (running !== undefined && (!isDue || running.hosted !== hosted)) this.#stop(running)
+      if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.awaitsEvicted())
+        this.#start(this.#bufferOf(name, hosted))
     }
     if (this.#destinations.buffers.length > 0) for (const buffer of this.removed()) this.#closeRemoved(buffer)
+    if (this.#destinations.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
+  }
+
+  /** In the turn in which a source is created or changed, because messages may follow at once. */
+  #followSources(): void {
+    const { cluster } = this.#broker.parts
+    if (!cluster.ready || cluster.awaitsEvicted() || this.#definitions.size === 0 || this.#risk() !== undefined) return
+    for (const name of this.#definitions.keys()) {
+      const address = this.#addressOf(name)
+      this.#sources.leave(name, address)
+      this.#claim(name, this.#hostedOf(name))
+      this.#sources.enter(name, address)
+    }
+  }
+
+  #claim(name: string, hosted: HostedDestination | undefined): void {
+    const isLeft =
+      hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.#addressOf(name))
+    const isFinishing = isLeft && this.#sources.hasUnsent(name, hosted)
+    this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
+  }
+
+  #forgetDeleted(): void {
+    const { outputNodes, directory } = this.#destinations
+    const before = this.#gone.names
+    const names = new Set<string>()
+    this.#gone = { names, atMs: this.#destinations.now() }
+    this.#states.forget((name) => {
+      if (outputNodes.nodesOf(name).length === 0 && directory.nodesOf(bufferAddress(name)).length === 0) names.add(name)
+      return names.has(name) && before.has(name)
+    }, disposableKeys)
+  }
+
+  #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
+    return new OutputBuffer(name, hosted, () => this.#sources.intakesOf(name))
   }
 
   /** At the first tick, because a stand-in may give a buffer away before its output has started. */
@@ -157,6 +206,7 @@ export class OutputBuffers {
     const { outputNodes, directory, self } = this.#destinations
     const finisher = outputNodes.finisherOf(name)
     if (finisher !== undefined) return finisher === self
+    if (this.#sources.isBoundElsewhere(name, destination.address)) return false
     // An outranked part is retired in a moment. During a move, the other node has only a copy.
     return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
   }
@@ -167,9 +217,12 @@ export class OutputBuffers {
     const definition = state.definition as BufferStreamDefinition
     const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
     if (isWanted || hosted.isMoving) return
+    if (!this.#definitions.has(name)) this.#sources.leave(name, undefined)
+    else if (this.#sources.isBoundElsewhere(name, this.#addressOf(name)) && definition.filters.length > 0) return
     if (!(destination as BufferStream).hasUnsent) return void this.delete(name)
     if (definition.filters.length === 0) return
     hosted.update({ definition: { ...definition, filters: [], node: undefined } })
+    if (this.#definitions.has(name)) return
     this.#broker.parts.host.log.warn(
       { output: name },
       'an output is no longer in the configuration: its unsent messages stay until it is configured again or deleted',
@@ -199,17 +252,15 @@ export class OutputBuffers {
   }
 
   #hostedOf(name: string): HostedDestination | undefined {
-    return this.#definitions.has(name) ? this.#destinations.hosted.get(this.#addressOf(name)) : undefined
+    if (!this.#definitions.has(name)) return undefined
+    const address = this.#addressOf(name)
+    return this.#sources.formerOf(name, address) ?? this.#destinations.hosted.get(address)
   }
 
   #addressOf(name: string): string {
     const stream = this.#definitions.get(name)?.stream
     return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
   }
-}
-
-function hasUnsent({ destination: { logs, outputs } }: HostedDestination, name: string): boolean {
-  return logs[0]!.seek(outputs.of(name).offset) < logs[0]!.end
 }
 
 export function streamDefinition({

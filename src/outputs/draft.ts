@@ -88,7 +88,7 @@ export class Draft {
     const { when, outcomes } = this.#context
     this.end.offset = record.offset + 1
     this.end.atMs = record.atMs
-    if (isLeftOut) return
+    if (isLeftOut || record.isDone === true) return
     if (record.message.expiresAtMs <= nowMs) return void this.expired++
     outcomes?.examine(record)
     const verdict = judge(when, record)

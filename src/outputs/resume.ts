@@ -22,12 +22,11 @@ interface FoundPosition {
   readonly position?: Position | undefined
 }
 
-type ProgressWithPeriods = OutputProgress & { readonly periods?: readonly OutputPeriod[] | undefined }
 type EndedPeriod = OutputPeriod & { readonly to: number }
 
 /** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
 export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {
-  const progress: ProgressWithPeriods = source.progress
+  const { progress } = source
   const storesPosition = found.place !== undefined || found.position !== undefined
   const resumed = storesPosition ? resumedAt(source, found, log) : withoutPeriod(progress)
   if (resumed !== progress) source.save(resumed)
@@ -35,8 +34,8 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
 }
 
 /** The new generation makes the position in the destination an earlier one. */
-export function rewound(source: OutputSource, to: StreamStart): ProgressWithPeriods {
-  const progress: ProgressWithPeriods = source.progress
+export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
+  const { progress } = source
   const offset = source.offsetOf(to)
   const current = currentPeriod(progress)
   const givesUp = current !== undefined && progress.offset < current.from
@@ -44,18 +43,19 @@ export function rewound(source: OutputSource, to: StreamStart): ProgressWithPeri
   const periods = endedPeriods(progress).map((one) =>
     givesUp && one.place === current.place ? endedBefore(one, progress.offset) : one,
   )
-  return { ...progress, generation: progress.generation + 1, offset, atMs: 0, sent: offset, rejected: [], periods }
+  const generation = progress.generation + 1
+  return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewoundEnd: source.end }
 }
 
 /** The first offset from this one on that the destination is to get. A refill leaves out what was skipped, or went to another one. */
-export function nextWanted(progress: Omit<ProgressWithPeriods, 'stream'>, offset: number): number {
+export function nextWanted(progress: Omit<OutputProgress, 'stream'>, offset: number): number {
   const current = currentPeriod(progress)
   if (current === undefined || offset >= current.from) return offset
   return Math.max(offset, current.refill.find(([, to]) => to > offset)?.[0] ?? current.from)
 }
 
-function resumedAt(source: OutputSource, { place = '', position }: FoundPosition, log: Log): ProgressWithPeriods {
-  let progress: ProgressWithPeriods = source.progress
+function resumedAt(source: OutputSource, { place = '', position }: FoundPosition, log: Log): OutputProgress {
+  let { progress } = source
   const fields = { offset: progress.offset, destinationOffset: position?.offset }
   const theirs = position && isInHistory(source, position) ? position : undefined
   if (theirs === undefined && position !== undefined)
@@ -92,7 +92,7 @@ function resumedAt(source: OutputSource, { place = '', position }: FoundPosition
 }
 
 /** The position tells which periods belong to a destination, also if it has another address now, as after a failover. */
-function withPlace(progress: ProgressWithPeriods, place: string, theirs: Position | undefined): ProgressWithPeriods {
+function withPlace(progress: OutputProgress, place: string, theirs: Position | undefined): OutputProgress {
   if (theirs === undefined) return progress
   const { generation, sent, periods = [] } = progress
   const known = periods.find((one) => one.generation === theirs.generation)?.place
@@ -126,19 +126,19 @@ function missingIn(
 }
 
 /** A destination without a position does not get the refill of another one. */
-function withoutPeriod(progress: ProgressWithPeriods): ProgressWithPeriods {
+function withoutPeriod(progress: OutputProgress): OutputProgress {
   const current = currentPeriod(progress)
   if (current === undefined) return progress
   return { ...progress, offset: Math.max(progress.offset, current.from), periods: endedPeriods(progress) }
 }
 
-function currentPeriod({ generation, periods }: Omit<ProgressWithPeriods, 'stream'>): OutputPeriod | undefined {
+function currentPeriod({ generation, periods }: Omit<OutputProgress, 'stream'>): OutputPeriod | undefined {
   const last = periods?.at(-1)
   return last?.generation === generation && last.to === undefined ? last : undefined
 }
 
 /** An open period of another generation was ended by a node of an earlier release, at an unknown offset. */
-function endedPeriods({ generation, sent, periods = [] }: ProgressWithPeriods): EndedPeriod[] {
+function endedPeriods({ generation, sent, periods = [] }: OutputProgress): EndedPeriod[] {
   return periods.map((one) => ({ ...one, to: one.to ?? Math.max(one.from, one.generation === generation ? sent : 0) }))
 }
 

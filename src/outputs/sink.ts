@@ -20,6 +20,10 @@ export interface OutputRecord {
   readonly user: string
   /** Of a replayed dead letter: the offset that its message had first. */
   readonly firstOffset?: number | undefined
+  /** When it has entered the buffer. For a replayed dead letter, that is later than `atMs`. */
+  readonly storedMs?: number | undefined
+  /** The output has got it from an earlier source. */
+  readonly isDone?: boolean | undefined
   /** The element of `each` that is being converted. */
   readonly element?: { key: bigint | string; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
   /** Learns which fields the expressions read. */

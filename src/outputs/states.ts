@@ -80,6 +80,21 @@ export class OutputStates {
     return nodes.every((node) => node === self || this.#channel.nodes().includes(node))
   }
 
+  /** From the copy of this node, wherever the output runs. */
+  get<T>(name: string, key: string): T | undefined {
+    return this.#rows.get(`${name}/${key}`) as T | undefined
+  }
+
+  /** Deletes the copies of this node that have no rows but those with these keys. */
+  forget(isGone: (name: string) => boolean, keys: readonly string[]): void {
+    const isNeeded = ([key]: [string, unknown]): boolean => key !== versionKey && !keys.includes(key)
+    for (const name of this.#names()) {
+      if (!isGone(name) || this.#under(`${name}/`).some(isNeeded)) continue
+      this.#changed.delete(name)
+      this.#parts.store.atomically(() => this.#clear(name))
+    }
+  }
+
   /** The output starts on this node, which writes its state from now on. @param stream as in `Position` */
   begin(name: string, stream: string): OutputState {
     const { id: cluster, alone } = this.#parts.cluster
@@ -91,7 +106,7 @@ export class OutputStates {
     this.#write(name, versionKey, { cluster, stream, run, node: this.#channel.self, change: 0 })
     if (!alone) this.#sendWhole(name, [...this.#linked], this.#parts.store.sync())
     return {
-      get: <T>(key: string) => this.#rows.get(`${name}/${key}`) as T | undefined,
+      get: <T>(key: string) => this.get<T>(name, key),
       set: (key, value) => this.#change(name, key, value),
       under: <T>(prefix: string) => this.#under(`${name}/${prefix}`) as [string, T][],
     }

@@ -2,6 +2,8 @@
 // names of outputs can share a database.
 
 import pg from 'pg'
+import { hashOf } from '../../destinations/hash.ts'
+import type { PostgresUrl } from '../../platform/postgres/url.ts'
 import type { Position } from '../sink.ts'
 
 export const positionsName = 'godwit_positions'
@@ -9,6 +11,11 @@ export const positionsName = 'godwit_positions'
 export const createPositions = (table: string): string =>
   `create table ${table} (output text, stream text, generation bigint not null, next_offset bigint not null, ` +
   `at_ms numeric not null, primary key (output, stream))`
+
+/** A short name for the table of positions in one database, whichever user and options the URL has. */
+export function placeOf({ servers, parameters }: PostgresUrl, table: string): string {
+  return hashOf(JSON.stringify([servers, parameters.dbname ?? parameters.user, table])).toString(36)
+}
 
 export async function readPosition(
   client: pg.Client,

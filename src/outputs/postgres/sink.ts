@@ -10,7 +10,7 @@ import { type Batch, type OpenResult, type OutputRecord, type Position, type Sen
 import { elementShape } from './default-table.ts'
 import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
 import { insertRows } from './insert.ts'
-import { movePosition, positionsName, readPosition } from './positions.ts'
+import { movePosition, placeOf, positionsName, readPosition } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
 import { inUpsertOrder, upsertRow } from './upsert.ts'
@@ -32,6 +32,8 @@ const batchCharacters = 2 ** 20
 /** How long the server may be silent. The time to send a batch over a slow link is added. */
 const silenceMs = 30_000
 const slowLinkCharactersPerMs = 32
+/** A dump can be restored without ending the connection. An idle output looks for that so often. */
+const checkMs = 10_000
 const anyType: ColumnType = { kind: 'other', isArray: false }
 
 /** The time from `open` to `close`. */
@@ -45,6 +47,7 @@ interface SinkSession {
   answered: Promise<void>
   unanswered: number
   failures: number
+  readonly stopChecks: () => void
 }
 
 export class PostgresSink implements Sink {
@@ -79,11 +82,15 @@ export class PostgresSink implements Sink {
     const session: SinkSession = {
       ...{ primary, connection: primary.connection(), stream, table: undefined, position: undefined },
       ...{ answered: Promise.resolve(), unanswered: 0, failures: 0 },
+      stopChecks: this.#clock.every(checkMs, () => this.#check(session, lost)),
     }
     this.#session = session
     void session.connection
       .run(({ client }) => this.#inspect(client, stream), silenceMs)
-      .then((found): OpenResult => ({ type: 'open', position: Object.assign(session, found).position }), failureOf)
+      .then((found): OpenResult => {
+        Object.assign(session, found)
+        return { type: 'open', place: placeOf(primary.url, found.table.positions), position: found.position }
+      }, failureOf)
       .then((result) => this.#session === session && done(result))
   }
 
@@ -117,8 +124,20 @@ export class PostgresSink implements Sink {
   }
 
   close(): void {
+    this.#session?.stopChecks()
     void this.#session?.primary.close()
     this.#session = undefined
+  }
+
+  #check(session: SinkSession, lost: (why: string) => void): void {
+    const { table, stream, connection } = session
+    if (table === undefined || session.unanswered > 0) return
+    const isUnchanged = async (client: pg.Client): Promise<boolean> =>
+      isSamePosition(await readPosition(client, table.positions, this.#settings.name, stream), session.position)
+    void connection
+      .run(({ client }) => isUnchanged(client), silenceMs)
+      .then((isSame) => (isSame ? undefined : 'the position in the database has changed'), reasonOf)
+      .then((why) => why !== undefined && this.#session === session && lost(why))
   }
 
   #send(rows: CopyRows, end: Position, limitMs: number, done: (result: SendResult) => void): void {

@@ -1,0 +1,66 @@
+// A reload can give an output another source: a buffer of its own, or a stream. The output first sends what the former source had at that
+// moment. In a stream, it then leaves out the messages that an earlier source has given it.
+//
+//   buffer   a/#   ├── sent ──┤ reload
+//   stream   #     ├── only those outside a/# are sent ──┼── all are sent ──▶
+
+import { filtersOf } from '../destinations/address.ts'
+import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import { BufferStream } from '../destinations/output/buffer-stream.ts'
+import { topicMatches } from '../mqtt/topic.ts'
+import type { OutputRecord } from './sink.ts'
+
+/** In the `OutputState`: the last intakes, the oldest first. */
+export const intakesKey = 'intakes'
+export const maxIntakes = 32
+
+/** A time in which an output has taken its messages from one source, with the same filters. */
+export interface OutputIntake {
+  readonly address: string
+  /** As in `Position`. */
+  readonly stream: string
+  readonly filters: readonly string[]
+  /** The arrival times [fromMs, toMs) for which the source has all messages. `toMs` is undefined while the intake lasts. */
+  readonly fromMs: number
+  readonly toMs?: number | undefined
+  /** By stream: where it has ended in the sources of the same node. Unlike a time, that is exact. */
+  readonly ends?: Readonly<Record<string, number>> | undefined
+  /** The next source takes over the pause of the output. */
+  readonly isPaused?: boolean | undefined
+}
+
+/** @param isContinued only the filters of the source have changed */
+export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs: number): OutputIntake {
+  const { destination, state } = hosted
+  const log = destination.logs[0]!
+  // A stream is read from its oldest message.
+  const hasOlder = !isContinued && !(destination instanceof BufferStream) && log.messages > 0
+  const fromMs = hasOlder && log.read(log.seek(0), true) !== undefined ? log.atMs : Math.floor(nowMs)
+  const { address } = destination
+  return { address, stream: state.id!, filters: filtersOf(address, state.definition), fromMs }
+}
+
+/** Whether an intake describes this source as it is now. */
+export function isIntakeOf({ stream, filters }: OutputIntake, { destination, state }: HostedDestination): boolean {
+  const now = filtersOf(destination.address, state.definition)
+  return stream === state.id && now.length === filters.length && now.every((filter, at) => filter === filters[at])
+}
+
+/** The offset at which the output has left a stream. Infinity: it has not. */
+export function endIn(intakes: readonly OutputIntake[], stream: string): number {
+  return intakes.findLast((intake) => intake.stream === stream)?.ends?.[stream] ?? Infinity
+}
+
+/** Whether another source gives this message of a stream. The first intake that has it decides, so two sources never rely on each other. */
+export function isGivenByOther(intakes: readonly OutputIntake[], stream: string, record: OutputRecord): boolean {
+  const { offset, atMs, message } = record
+  for (const intake of intakes) {
+    const end = intake.ends?.[stream]
+    if (intake.stream === stream) {
+      if (offset < (end ?? Infinity)) return false
+    } else if (atMs >= intake.fromMs && (end === undefined ? atMs < (intake.toMs ?? 0) : offset < end)) {
+      if (intake.filters.some((filter) => topicMatches(filter, message.topic.name))) return true
+    }
+  }
+  return false
+}
