@@ -83,10 +83,23 @@ const saltBytes = 16
 const hashBytes = 32
 
 /** The hash to store for a new password. */
-export async function hashPassword(hasher: PasswordHasher, random: Random, password: Bytes): Promise<string> {
+export async function hashPassword(
+  hasher: PasswordHasher,
+  random: Random,
+  password: Bytes,
+  costs = cost,
+): Promise<string> {
   const salt = random.bytes(saltBytes)
-  const hash = await hasher.hash({ kind: 'argon2id', password, salt, ...cost, bytes: hashBytes })
-  return argon2idText(salt, hash)
+  const hash = await hasher.hash({ kind: 'argon2id', password, salt, ...costs, bytes: hashBytes })
+  return argon2idText(salt, hash, costs)
+}
+
+/**
+ * For a result of `generatePassword` only. The cost of a hash protects passwords that can be guessed, and 128 random bits
+ * cannot. So a fleet is imported, and logs in after a restart, in seconds instead of minutes.
+ */
+export function hashGeneratedPassword(hasher: PasswordHasher, random: Random, password: Bytes): Promise<string> {
+  return hashPassword(hasher, random, password, { memoryKiB: 64, passes: 1, lanes: 1 })
 }
 
 /** A hash with the cost of a new one that no password matches. */
@@ -121,8 +134,7 @@ function costOf(text: string): typeof cost {
   return { memoryKiB: Number(m), passes: Number(t), lanes: Number(p) }
 }
 
-function argon2idText(salt: Bytes, hash: Bytes): string {
-  const { memoryKiB, passes, lanes } = cost
+function argon2idText(salt: Bytes, hash: Bytes, { memoryKiB, passes, lanes } = cost): string {
   return `$argon2id$v=19$m=${memoryKiB},t=${passes},p=${lanes}$${unpadded(salt)}$${unpadded(hash)}`
 }
 

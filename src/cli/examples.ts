@@ -39,7 +39,10 @@ const examples: Readonly<Record<string, readonly string[]>> = {
   'users passwd': ['godwit users passwd lamp-7 --file users.yaml'],
   'users rm': ['godwit users rm lamp-7 --config godwit.yaml --yes'],
   'users ls': ['godwit users ls --file users.yaml --json'],
-  'users import': ['godwit users import /etc/mosquitto/passwd --file users.yaml --dry-run'],
+  'users import': [
+    'godwit users import devices.csv --generate passwords.csv',
+    'godwit users import /etc/mosquitto/passwd --file users.yaml --dry-run',
+  ],
   dashboard: ['godwit dashboard', 'godwit dashboard --data ./a --json'],
   tenants: ['godwit tenants', 'godwit tenants --data ./a --json'],
   'bench pub': ['godwit bench pub -C 100000 -q 1', 'godwit bench pub --mode fanout -S 100 --size 1000'],

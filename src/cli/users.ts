@@ -4,7 +4,7 @@ import { adminCommand } from './admin/client.ts'
 import type { ListFlags } from './admin/list.ts'
 import { ConfigOption } from './config-option.ts'
 import { applyHelp, commandGroup, integer, repeated } from './flags.ts'
-import type { Io } from './io.ts'
+import { CliError, Exit, type Io, usageError } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
 
 /** `godwit users`: manages the users in the users file or the store of a broker. */
@@ -46,6 +46,9 @@ export interface AddUserFlags extends FileFlags, PasswordFlags {
 
 export interface ImportUsersFlags extends FileFlags {
   readonly replace?: true
+  readonly scram?: true
+  /** The new file for generated passwords. */
+  readonly generate?: string
 }
 
 function command(name: string, description: string): Command {
@@ -67,9 +70,13 @@ async function otherUsersFile(flags: FileFlags, env: Io['env']): Promise<string 
 }
 
 // argon2 and YAML are slow to load, so only the actions load them.
-async function actionsFor(flags: FileFlags, { env }: Io) {
+async function actionsFor(flags: FileFlags, io: Io) {
+  return (await isStored(flags, io)) ? stored() : import('./users/actions.ts')
+}
+
+async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
   const [{ usesStore }, { hasUsersFile }] = await Promise.all([import('./access/store.ts'), import('./users/file.ts')])
-  return (await usesStore(flags, () => hasUsersFile(flags, env), env)) ? stored() : import('./users/actions.ts')
+  return usesStore(flags, () => hasUsersFile(flags, env), env)
 }
 
 const stored = () => import('./users/stored.ts')
@@ -172,15 +179,35 @@ function listCommand(io: Io): Command {
 }
 
 const importHelp = `
-The password hashes are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a
-line cannot be read, or when a user exists already and --replace is not given.`
+A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
+are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line cannot be read,
+or when a user exists already and --replace is not given.`
 
 function importCommand(io: Io): Command {
-  return changingCommand('import', 'import the users of a password_file of Mosquitto')
-    .argument('<password-file>', 'password_file of Mosquitto')
-    .option('--replace', 'replace the passwords of users who exist already')
+  return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')
+    .argument('<file>', 'CSV file, or password_file of Mosquitto')
+    .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
+    .option('--scram', `CSV: ${scramHelp}`)
+    .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
     .option('--dry-run', 'show what would be imported, and change nothing')
     .option('--yes', 'do not ask before clients of stored users are disconnected')
     .addHelpText('after', importHelp)
-    .action(async (from: string, flags: ImportUsersFlags) => (await actionsFor(flags, io)).importUsers(from, flags, io))
+    .action((path: string, flags: ImportUsersFlags) => importUsers(path, flags, io))
+}
+
+async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+  const file = (await import('./users/import.ts')).readImport(path, io)
+  if (file.format === 'csv') {
+    const { fileTarget, storeTarget } = await import('./users/import-targets.ts')
+    const target = (await isStored(flags, io)) ? storeTarget : fileTarget
+    return (await import('./users/import-csv.ts')).importCsv(file, (names) => target(names, flags, io), flags, io)
+  }
+  if (flags.generate !== undefined || flags.scram)
+    throw usageError(`--generate and --scram need a CSV file with a header such as name,password; ${path} has none`)
+  if (file.format === 'json')
+    throw new CliError(
+      Exit.config,
+      `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import`,
+    )
+  return (await actionsFor(flags, io)).importUsers(file, flags, io)
 }

@@ -37,7 +37,7 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
   }
 }
 
-async function allOf<Item>(
+export async function allOf<Item>(
   read: (page: { limit: number; cursor: string | undefined }) => Promise<{ items: readonly Item[]; next?: string }>,
 ): Promise<Item[]> {
   const all: Item[] = []

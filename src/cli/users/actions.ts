@@ -3,8 +3,6 @@ import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-
 import { hashPassword } from '../../access/password-hash.ts'
 import { makeVerifier } from '../../access/scram.ts'
 import { userSummary, type UserSummary } from '../../access/user-summary.ts'
-import { guessedText } from '../../config/files.ts'
-import { firstProblems } from '../../config/problem.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
 import { random } from '../../platform/host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
@@ -13,11 +11,11 @@ import { applyChanges, usersChange } from '../admin/apply.ts'
 import { confirm } from '../confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { type Column, printRecord, rowsText } from '../output.ts'
-import { readTextPieces, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
+import { type ImportedFile, reportLines } from './import.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
@@ -109,16 +107,16 @@ function userExists(name: string, file: string): CliError {
 }
 
 /** `godwit users import PASSWORD_FILE`. Imports all users or none. */
-export async function importUsers(from: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  const found = readPasswordFile(from, io).users
+  const found = passwordFileUsers(from, io)
   const check = (existing: { has(name: string): boolean }): void => {
     const duplicates = [...found.keys()].filter((name) => existing.has(name))
     if (duplicates.length === 0 || flags.replace) return
     const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
     throw new CliError(
       Exit.refused,
-      `${plural(duplicates.length, 'user')} of ${from} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
+      `${plural(duplicates.length, 'user')} of ${from.path} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
     )
   }
   check(readUsers(file, true))
@@ -131,26 +129,11 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
   await applyChanges([usersChange(file, [...found.keys()])], flags, io)
 }
 
-/** @throws CliError, ConfigError */
-export function readPasswordFile(from: string, io: Io) {
-  let guesses = 0
-  const text = readWith(from, (path) => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
-  if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text))
-    throw new CliError(
-      Exit.config,
-      `${from} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import`,
-    )
+/** @throws CliError */
+export function passwordFileUsers({ path, text }: ImportedFile, io: Io) {
   const faults: LineError[] = []
   const warnings: LineError[] = []
   const users = parseMosquittoPasswords(text, faults, warnings)
-  const show = (problems: readonly LineError[]): void => {
-    for (const line of firstProblems(problems.map((problem) => ({ source: from, ...problem }))))
-      note(io, escapeControls(line))
-  }
-  show(faults)
-  if (faults.length > 0)
-    throw new CliError(Exit.config, `nothing was imported, as ${plural(faults.length, 'line')} cannot be used`)
-  if (guesses > 0) note(io, `${from} ${guessedText}`)
-  show(warnings)
-  return { text, users }
+  reportLines(path, faults, warnings, io)
+  return users
 }

@@ -9,7 +9,8 @@ import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
-import { columns, readPasswordFile } from './actions.ts'
+import { columns, passwordFileUsers } from './actions.ts'
+import type { ImportedFile } from './import.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 // The commands of `godwit users` for the store of a running broker.
@@ -65,12 +66,12 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
     note(io, `${escapeControls(name)} was removed`)
 }
 
-export async function importUsers(from: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
   const { replace, dryRun } = flags
   const progress = new Progress(io)
-  const file = readPasswordFile(from, io)
-  const { changed, preview } = await importPasswordFile(call, file.text, {
+  const { size } = passwordFileUsers(from, io)
+  const { changed, preview } = await importPasswordFile(call, from.text, {
     ...{ replace, dryRun },
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
@@ -83,7 +84,7 @@ export async function importUsers(from: string, flags: ImportUsersFlags, io: Io)
   if (dryRun) showPreview(preview, io)
   const users = plural(changed, 'user')
   note(io, dryRun ? `would import ${users} into the store` : `${users} imported into the store`)
-  const existing = file.users.size - changed
+  const existing = size - changed
   if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
 }
 

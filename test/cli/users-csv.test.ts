@@ -1,0 +1,174 @@
+import { existsSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { parseUsers } from '../../src/access/users-file.ts'
+import { parseCsvUsers } from '../../src/cli/users/csv.ts'
+import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
+import { checkOf } from '../access/kit.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { hash, storingBroker } from '../support/stored-access.ts'
+import { godwit } from './godwit.ts'
+
+const containing = (text: string): unknown => expect.stringContaining(text)
+
+describe('the rows of a CSV file', () => {
+  test.each([
+    'name,password,groups\nlamp,"a,;""b","x,y"',
+    'Name;PASSWORD;Groups\nlamp;"a,;""b";x, y\n',
+    'name\tpassword\tgroups\n\n\t\t\nlamp\ta,;"b\tx;y\t\n',
+    'sep=:\nname:password:groups\nlamp:a,;"b:x|y',
+    '"sep=;";;\nname;password;groups\nlamp;"a,;""b";x,y',
+    'Device\n\nNote,Group,MQTT Password,Device ID\n"two\nlines","x\ny","a,;""b", lamp\u00a0',
+    'name, password, groups\nlamp, "a,;""b", x;y;x',
+    'name,user name,password,groups\nHall,="lamp","a,;""b",x;y\nname,user name,password,groups',
+  ])('are read from %j', (text) => {
+    const { users, faults } = parseCsvUsers(text)
+    expect(faults).toEqual([])
+    expect(users).toMatchObject([{ name: 'lamp', password: 'a,;"b', tenant: undefined, groups: ['x', 'y'] }])
+  })
+
+  test('keep zeros, ids with an e, and quoted spaces', () => {
+    const { users } = parseCsvUsers('name,password\n007," a "\n12E45,0012')
+    expect(users.map(({ name, password }) => [name, password])).toEqual([
+      ['007', ' a '],
+      ['12E45', '0012'],
+    ])
+  })
+
+  test.each([
+    ['', 1, 'no column is named'],
+    ['lamp,planted\n', 1, 'no column is named'],
+    ['name,password\n\n', 1, 'no user follows'],
+    ['device id,name\na,b', 1, 'each of "device id", "name" could be the username'],
+    ['name,pasword\na,planted', 1, '"pasword" "password"'],
+    ['name,Tenant ID\na,north', 1, '"Tenant ID" "tenant"'],
+    ['sep=;\nname;note\na;"x\ny"\n\nb\na ', 7, '"a" is also on line 3'],
+    ['name\na\n1.23E+14', 3, '"1.23E+14" is a number that a spreadsheet has rounded'],
+    ['name;password\n8,6E+14;planted', 2, 'has rounded'],
+    ['name;password\na;1E+20', 2, 'the password of "a" is a number'],
+    ['name,password\na,#NAME?', 2, 'error value'],
+    ['name\nK\ufffdche', 2, 'lost in a conversion'],
+    ['name,password\n,planted', 2, 'the name is empty'],
+    ['name,password,\na,planted,more', 2, 'more cells than the header'],
+    ['name,password\na,planted ', 2, 'ends with a space'],
+    ['name,password\na,b\nc,"planted\nd,e\n', 3, 'a quote is not closed'],
+    ['name,password\na,"planted\nb,c"', 2, 'must be one line'],
+    ['name,password\na,$2b$10$planted', 2, 'unsupported kind'],
+    ['name,tenant\na,b/c', 2, 'the tenant of "a" must be'],
+    ['name\n"a\x1bb"', 2, 'no control characters'],
+  ])('of %j are refused', (text, line, message) => {
+    const { faults } = parseCsvUsers(text)
+    expect(faults).toEqual([{ line, message: containing(message) }])
+    expect(faults[0]!.message).not.toContain('planted')
+  })
+
+  test('get warnings for what is ignored, and for ids that may be rounded', () => {
+    expect(parseCsvUsers('Fleet\nid,site\n8949020000123450000,a').warnings.map(({ line }) => line)).toEqual([2, 1, 3])
+    expect(parseCsvUsers('id\n8949020000123450\n8949020000123451').warnings).toEqual([])
+  })
+})
+
+function fleet() {
+  const folder = temporaryFolder()
+  const [csv, file, out] = ['devices.txt', 'users.yaml', 'out.csv'].map((name) => join(folder, name)) as [
+    string,
+    string,
+    string,
+  ]
+  const run = (content: string | Buffer, ...flags: string[]) => {
+    writeFileSync(csv, content)
+    return godwit(['users', 'import', csv, '--file', file, ...flags])
+  }
+  const users = () => parseUsers(readFileSync(file, 'utf8'), [])
+  const opens = (name: string, password: string) =>
+    checkOf(blockingHasher).matches(users().get(name)!.password!, Buffer.from(password))
+  return { folder, file, out, run, users, opens }
+}
+
+describe('users import of a CSV file', () => {
+  const text = `name;password\r\nKüche;${hash}\r\n`
+  test.each([
+    ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
+    ['UTF-16', Buffer.from(`\ufeff${text}`, 'utf16le')],
+    ['UTF-16 BE', Buffer.from(`\ufeff${text}`, 'utf16le').swap16()],
+    ['Windows-1252 with CR', Buffer.from(text.replaceAll('\n', ''), 'latin1')],
+  ])('reads %s', async (_, bytes) => {
+    const { run, users } = fleet()
+    expect((await run(bytes)).code).toBe(0)
+    expect(users().get('Küche')!.password!.text).toBe(hash)
+  })
+
+  test('generates missing passwords into a private file that can be imported again', async () => {
+    const { run, out, users, opens } = fleet()
+    const { code, err, out: printed } = await run('name,password,groups\n=Tür,,a;b\nfan,own', '--generate', out)
+    expect([code, printed]).toEqual([0, ''])
+    const written = readFileSync(out, 'utf8')
+    const password = /^\ufeffname,password,groups\r\n"'=Tür",([0-9a-f]{32}),"a,b"\r\n$/.exec(written)![1]!
+    expect(statSync(out).mode & 0o777).toBe(0o600)
+    expect(err).not.toContain(password)
+    expect([await opens('=Tür', password), await opens('fan', 'own')]).toEqual([true, true])
+    // Only a generated password may have a cheap hash.
+    expect(users().get('fan')!.password!.text).toContain('m=19456,t=2')
+    expect(users().get('=Tür')!.password!.text).toContain('m=64,t=1')
+    expect((await run(written)).err).toMatch(/^0 users imported.*\n1 user already/)
+  })
+
+  test('changes nothing for a bad file, a dry run, or a file of passwords that cannot be created', async () => {
+    const { run, folder, file, out } = fleet()
+    symlinkSync(join(folder, 'elsewhere'), join(folder, 'link'))
+    for (const [code, message, content, ...flags] of [
+      [3, ':3:1: "a" is also on line 2', 'name\na\na', '--generate', out],
+      [3, '"a" has no password', 'name\na'],
+      [0, 'would import 1 user', 'name\na', '--generate', out, '--dry-run'],
+      [3, 'never overwritten', 'name\na', '--generate', join(folder, 'devices.txt')],
+      [3, 'never overwritten', 'name\na', '--generate', join(folder, 'link')],
+      [3, 'cannot be written', 'name\na', '--generate', join(folder, 'missing', 'out.csv')],
+      [2, 'names the users file', 'name\na', '--generate', file],
+      [2, 'need a CSV file', `a:${hash}`, '--generate', out],
+    ] as const) {
+      expect(await run(content, ...flags)).toMatchObject({ code, err: containing(message) })
+      expect([existsSync(file), existsSync(out)]).toEqual([false, false])
+    }
+  })
+
+  test('keeps the generated passwords if the users cannot be stored', async () => {
+    const { run, file, out, opens } = fleet()
+    writeFileSync(`${file}.new`, '')
+    expect(await run('name\na', '--generate', out)).toMatchObject({ code: 3, err: containing(out) })
+    const other = fleet()
+    const written = readFileSync(out, 'utf8')
+    await other.run(written)
+    expect(await other.opens('a', written.trim().split(',').at(-1)!)).toBe(true)
+    expect(() => opens('a', '')).toThrow('ENOENT')
+  })
+
+  test('changes an existing user only with --replace, and keeps what is not given', async () => {
+    const { run, out, users } = fleet()
+    await run('name,tenant,groups\na,north,x', '--generate', out, '--scram')
+    const before = users().get('a')!
+    const next = ['name,tenant,groups\na,,y', '--generate', `${out}2`] as const
+    expect(await run(...next)).toMatchObject({ code: 5, err: containing('a (line 2); --replace') })
+    expect((await run(...next, '--replace')).code).toBe(0)
+    expect(users().get('a')).toMatchObject({ tenant: 'north', groups: ['y'], scram: { iterations: 4096 } })
+    expect(users().get('a')!.scram).not.toEqual(before.scram)
+  })
+
+  test('stores users in a broker, and asks before it disconnects one', { tags: ['slow'] }, async () => {
+    const { run, connect, files } = await storingBroker()
+    const out = join(files.folder, 'out.csv')
+    const names = Array.from({ length: 1200 }, (_, at) => `d${at},lamps`)
+    const csv = (...rows: string[]) => files.write('devices.csv', ['name,group', ...rows].join('\n'))
+    const importing = (...args: string[]) => run(['users', 'import', '--stored', ...args])
+    expect((await importing(csv(...names, 'ann'), '--generate', out)).err).toContain('"ann" is in a file')
+    expect((await importing(csv(...names), '--generate', out)).err).toContain('1,200 users imported into the store')
+    const [name, password] = readFileSync(out, 'utf8').trim().split('\n').at(-1)!.split(',')
+    const device = await connect(name!, password!)
+    expect((await run(['users', 'groups', 'ls'])).out).toMatch(/lamps\s+1200/)
+    expect((await importing(out, '--replace')).err).toContain('0 users imported')
+    const again = [csv(name!), '--replace', '--generate', `${out}2`]
+    expect(await importing(...again)).toMatchObject({ code: 2, err: containing('disconnected: d1199-1') })
+    expect(existsSync(`${out}2`)).toBe(false)
+    await importing(...again, '--yes')
+    await device.expect('disconnect')
+  })
+})
