@@ -108,3 +108,18 @@ test('a silent remote broker is still noticed after the timeout', () => {
   cluster.run(32_000)
   expect(remote.connections).toBe(2)
 })
+
+test.for([
+  ['twice a second', 0],
+  ['after a burst', 10],
+] as const)('a device whose messages end the connection %s does not hold the others', ([, burst]) => {
+  const { cluster, remote, publish } = setUp(1, 1e6)
+  for (let n = 0; n < burst; n++) publish('bad', 0, 'out/broken')
+  for (const n of numbers(40)) {
+    if (burst === 0) publish('bad', 0, 'out/broken')
+    publish(n)
+    cluster.run(500)
+  }
+  cluster.run(3000)
+  expect(remote.received).toEqual(numbers(40))
+})
