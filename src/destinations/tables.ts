@@ -108,8 +108,8 @@ export interface OutputRow {
   readonly generation: number
   /** The last ones, the oldest first. Rows of earlier releases have none. */
   readonly periods?: readonly OutputPeriod[] | undefined
-  /** The end of the stream at the last rewind. Earlier messages are sent even if another source has given them to the output. */
-  readonly rewoundEnd?: number | undefined
+  /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
+  readonly rewind?: { readonly generation: number; readonly end: number } | undefined
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
   readonly rejected: readonly number[]

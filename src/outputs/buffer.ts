@@ -11,7 +11,8 @@ import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
 import { endIn, isGivenByOther, type OutputIntake } from './intakes.ts'
-import { nextWanted } from './resume.ts'
+import { LetterOffsets } from './letter-offsets.ts'
+import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from './states.ts'
@@ -97,17 +98,21 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const seek = (offset: number): number => (from < row.offset ? log.seek(offset) : this.#seek(row, offset))
     for (let offset = seek(from); offset < end; offset = seek(offset + 1)) {
       const message = log.read(offset, blocks)
-      if (message !== undefined) return this.#record(message, offset)
+      if (message !== undefined) {
+        const record = this.#record(message, offset)
+        record.isDone = this.#isDone(record, row)
+        return record
+      }
       if (!blocks) break
     }
     return undefined
   }
 
   save(progress: OutputProgress): void {
-    const { generation, atMs, sent, rejected, periods, rewoundEnd = this.#row.rewoundEnd } = progress
+    const { generation, atMs, sent, rejected, periods, rewind = this.#row.rewind } = progress
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
-    this.#update({ generation, offset, atMs, sent, rejected, periods, rewoundEnd })
+    this.#update({ generation, offset, atMs, sent, rejected, periods, rewind })
     if (this.#stream instanceof BufferStream) this.#stream.trim()
   }
 
@@ -121,6 +126,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
         stream.lose('output-rejected', message)
         deadLetters.add('output-rejected', bufferAddress(this.name), message, 1, why)
       }
+      const offsets = rejections.map(({ offset }) => offset)
+      if (periodStart(progress) !== undefined) this.#letters?.add(offsets, this.#log.seek(0))
       this.save(progress)
     })
   }
@@ -181,6 +188,19 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     }
   }
 
+  #isDone(record: OutputRecord, row: OutputRow): boolean {
+    const { offset } = record
+    if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
+    if (this.#stream.keepsSenders || offset < (row.rewind?.end ?? 0)) return false
+    return isGivenByOther(this.#intakes(), this.hosted.state.id!, record)
+  }
+
+  /** Undefined: the output does not run. */
+  get #letters(): LetterOffsets | undefined {
+    const state = this.state as OutputState | undefined
+    return state && new LetterOffsets(state, this.hosted.state.id!, this.#row.rewind?.generation ?? 0)
+  }
+
   /** A copy whose note has all that a replay restores. */
   #letterAt(offset: number): Message | undefined {
     const stored = this.#messageAt(offset)
@@ -208,10 +228,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
       message.sender = note
     }
-    const record = new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
-    if (!keepsSenders && isGivenByOther(this.#intakes(), this.hosted.state.id!, record))
-      record.isDone = offset >= (this.#row.rewoundEnd ?? 0)
-    return record
+    return new StoredRecord(message, offset, this.#log.atMs, this.#idPrefix)
   }
 }
 

@@ -9,6 +9,7 @@ import { convertBridgeTables } from './bridge/state.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
 import { intakesKey } from './intakes.ts'
+import { lettersKey } from './letter-offsets.ts'
 import { SourceChanges } from './source-changes.ts'
 import { OutputStates } from './states.ts'
 
@@ -20,7 +21,7 @@ const forgetMs = 10_000
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, 'published']
+const disposableKeys = [intakesKey, lettersKey, 'published']
 
 export interface BufferListener {
   /** The output must run on this node now. */

@@ -44,7 +44,13 @@ export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
     givesUp && one.place === current.place ? endedBefore(one, progress.offset) : one,
   )
   const generation = progress.generation + 1
-  return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewoundEnd: source.end }
+  const rewind = { generation, end: source.end }
+  return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewind }
+}
+
+/** Undefined: the destination stores no position. Otherwise, earlier messages are only sent in a refill. */
+export function periodStart(progress: Omit<OutputProgress, 'stream'>): number | undefined {
+  return currentPeriod(progress)?.from
 }
 
 /** The first offset from this one on that the destination is to get. A refill leaves out what was skipped, or went to another one. */

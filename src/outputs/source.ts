@@ -3,7 +3,7 @@ import type { OutputRow } from '../destinations/tables.ts'
 import type { OutputRecord, Position, Rejection } from './sink.ts'
 
 /** What is stored of the progress of an output. */
-export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewoundEnd'> {
+export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind'> {
   /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
   /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */

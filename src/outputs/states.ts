@@ -85,9 +85,10 @@ export class OutputStates {
     return this.#rows.get(`${name}/${key}`) as T | undefined
   }
 
-  /** Deletes the copies of this node that have no rows but those with these keys. */
+  /** Deletes the copies of this node that have no rows but those whose keys begin like these. */
   forget(isGone: (name: string) => boolean, keys: readonly string[]): void {
-    const isNeeded = ([key]: [string, unknown]): boolean => key !== versionKey && !keys.includes(key)
+    const isNeeded = ([key]: [string, unknown]): boolean =>
+      key !== versionKey && !keys.some((one) => key.startsWith(one))
     for (const name of this.#names()) {
       if (!isGone(name) || this.#under(`${name}/`).some(isNeeded)) continue
       this.#changed.delete(name)

@@ -1,9 +1,10 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
+import type { Message } from '../../src/mqtt/message.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
 import { Outputs } from '../../src/outputs/outputs.ts'
-import type { Position, Sink } from '../../src/outputs/sink.ts'
+import { type Position, RecordError, type Sink } from '../../src/outputs/sink.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
 import type { Machine } from '../cluster/support/machine.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -17,6 +18,7 @@ import { bufferDefinition } from '../sim/outputs.ts'
 //   dump, restore         of the current database; `dump:x` names the dump
 //   down, up, mute        of all databases; `mute` loses the answer to the next commit, and then goes down
 //   slow, fast            a slow database takes one more batch
+//   bad:N, good           message N cannot be converted, or all can again. L in the result are the dead letters
 //   rewind:2, pause, resume, crash, remove
 
 interface Contents {
@@ -25,6 +27,7 @@ interface Contents {
 }
 
 const empty: Contents = { rows: [], positions: {} }
+const numberOf = (message: Message): number => Number(Buffer.from(message.payload()))
 
 class Story {
   readonly cluster: TestCluster
@@ -38,6 +41,7 @@ class Story {
   #state: 'up' | 'down' | 'mute' = 'up'
   #batchesLeft = Infinity
   #next = 0
+  #bad = NaN
 
   /** The buffer is on the first node, and the streams are on the last one. */
   constructor(nodes: string, batch = 2) {
@@ -68,7 +72,9 @@ class Story {
     this.cluster.run(500)
     const ranges = (rows: readonly number[]): string =>
       rows.map((n, at) => (rows[at - 1] !== n - 1 ? ` ${n}` : rows[at + 1] === n + 1 ? '' : `-${n}`)).join('')
-    const filled = [...this.#databases].filter(([, { rows }]) => rows.length > 0)
+    const { deadLetters } = this.cluster.machine('a').broker.parts
+    const letters = [...deadLetters.numbers()].map((seq) => numberOf(deadLetters.letter(seq)!.message))
+    const filled = [...this.#databases, ['L', { rows: letters }] as const].filter(([, { rows }]) => rows.length > 0)
     return filled.map(([name, { rows }]) => name + ranges(rows)).join(', ')
   }
 
@@ -105,6 +111,9 @@ class Story {
       case 'restore':
         this.#databases.set(database, this.#dumps.get(value)!)
         return [...this.#connections].forEach((lost) => lost('restored'))
+      case 'bad':
+      case 'good':
+        return (this.#bad = parseInt(value))
       case 'slow':
       case 'fast':
         return (this.#batchesLeft = step === 'slow' ? 1 : Infinity)
@@ -161,7 +170,10 @@ class Story {
         const added: number[] = []
         return {
           isFull: false,
-          add: ({ message }) => void added.push(Number(Buffer.from(message.payload()))),
+          add: ({ message }) => {
+            if (numberOf(message) === this.#bad) throw new RecordError('bad')
+            added.push(numberOf(message))
+          },
           send: (end, done) => {
             if (this.#state === 'down' || this.#batchesLeft-- <= 0) return answer(down, done)
             const { rows, positions } = this.#databases.get(name) ?? empty
@@ -210,6 +222,10 @@ describe('the position in a database', () => {
     ['1 dump 2 pause restore to:a resume', 'A 0-2'],
     ['1 dump 1 filter:u 1 1u filter:t 1 restore', 'A 0-1 3-4'],
     ['stream:s dump 3 restore', 'A 0-2'],
+    ['dump bad:1 3 crash restore', 'A 0 2, L 1'],
+    ['dump bad:1 3 good restore', 'A 0 2, L 1'],
+    ['bad:1 3 good dump rewind:0 restore', 'A 0 2 0-2, L 1'],
+    ['dump bad:1 3 good rewind:0 restore', 'A 0-2, L 1'],
   ])('%s', (steps, result) => {
     const story = new Story('a')
     expect(story.tell(steps)).toBe(result)
