@@ -7,6 +7,8 @@ const maxDelayMs = 30_000
 const firstBlockedDelayMs = 5000
 /** A failure after this time without one begins a new back-off. */
 const stableMs = 10_000
+/** A destination that has refused so many attempts in a row refuses all messages. */
+const refusalsUntilBlocked = 5
 const logIntervalMs = 60_000
 
 /** Calls a function once, after a delay. */
@@ -46,7 +48,7 @@ export class Attempts {
   #inRow = 0
   #sinceMs = 0
   #recoveredMs = 0
-  #logged: { readonly type: string; readonly atMs: number } | undefined = undefined
+  readonly #loggedMs = { retry: -Infinity, blocked: -Infinity }
   #isRecoveryDue = false
   readonly #host: Host
 
@@ -66,9 +68,10 @@ export class Attempts {
       if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = 0
     }
     if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = 0
-    this.failure = failure
+    const refusesAll = failure.symptom === 'refused' && this.#inRow + 1 >= refusalsUntilBlocked
+    this.failure = refusesAll ? { ...failure, type: 'blocked' } : failure
     this.failures++
-    this.#log(failure)
+    this.#log(this.failure)
     const isBlocked = failure.type === 'blocked'
     const longestMs = Math.min(maxDelayMs, (isBlocked ? firstBlockedDelayMs : firstDelayMs) * 2 ** this.#inRow++)
     const delayMs = longestMs - random.below(longestMs / 2)
@@ -96,8 +99,8 @@ export class Attempts {
 
   #log({ type, why }: Retry | Blocked): void {
     const { clock, log } = this.#host
-    if (this.#logged?.type === type && clock.now() - this.#logged.atMs < logIntervalMs) return
-    this.#logged = { type, atMs: clock.now() }
+    if (clock.now() - this.#loggedMs[type] < logIntervalMs) return
+    this.#loggedMs[type] = clock.now()
     this.#isRecoveryDue = true
     if (type === 'blocked') log.error({ reason: why }, 'the output is blocked; its messages wait')
     else log.warn({ reason: why }, 'the output has failed and tries again')

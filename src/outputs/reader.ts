@@ -2,12 +2,15 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host } from '../host.ts'
 import type { Tasks } from '../services/tasks.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
+import { BatchSize, maxNamed } from './batch-size.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
+import { Evidence, type Probe } from './evidence.ts'
+import { LetterGuard } from './letter-guard.ts'
 import { RecentOutcomes } from './outcomes.ts'
 import { resume, rewound } from './resume.ts'
-import type { Blocked, OpenResult, Retry, SendResult, Sink } from './sink.ts'
-import type { OutputSource, OutputProgress, Rejection } from './source.ts'
+import type { Blocked, OpenResult, Position, Rejection, Retry, SendResult, Sink } from './sink.ts'
+import type { OutputSource, OutputProgress } from './source.ts'
 
 /** A run ends after this time or these messages, so that clients do not wait. */
 const slice = { ms: 2, messages: 1024 }
@@ -17,8 +20,6 @@ const lingerMs = 5
 const graceMs = 2000
 /** Bounds `OutputProgress.rejected`, which is stored with each batch. */
 const maxRejectedAhead = 1024
-/** The share of rejected messages is that among about so many of the last ones. */
-const recentMessages = 200
 
 export interface ReaderContext {
   readonly host: Host
@@ -28,6 +29,7 @@ export interface ReaderContext {
 
 /** The sink of an output, and the settings that belong to it. */
 export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
+  readonly strictOrder?: boolean | undefined
   readonly sink: Sink
 }
 
@@ -37,7 +39,8 @@ export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
  *   progress.offset                                          source.end
  *   ▼ [ sent ][ sent ][ draft … ]   not read yet                      ▼
  *
- * After a failure, all batches are discarded and read again from `progress.offset`.
+ * After a failure, all batches are discarded and read again from `progress.offset`. If a message can be the cause, the batch is split
+ * until it is alone. Then `Evidence` chooses each request, until that message is accepted or is a dead letter.
  */
 export class OutputReader {
   readonly counts = { sent: 0, skipped: 0, undecided: 0, expired: 0, deadLetters: 0 }
@@ -50,6 +53,8 @@ export class OutputReader {
   readonly #delay: OneShotTimer
   readonly #linger: OneShotTimer
   readonly #grace: OneShotTimer
+  readonly #due: OneShotTimer
+  readonly #evidence: Evidence
   /** Undefined: nothing is sent. */
   #target: Target | undefined = undefined
   #change: { readonly target: Target | undefined; readonly done: (() => void)[] } | undefined = undefined
@@ -58,14 +63,19 @@ export class OutputReader {
   #connection = 0
   #sent: Draft[] = []
   #draft: Draft | undefined = undefined
+  /** What the last draft is for. Undefined: the next batch in order. `search`: see `LetterGuard.searched`. */
+  #purpose: Probe | 'search' | undefined = undefined
+  /** Most messages of that draft, and the offset before which it ends. */
+  #bounds = { size: 0, to: 0 }
   /** The draft is complete, and is sent when no change waits for the disk. */
   #isSealed = false
   #syncs = 0
-  /** Most messages in a batch: halved by a rejection, and doubled again once the bad message is behind. */
-  #size = Infinity
-  /** A message before this offset is rejected, and is not found yet. */
-  #suspectEnd = 0
-  #recent = { accepted: 0, rejected: 0 }
+  /** Of the last batch. Its duration matters only while no other is under way. */
+  #sentMs = 0
+  #size = new BatchSize(0)
+  #guard: LetterGuard
+  /** Of the same batch in a row, which one of its messages may have caused. */
+  #failures = 0
 
   constructor({ host, tasks, source }: ReaderContext) {
     this.#host = host
@@ -75,6 +85,9 @@ export class OutputReader {
     this.wake = tasks.create(() => this.#run())
     this.#delay = new OneShotTimer(host.clock, this.wake)
     this.#linger = new OneShotTimer(host.clock, this.wake)
+    this.#due = new OneShotTimer(host.clock, this.wake)
+    this.#evidence = new Evidence(host.clock, source)
+    this.#guard = new LetterGuard(source)
     this.#grace = new OneShotTimer(host.clock, () => this.#applyChange())
     // The identity of a new stream and the last dead letters must survive a crash before a destination relies on them.
     this.#sync()
@@ -116,7 +129,7 @@ export class OutputReader {
   rewind(to: StreamStart): void {
     this.#close()
     this.#source.save(rewound(this.#source, to))
-    this.#suspectEnd = 0
+    this.#forget()
     this.outcomes.reset()
     this.#sync()
     if (this.#change !== undefined) this.#applyChange()
@@ -135,8 +148,7 @@ export class OutputReader {
     this.#linger.stop()
     this.#target = change.target
     if (change.target !== undefined) this.outcomes.reset()
-    this.#size = change.target?.batch ?? 0
-    this.#suspectEnd = 0
+    this.#forget()
     this.attempts.failure = undefined
     this.retry()
     for (const done of change.done) done()
@@ -145,7 +157,8 @@ export class OutputReader {
   #run(): void {
     const target = this.#target
     if (this.#change !== undefined) return this.#sent.length === 0 ? this.#applyChange() : undefined
-    if (target === undefined || this.#delay.isRunning || this.#syncs > 0 || !this.#source.mayRun()) return
+    if (target === undefined || this.#syncs > 0 || !this.#source.mayRun()) return
+    if (this.#delay.isRunning && !this.#evidence.isUrgent && !this.#isSearching) return
     if (this.#link === 'closed') this.#open(target.sink)
     if (this.#link !== 'open') return
     const draft = (this.#draft ??= this.#newDraft(target))
@@ -155,12 +168,16 @@ export class OutputReader {
     this.wake()
   }
 
+  get #isSearching(): boolean {
+    return this.#guard.waiting !== undefined && this.#guard.searched < this.#source.end
+  }
+
   #open(sink: Sink): void {
     const connection = this.#connection
     this.#link = 'opening'
     sink.open(
       (result) => connection === this.#connection && this.#opened(result),
-      (why) => connection === this.#connection && this.#fail({ type: 'retry', why, isBroken: true }),
+      (why) => connection === this.#connection && this.#lost(why),
       this.#source.progress.stream,
     )
   }
@@ -169,7 +186,25 @@ export class OutputReader {
     if (result.type !== 'open') return this.#fail(result)
     this.#link = 'open'
     this.wake()
-    if (resume(this.#source, result, this.#host.log)) this.#sync()
+    if (resume(this.#source, result, this.#host.log)) {
+      this.#forget()
+      this.#sync()
+    }
+  }
+
+  /** A sink may close its connection because of a failure, whose reason is the one that counts. */
+  #lost(why: string): void {
+    if (this.attempts.failure !== undefined && this.#delay.isRunning && !this.#evidence.isUrgent) this.#close()
+    else this.#fail({ type: 'retry', why, isBroken: true })
+  }
+
+  /** What is known about single messages does not hold for other settings, or for another position. */
+  #forget(): void {
+    this.#size = new BatchSize(this.#target?.batch ?? 0)
+    this.#guard = new LetterGuard(this.#source)
+    this.#evidence.clear()
+    this.#due.stop()
+    this.#failures = 0
   }
 
   #close(): void {
@@ -181,128 +216,250 @@ export class OutputReader {
   }
 
   /** Undefined: nothing can be read now. */
-  #newDraft({ sink, when, batch }: Target): Draft | undefined {
+  #newDraft(target: Target): Draft | undefined {
     const source = this.#source
     const { progress } = source
+    const size = this.#size
     const last = this.#sent.at(-1)
-    const isCareful = this.#size < batch || progress.rejected.length > maxRejectedAhead
-    if (this.#sent.length >= (isCareful ? 1 : sink.window)) return undefined
+    const suspect = this.#evidence.first
+    const isOrdinary = suspect === undefined && !this.#isSearching
+    const isCareful = !isOrdinary || size.isCareful || progress.rejected.length > maxRejectedAhead
+    if (this.#sent.length >= (isCareful ? 1 : target.sink.window)) return undefined
     // Retention may have moved the progress past the sent batches.
     const start = last !== undefined && last.end.offset > progress.offset ? last.end : progress
-    if (this.#linger.isRunning && source.end - start.offset < this.#size) return undefined
-    if (source.read(start.offset, false) !== undefined) {
-      this.#isSealed = false
-      return new Draft(sink.batch(), start, { when, log: this.#host.log, outcomes: this.outcomes })
+    if (isOrdinary && this.#linger.isRunning && source.end - start.offset < size.messages) return undefined
+    const next = source.read(start.offset, false)?.offset
+    if (next === undefined) {
+      if (last === undefined && start.offset >= source.end) this.attempts.recovered()
+      return undefined
     }
-    if (last === undefined && start.offset >= source.end) this.attempts.recovered()
+    if (suspect !== undefined)
+      return next < suspect ? this.#begin(undefined, start, 1, suspect) : this.#newProbe(target)
+    if (this.#isSearching) return this.#begin('search', { ...start, offset: this.#guard.searched }, 1, source.end)
+    return this.#begin(undefined, start, size.messages, next < size.judgedEnd ? size.judgedEnd : Infinity)
+  }
+
+  #newProbe({ sink, batch }: Target): Draft | undefined {
+    const step = this.#evidence.step()
+    if (step.type !== 'wait') {
+      const isDry = step.type === 'far' && sink.batch().test !== undefined
+      return this.#begin(step, { ...this.#source.progress, offset: step.from }, isDry ? batch : 1, step.to)
+    }
+    this.#due.start(step.ms)
+    if (step.failure !== undefined && !this.#delay.isRunning) this.#delay.start(this.attempts.failed(step.failure))
     return undefined
+  }
+
+  #begin(purpose: Probe | 'search' | undefined, start: Position, size: number, to: number): Draft {
+    const { sink, when } = this.#target!
+    const outcomes = purpose === undefined ? this.outcomes : undefined
+    this.#purpose = purpose
+    this.#bounds = { size, to }
+    this.#isSealed = false
+    return new Draft(sink.batch(), start, { when, log: this.#host.log, outcomes })
   }
 
   /** False: the time of this run is over. */
   #fill(draft: Draft): boolean {
     const { clock } = this.#host
     const source = this.#source
-    const letters = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
+    const purpose = this.#purpose
+    const { size, to } = this.#bounds
+    const done = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
+    const topics = typeof purpose === 'object' ? purpose.otherThan : undefined
     const startMs = clock.now()
     for (let step = 1; ; step++) {
       if (!draft.continue()) {
-        if (draft.isFull(this.#size)) break
-        const record = source.read(draft.end.offset, false)
-        if (record === undefined) {
-          if (draft.count > 0) this.#linger.start(lingerMs)
-          break
+        if (draft.isFull(size)) return true
+        // Out of order, a message that is still being read must not be taken for the end.
+        const record = source.read(draft.end.offset, purpose !== undefined)
+        if (record === undefined || record.offset >= to) {
+          if (purpose !== undefined) draft.end.offset = to
+          else if (record === undefined && draft.count > 0) this.#linger.start(lingerMs)
+          return true
         }
-        draft.add(record, letters?.has(record.offset) === true, startMs)
+        draft.add(
+          record,
+          done?.has(record.offset) === true || topics?.has(record.message.topic.shown) === true,
+          startMs,
+        )
       }
       if (step >= slice.messages || (step % 4 === 0 && clock.now() >= startMs + slice.ms)) return false
     }
-    return true
   }
 
   #seal(draft: Draft): void {
+    const purpose = this.#purpose
     this.#isSealed = true
-    if (draft.rejections.length > 0 && !this.#reject(draft.rejections, draft.count, this.#source.progress)) return
+    if (purpose === 'search') return this.#searched(draft)
+    if (purpose === undefined && draft.rejections.length > 0) {
+      const guard = this.#guard
+      const isAlone = draft.count === 0 && this.#evidence.first === undefined
+      guard.waiting = isAlone ? guard.objection(draft.rejections, 0) : undefined
+      if (guard.waiting !== undefined) return this.#searched(draft)
+      this.#reject(draft.rejections, this.#source.progress)
+    } else this.#guard.waiting = undefined
     if (this.#syncs === 0) this.#send(draft)
+  }
+
+  #searched(draft: Draft): void {
+    const guard = this.#guard
+    this.#draft = undefined
+    guard.searched = Math.max(guard.searched, draft.count > 0 ? draft.first : draft.end.offset)
+    if (draft.count > 0) {
+      guard.goodFrom = draft.first
+      guard.waiting = undefined
+      this.attempts.succeeded()
+      this.#delay.stop()
+    } else if (!this.#isSearching && !this.#delay.isRunning) this.#delay.start(this.attempts.failed(guard.waiting!))
   }
 
   #send(draft: Draft): void {
     this.#draft = undefined
     const last = this.#sent.at(-1)
+    const probe = typeof this.#purpose === 'object' ? this.#purpose : undefined
     if (draft.count > 0) {
+      const { batch } = draft
       const connection = this.#connection
+      const done = (result: SendResult): unknown =>
+        connection === this.#connection && this.#answered(draft, probe, result)
       this.#sent.push(draft)
       draft.batchEnd = draft.end.offset
-      draft.batch.send({ ...draft.end }, (result) => connection === this.#connection && this.#answered(draft, result))
-    } else if (last === undefined) this.#complete(draft, [])
+      this.#sentMs = this.#host.clock.now()
+      if (probe?.type === 'far' && batch.test !== undefined) batch.test(done)
+      else batch.send({ ...draft.end }, done)
+    } else if (probe !== undefined) this.#evidence.empty(probe, draft.end.offset)
+    else if (last === undefined) this.#complete(draft, [])
     else last.append(draft)
   }
 
-  #answered(draft: Draft, result: SendResult): void {
+  #answered(draft: Draft, probe: Probe | undefined, result: SendResult): void {
     if (draft !== this.#sent[0])
       return this.#fail({ type: 'retry', why: 'the answers are out of order', isBroken: true })
     this.#sent.shift()
     this.wake()
-    if (result.type === 'retry' || result.type === 'blocked') return this.#fail(result)
-    if (result.type === 'confirmed') {
-      if (!this.#complete(draft, result.rejected ?? [])) return
-      if (draft.end.offset >= this.#suspectEnd) this.#size = Math.min(this.#size * 2, this.#target!.batch)
-    } else if (draft.count > 1) {
-      this.#size = Math.ceil(draft.count / 2)
-      this.#suspectEnd = draft.end.offset
-      this.#discard(false)
-    } else {
-      if (!this.#complete(draft, [{ offset: draft.first, why: result.why }])) return
-      this.#suspectEnd = 0
-      this.#discard(false)
-    }
-    this.attempts.succeeded()
+    if (result.type === 'confirmed') this.#confirmed(draft, probe, result)
+    else if (result.type === 'rejected') this.#rejected(draft, probe, result)
+    else this.#failed(draft, probe, result)
   }
 
-  /** Stores the progress after a batch. False: the output is blocked instead. */
-  #complete(draft: Draft, rejections: readonly Rejection[]): boolean {
+  #confirmed(draft: Draft, probe: Probe | undefined, result: Extract<SendResult, { type: 'confirmed' }>): void {
+    const { rejected = [], isRemembered = false } = result
+    const objection = rejected.length > 0 && this.#guard.objection(rejected, draft.count - rejected.length)
+    // A sink that remembers what was accepted can get these messages again, and out of order.
+    if (objection) return this.#failed(draft, probe, { ...objection, symptom: isRemembered ? 'refused' : undefined })
+    if (probe !== undefined && rejected.length > 0)
+      return this.#rejected(draft, probe, { type: 'rejected', ...rejected[0]! })
+    if (probe === undefined) {
+      this.#complete(draft, rejected)
+      this.#size.confirmed(draft, this.#host.clock.now() - this.#sentMs)
+      if (isRemembered) return
+      this.#evidence.passed(this.#failures)
+    } else {
+      const { progress } = this.#source
+      this.#guard.goodFrom = Math.max(this.#guard.goodFrom, draft.end.offset)
+      if (probe.type === 'again' && this.#isNext(draft.first)) this.#complete(draft, [])
+      else if (draft.batch.test === undefined) {
+        this.#source.save({ ...progress, rejected: [...progress.rejected, draft.first] })
+        this.#countSent(1, [])
+      }
+      if (isRemembered) return this.#evidence.empty(probe, draft.end.offset)
+      this.#evidence.accepted(probe, draft.first)
+    }
+    this.#works()
+  }
+
+  #isNext(offset: number): boolean {
+    return this.#source.read(this.#source.progress.offset, true)?.offset === offset
+  }
+
+  #rejected(draft: Draft, probe: Probe | undefined, result: Extract<SendResult, { type: 'rejected' }>): void {
+    const { why, summary, named = draft.count === 1 ? [{ offset: draft.first, why, summary }] : [] } = result
+    const rejections = named.slice(0, maxNamed)
+    if (rejections.length === 0) this.#size.split(draft)
+    else {
+      // Other messages of the batch are good, or the destination rejects all and must give evidence like any other.
+      const objection = named.length === draft.count ? this.#guard.objection(rejections, 0) : undefined
+      if (objection !== undefined) return this.#failed(draft, probe, { ...objection, symptom: 'refused' })
+      this.#reject(rejections, this.#source.progress)
+      this.outcomes.answered(0, rejections)
+      if (probe !== undefined) this.#evidence.empty(probe, draft.end.offset)
+      if (result.named !== undefined) this.#size.judged(draft, named.length, named[maxNamed])
+      else this.#size.suspectEnd = 0
+    }
+    this.#discard(false)
+    this.#works()
+  }
+
+  #failed(draft: Draft, probe: Probe | undefined, failure: Retry | Blocked): void {
+    if (failure.symptom === undefined) return this.#fail(failure, probe?.from)
+    const evidence = this.#evidence
+    const elapsedMs = this.#host.clock.now() - this.#sentMs
+    const isDry = draft.batch.test !== undefined
+    if (probe !== undefined) {
+      this.attempts.failures++
+      if (evidence.failed(probe, draft.first, draft.end.offset, failure, elapsedMs)) this.#condemn(draft.first, failure)
+    } else if (failure.symptom === 'late' && draft.count > 1) {
+      this.#size.timedOut(draft, elapsedMs)
+      return this.#fail(failure)
+    } else {
+      const isPatient = failure.type === 'retry' && draft.first >= this.#size.suspectEnd
+      if (this.#failures++ < (isPatient ? evidence.patience : 0)) return this.#fail(failure)
+      if (draft.count > 1) this.#size.split(draft)
+      else if (this.#target!.strictOrder === true && !isDry) return this.#fail(failure)
+      else evidence.open(draft.first, failure, this.#failures, isDry)
+      this.#failures = 0
+    }
+    this.#discard(failure.type === 'retry' && failure.isBroken === true)
+  }
+
+  /** The message is bad. Its letter may replace an older one, because other messages arrive. */
+  #condemn(offset: number, { why, summary }: Retry | Blocked): void {
+    const rejections = [{ offset, why, summary }]
+    this.#evidence.remove(offset)
+    this.#reject(rejections, this.#source.progress)
+    this.outcomes.answered(0, rejections)
+    this.#size.suspectEnd = 0
+    this.#works()
+  }
+
+  #works(): void {
+    this.#failures = 0
+    // An earlier batch says nothing about the messages that wait for room.
+    if (this.#guard.waiting !== undefined && this.#delay.isRunning) return
+    this.attempts.succeeded()
+    this.#delay.stop()
+  }
+
+  /** Stores the progress after a batch. */
+  #complete(draft: Draft, rejections: readonly Rejection[]): void {
     const before = this.#source.progress
     const { offset, atMs } = draft.end.offset > before.offset ? draft.end : before
     const rejected = before.rejected.length === 0 ? before.rejected : before.rejected.filter((at) => at >= offset)
     const accepted = draft.count - rejections.length
     const progress = { ...before, offset, atMs, rejected, sent: accepted > 0 ? draft.batchEnd : before.sent }
     if (rejections.length === 0) this.#source.save(progress)
-    else if (!this.#reject(rejections, accepted, progress)) return false
-    this.#remember(accepted, 0)
-    this.outcomes.answered(accepted, rejections)
-    this.counts.sent += accepted
+    else this.#reject(rejections, progress)
+    this.#countSent(accepted, rejections)
     this.counts.skipped += draft.skipped
     this.counts.expired += draft.expired
     this.counts.undecided += draft.undecided
-    return true
   }
 
-  /**
-   * Writes dead letters. When nearly all messages are rejected, the cause is probably the setup, and the limit of dead letters would
-   * remove them one by one. Then the output is blocked instead, and the result is false.
-   * @param accepted other messages in the same batch
-   */
-  #reject(rejections: readonly Rejection[], accepted: number, progress: OutputProgress): boolean {
-    const recent = this.#recent
-    const isMost = recent.rejected + rejections.length > 9 * (recent.accepted + accepted)
-    if (isMost && this.#source.displacesLetters(rejections)) {
-      const summary = 'nearly all messages are rejected, and there is no room for more dead letters'
-      this.#fail({ type: 'blocked', why: `${summary}: ${rejections[0]!.why}`, summary })
-      return false
-    }
+  #countSent(accepted: number, rejections: readonly Rejection[]): void {
+    this.#guard.count(accepted, 0)
+    this.outcomes.answered(accepted, rejections)
+    this.counts.sent += accepted
+  }
+
+  /** Writes dead letters. */
+  #reject(rejections: readonly Rejection[], progress: OutputProgress): void {
     const ahead = rejections.map(({ offset }) => offset).filter((offset) => offset >= progress.offset)
     this.#source.reject(rejections, { ...progress, rejected: [...progress.rejected, ...ahead] })
-    this.#remember(0, rejections.length)
+    this.#guard.count(0, rejections.length)
     this.counts.deadLetters += rejections.length
     // A destination that has stored a later position never gets these messages again.
     this.#sync()
-    return true
-  }
-
-  #remember(accepted: number, rejected: number): void {
-    const recent = this.#recent
-    const scale = Math.min(1, recentMessages / (recent.accepted + recent.rejected || 1))
-    recent.accepted = recent.accepted * scale + accepted
-    recent.rejected = recent.rejected * scale + rejected
   }
 
   #sync(): void {
@@ -313,7 +470,10 @@ export class OutputReader {
     })
   }
 
-  #fail(failure: Retry | Blocked): void {
+  /** @param probed where the probe began that has failed */
+  #fail(failure: Retry | Blocked, probed?: number): void {
+    this.#evidence.interrupted(probed)
+    this.#guard.waiting = undefined
     this.#discard(this.#link === 'opening' || (failure.type === 'retry' && failure.isBroken === true))
     this.#delay.start(this.attempts.failed(failure))
     this.wake()

@@ -18,8 +18,8 @@ import { SimulationRandom } from '../sim/random.ts'
 
 // A reader between a simulated stream and a simulated destination.
 
-/** `unmet`, `undecided`: by `when`. `unconvertible`: `Batch.add` throws. `refused`: by the destination. */
-export type Content = 'good' | 'unmet' | 'undecided' | 'unconvertible' | 'refused'
+/** `unmet`, `undecided`: by `when`. `unconvertible`: `Batch.add` throws. `refused`: by the destination, which says so. `failing`: like an outage. */
+export type Content = 'good' | 'unmet' | 'undecided' | 'unconvertible' | 'refused' | 'failing'
 export type ModelRecord = OutputRecord & { readonly content: Content }
 
 const when = {
@@ -43,6 +43,9 @@ export class World {
   /** The probability of each fault. */
   faults = 0
   batch = 100
+  strictOrder = false
+  /** Of the next messages. */
+  topic = 'a'
   reader!: OutputReader
   #tasks: Tasks | undefined = undefined
 
@@ -52,7 +55,7 @@ export class World {
   }
 
   get target(): Target {
-    return { sink: this.sink, when, batch: this.batch }
+    return { sink: this.sink, when, batch: this.batch, strictOrder: this.strictOrder }
   }
 
   get fails(): boolean {
@@ -65,7 +68,8 @@ export class World {
     this.#tasks?.stop()
     if (this.#tasks) this.reader.stop()
     source.crash()
-    const log = { ...silentLog, warn: (_: object, text: string) => void this.warnings.push(text) }
+    const warn = (_: object, text: string): void => void this.warnings.push(text)
+    const log = { ...silentLog, warn, error: warn }
     this.reader = new OutputReader({ host: { clock, random, log }, tasks: (this.#tasks = new Tasks(clock)), source })
     this.reader.use(this.target)
     return this
@@ -76,7 +80,7 @@ export class World {
     for (const content of contents)
       records.push({
         content,
-        message: { expiresAtMs: Infinity },
+        message: { expiresAtMs: Infinity, topic: { shown: this.topic } },
         offset: records.length,
         atMs: Math.floor(this.clock.wall()),
       } as ModelRecord)
@@ -176,10 +180,14 @@ class ModelSink implements Sink {
   window = 1
   /** It stores the position with each batch, like a database. Otherwise it is like a webhook. */
   storesPosition = true
-  /** It takes a batch without the refused messages, and names those. */
+  /** It names the refused messages of a batch. Without a position, it takes the others. */
   namesRejected = false
   /** Replaces the answer to each batch. */
   answer: SendResult | undefined = undefined
+  /** Replaces the answer to a batch, if it gives one. */
+  intercept: (offsets: readonly number[]) => SendResult | undefined = () => undefined
+  /** The answer to a batch with a `failing` message. */
+  failure: SendResult = { type: 'retry', why: 'HTTP 500', symptom: 'refused' }
   rows: number[] = []
   position: Position | undefined = undefined
   /** The time of each batch. */
@@ -228,18 +236,22 @@ class ModelSink implements Sink {
         records.push(record as ModelRecord)
       },
       send: (end, done) => this.#send(records, end, done),
+      ...(this.storesPosition && {
+        test: (done: (result: SendResult) => void) => this.#send(records, undefined, done),
+      }),
       preview: () => [],
     }
   }
 
-  #send(records: readonly ModelRecord[], end: Position, done: (result: SendResult) => void): void {
+  /** @param end undefined: a dry run */
+  #send(records: readonly ModelRecord[], end: Position | undefined, done: (result: SendResult) => void): void {
     const connection = this.#connection
     if (!connection?.isOpen || connection.waiting.length >= this.window || records.length === 0)
       throw new Error('this batch must not be sent')
     this.requests.push(this.#world.clock.now())
     const run = (): SendResult => {
       if (this.#skips > 0) return (this.#skips--, { type: 'retry', why: 'an earlier batch has failed' })
-      const result = this.answer ?? this.#store(records, end)
+      const result = this.answer ?? this.intercept(records.map(({ offset }) => offset)) ?? this.#store(records, end)
       if (result.type !== 'confirmed') this.#skips = connection.waiting.length
       return result
     }
@@ -253,14 +265,20 @@ class ModelSink implements Sink {
 
   #answers: ((result: SendResult) => void)[] = []
 
-  #store(records: readonly ModelRecord[], end: Position): SendResult {
+  #store(records: readonly ModelRecord[], end: Position | undefined): SendResult {
     if (this.#world.fails) return this.#failure()
+    if (end === undefined)
+      return records.some(({ content }) => content === 'good') ? { type: 'confirmed' } : this.failure
+    if (records.some(({ content }) => content === 'failing')) return this.failure
     const refused = records.filter(({ content }) => content === 'refused')
+    const named = refused.map(({ offset }) => ({ offset, why: 'refused' }))
+    if (refused.length > 0 && this.namesRejected && this.storesPosition)
+      return { type: 'rejected', why: 'refused', named }
     if (refused.length > 0 && !this.namesRejected) return { type: 'rejected', why: 'refused' }
     for (const { content, offset } of records) if (content !== 'refused') this.rows.push(offset)
     if (this.storesPosition) this.position = end
     if (this.#world.fails) return { type: 'retry', why: 'the answer is lost', isBroken: true }
-    return { type: 'confirmed', rejected: refused.map(({ offset }) => ({ offset, why: 'refused' })) }
+    return { type: 'confirmed', rejected: named }
   }
 
   #failure(): Extract<SendResult, { type: 'retry' | 'blocked' }> {

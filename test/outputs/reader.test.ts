@@ -13,7 +13,7 @@ searchSeeds('each message is sent or becomes one dead letter, whatever fails', [
   world.batch = random.pick([1, 4, 100])
   sink.window = random.pick([1, 2, 8])
   sink.storesPosition = random.once(2)
-  sink.namesRejected = !sink.storesPosition && random.once(2)
+  sink.namesRejected = random.once(2)
   const bad = random.pick([0.01, 0.2, 0.9])
   const content = (): Content =>
     random.chance(bad) ? random.pick(['unmet', 'undecided', 'unconvertible', 'refused'] as const) : 'good'

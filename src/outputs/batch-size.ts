@@ -1,0 +1,55 @@
+import type { Draft } from './draft.ts'
+import type { Rejection } from './sink.ts'
+
+/** Dead letters are written in one step, which must be short. */
+export const maxNamed = 256
+
+/** How many messages the next batch may have. It becomes smaller to find a bad message or to suit a slow link, and then grows again. */
+export class BatchSize {
+  messages: number
+  /** The destination has judged each message before this offset, so a batch that begins there ends there. */
+  judgedEnd = 0
+  /** A message before this offset fails, and is not found yet. */
+  suspectEnd = 0
+  readonly #most: number
+  /** The time after which a batch has got no answer. */
+  #timeoutMs = Infinity
+  #hadRejections = false
+
+  constructor(most: number) {
+    this.#most = this.messages = most
+  }
+
+  /** The next batch may fail too, so no other should be under way. */
+  get isCareful(): boolean {
+    return this.messages < this.#most || this.#hadRejections
+  }
+
+  /** One of its messages may be bad. */
+  split(draft: Draft): void {
+    this.messages = Math.ceil(draft.count / 2)
+    this.suspectEnd = draft.end.offset
+  }
+
+  timedOut(draft: Draft, elapsedMs: number): void {
+    this.messages = Math.ceil(draft.count / 2)
+    this.#timeoutMs = elapsedMs
+  }
+
+  /** The destination has named the bad messages of a batch. @param rest the first of them that is no dead letter yet */
+  judged(draft: Draft, bad: number, rest: Rejection | undefined): void {
+    this.messages = Math.min(this.#most, this.messages * 2, Math.ceil((draft.count * maxNamed) / bad))
+    this.judgedEnd = rest?.offset ?? draft.end.offset
+    this.suspectEnd = 0
+    this.#hadRejections = true
+  }
+
+  confirmed(draft: Draft, elapsedMs: number): void {
+    if (draft.first < this.judgedEnd || draft.end.offset < this.suspectEnd) return
+    this.#hadRejections = false
+    // Twice as many must be in time too.
+    if (elapsedMs * 3 * this.messages > this.#timeoutMs * draft.count) return
+    this.messages = Math.min(this.messages * 2, this.#most)
+    if (this.messages === this.#most) this.#timeoutMs = Infinity
+  }
+}
