@@ -4,6 +4,7 @@ import {
   Act,
   type Action,
   allowsEverySubscription,
+  byPriority,
   type Policy,
   type RulePlace,
   type Statement,
@@ -73,7 +74,8 @@ function deciding(policy: Policy, subject: Subject, action: number, requested: R
   if ((policy.always & action) !== 0) return undefined
   for (const stage of policy.stages) {
     const matching = stage.inOrder(stage.covering(requested, subject)).filter(({ actions }) => (actions & action) !== 0)
-    if (matching.length > 0) return matching.find(({ allows }) => !allows) ?? matching[0]
+    const [highest = []] = byPriority(matching)
+    if (highest.length > 0) return highest.find(({ allows }) => !allows) ?? highest[0]
   }
   return undefined
 }
@@ -82,13 +84,17 @@ function deciding(policy: Policy, subject: Subject, action: number, requested: R
 export function explainReceiving(policies: readonly Policy[], subject: Subject, filter: string): Receiving {
   if (policies.length === 0) return { delivered: 'all', why: noRules, rules: [] }
   const whole = explain(policies, subject, 'receive', filter)
-  if (whole.rule && !whole.allowed) return { delivered: 'none', why: whole.why, rules: [whole.rule] }
   const matching = policies
     .flatMap(({ stages }) => stages)
     .flatMap((stage) => stage.inOrder(stage.overlapping(new RequestedTopic(filter), subject)))
     .filter(({ actions }) => (actions & Act.receive) !== 0)
-  const denials = matching.filter(({ allows }) => !allows)
-  const grants = matching.filter(({ allows }) => allows)
+  // Priorities count only among the rules of one source.
+  const rank = ({ priority = 0, place }: Statement): number =>
+    whole.rule && place?.source === whole.rule.place?.source ? priority - (whole.rule.priority ?? 0) : 0
+  const denials = matching.filter((statement) => !statement.allows && rank(statement) >= 0)
+  const isDenied = whole.rule !== undefined && !whole.allowed
+  const grants = matching.filter((statement) => statement.allows && (!isDenied || rank(statement) > 0))
+  if (isDenied && grants.length === 0) return { delivered: 'none', why: whole.why, rules: [whole.rule] }
   if (grants.length === 0) return { delivered: 'none', why: 'no rule allows any of them', rules: [] }
   if (denials.length > 0)
     return {

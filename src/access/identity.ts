@@ -15,8 +15,21 @@ export interface Affiliation {
   readonly groups?: readonly string[]
 }
 
+/** What limits the log-ins of a user in the users file. */
+export interface LogInLimits {
+  /** The only client id that it may use. */
+  readonly clientId?: string
+  readonly disabled?: boolean
+}
+
+/** Why a user with the right credentials is refused; undefined: it is not. */
+export function logInRefusal({ clientId, disabled }: LogInLimits, usedId: string): string | undefined {
+  if (disabled) return 'the user is disabled'
+  return clientId === undefined || clientId === usedId ? undefined : 'the user is bound to another client id'
+}
+
 /** What a log-in keeps of its user. */
-export interface UserTraits extends Affiliation {
+export interface UserTraits extends Affiliation, LogInLimits {
   /** Only for stored users: the hash or verifier that accepts the client. */
   readonly storedSecret?: string
 }
@@ -42,9 +55,10 @@ export type IdentityReview = (identity: Identity, authName?: string) => Identity
 
 /** The identity of a user in a file or in the store. */
 export function userIdentity(user: string, traits: UserTraits, source: CredentialSource): Identity {
-  const { tenant, groups, storedSecret } = traits
+  const { tenant, groups, storedSecret, clientId, disabled } = traits
   const affiliation = { ...(tenant !== undefined && { tenant }), ...(groups && { groups }) }
-  return { user, source, ...affiliation, ...(storedSecret !== undefined && { storedSecret }) }
+  const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
+  return { user, source, ...affiliation, ...limits, ...(storedSecret !== undefined && { storedSecret }) }
 }
 
 /** The credentials of a client. */

@@ -46,11 +46,15 @@ export interface Rule {
   readonly actions: readonly Action[]
   /** Topic filters. A whole level may be %c (client id) or %u (user name). */
   readonly topics: readonly string[]
+  /** Of the rules that match, only those with the highest priority count. Default: 0. */
+  readonly priority?: number
+  /** Narrows a rule for subscriptions to the filters that are one of `topics`, or to those with a wildcard. */
+  readonly filters?: 'exact' | 'wildcard'
   readonly place?: RulePlace
 }
 
 /** A compiled rule. */
-export interface Statement {
+export interface Statement extends Pick<Rule, 'priority' | 'filters'> {
   readonly allows: boolean
   readonly actions: number
   readonly patterns: readonly Pattern[]
@@ -73,8 +77,8 @@ export function allowsEverySubscription({ always }: Policy): boolean {
 }
 
 /**
- * Statements of equal priority; a denial wins. They are indexed by client and by topic, so that statements for others
- * cost no time.
+ * Statements of one source. Among those of equal priority, a denial wins. They are indexed by client and by topic, so that
+ * statements for others cost no time.
  */
 export interface Stage {
   readonly statements: readonly Statement[]
@@ -136,7 +140,7 @@ export class RuleStage implements Stage {
   covering(requested: RequestedTopic, subject: Subject): Statement[] {
     const found: Statement[] = []
     this.#each(subject, (tree) => tree.covering(requested, subject, found))
-    return found
+    return found.filter((statement) => statement.filters === undefined || isForFilter(statement, requested))
   }
 
   overlapping(requested: RequestedTopic, subject: Subject): Statement[] {
@@ -170,6 +174,10 @@ export class RuleStage implements Stage {
   }
 }
 
+function isForFilter({ filters, patterns }: Statement, { levels, open }: RequestedTopic): boolean {
+  return filters === 'wildcard' ? open || levels.includes('+') : patterns.some(({ text }) => text === levels.join('/'))
+}
+
 type Trees = RuleTree<Statement>[]
 type TreesByName = ShardedMap<Trees>
 
@@ -186,17 +194,22 @@ export function verdict(policy: Policy, subject: Subject, requested: RequestedTo
   let allowed = policy.always
   let denied = 0
   for (const stage of policy.stages) {
-    const open = everyAction & ~(allowed | denied)
-    if (open === 0) break
-    let yes = 0
-    let no = 0
-    for (const { allows, actions } of stage.covering(requested, subject))
-      if (allows) yes |= actions & open
-      else no |= actions & open
-    allowed |= yes
-    denied |= no
+    if ((allowed | denied) === everyAction) break
+    for (const equal of byPriority(stage.covering(requested, subject))) {
+      const open = everyAction & ~(allowed | denied)
+      for (const { allows, actions } of equal)
+        if (allows) allowed |= actions & open
+        else denied |= actions & open
+    }
   }
   return allowed | (denied << 8)
+}
+
+/** The statements of each priority, the highest first. */
+export function byPriority(statements: Statement[]): Statement[][] {
+  if (statements.every(({ priority }) => priority === undefined)) return [statements]
+  const priorities = [...new Set(statements.map(({ priority = 0 }) => priority))].sort((a, b) => b - a)
+  return priorities.map((wanted) => statements.filter(({ priority = 0 }) => priority === wanted))
 }
 
 /** The allowed actions of one or more verdicts that were joined by `|`. A denial wins. */
@@ -237,7 +250,22 @@ export function statementOf(rule: Rule): Statement {
     who: rule.who,
     text: ruleText(rule),
     place: rule.place,
+    ...refinementsOf(rule),
   }
+}
+
+/** The optional fields that a rule has. */
+export function refinementsOf({
+  priority,
+  filters,
+}: { readonly [Key in 'priority' | 'filters']?: Rule[Key] | undefined }): Pick<Rule, 'priority' | 'filters'> {
+  return { ...(priority ? { priority } : {}), ...(filters && { filters }) }
+}
+
+/** Such as ` (priority -1, exact filters)`; empty for a rule without these fields. */
+export function refinementText({ priority, filters }: Pick<Rule, 'priority' | 'filters'>): string {
+  const parts = [...(priority ? [`priority ${priority}`] : []), ...(filters ? [`${filters} filters`] : [])]
+  return parts.length === 0 ? '' : ` (${parts.join(', ')})`
 }
 
 function isFor({ everybody, plain, anonymous, users, groups, clientIds }: Who, subject: Subject): boolean {
@@ -255,7 +283,7 @@ function hasNoWildcard({ clientId, user = '' }: Subject): boolean {
 }
 
 export function ruleText(rule: Rule): string {
-  return `${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${whoText(rule.who)}`
+  return `${rule.effect} ${rule.actions.join(', ')} on ${rule.topics.join(', ')} for ${whoText(rule.who)}${refinementText(rule)}`
 }
 
 export function whoText(who: Who): string {

@@ -18,8 +18,7 @@ export interface Layout {
   readonly starts: readonly number[]
 }
 
-/** Text or list of texts by key. */
-export type EntryFields = Readonly<Record<string, string | readonly string[]>>
+export type EntryFields = Readonly<Record<string, string | boolean | readonly string[]>>
 
 const headPattern = /^((?: *(?:#.*)?\n)*)(?:users:(?: *\{ *\})?( *(?: #.*)?)\n)?/
 
@@ -55,7 +54,7 @@ export function* layoutOf(text: string): Steps<Layout | undefined> {
 }
 
 const nameLine = /^ +(?:([\w][\w.@/+-]*)|"([^"\\]+)"): *$/
-const fieldLine = /^( +)(password|scram|tenant|groups): +(.*?) *$/
+const fieldLine = /^( +)(password|scram|tenant|groups|clientId): +(.*?) *$/
 const quoted = /^"([^"\\]*)"$/
 const plain = /^[$A-Za-z](?:[\w$=+/.@-]|,(?=\S)|:(?=\S))*$/
 const notText = /^(?:true|false|null)$/i
@@ -95,7 +94,7 @@ export function writeEntry(name: string, fields: EntryFields, indent: number): s
   const space = ' '.repeat(indent)
   const lines = Object.entries(fields).map(([key, value]) => {
     const text =
-      typeof value === 'string' ? JSON.stringify(value) : `[${value.map((item) => JSON.stringify(item)).join(', ')}]`
+      typeof value !== 'object' ? JSON.stringify(value) : `[${value.map((item) => JSON.stringify(item)).join(', ')}]`
     return `${space}${space}${key}: ${text}\n`
   })
   return `${space}${/^[A-Za-z][\w.@-]*$/.test(name) ? name : JSON.stringify(name)}:\n${lines.join('')}`

@@ -1,7 +1,7 @@
 import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, Scalar, visit, type YAMLMap } from 'yaml'
 import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
 import { attempt } from '../platform/attempt.ts'
-import { isName, type Affiliation } from './identity.ts'
+import { isName, type Affiliation, type LogInLimits } from './identity.ts'
 import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from './sharded-map.ts'
 import type { LineError } from './mosquitto-passwords.ts'
@@ -19,8 +19,10 @@ import { numberText, typingFaults, yamlText } from '../platform/typed-yaml.ts'
 //       scram: "SCRAM-SHA-256$4096:…"         for v5 clients that do not send their password
 //       tenant: north
 //       groups: [operators]
+//       clientId: panel-1                     the only one that she may use
+//       disabled: true
 
-export interface FileUser extends Affiliation {
+export interface FileUser extends Affiliation, LogInLimits {
   /** Undefined: the user can only log in with SCRAM. */
   readonly password: PasswordHash | undefined
   readonly scram: ScramVerifier | undefined
@@ -29,7 +31,7 @@ export interface FileUser extends Affiliation {
 type ParsedUserFields = { -readonly [Key in keyof FileUser]?: FileUser[Key] }
 
 /** The fields of a new user, or the fields to change. */
-export interface UserFields extends Affiliation {
+export interface UserFields extends Affiliation, LogInLimits {
   readonly password?: string
   /** Null removes it, as it belongs to the old password. */
   readonly scram?: string | null
@@ -209,7 +211,7 @@ export function* withHashes(text: string, hashes: ReadonlyMap<string, NewHash>):
   return due.length > 0 ? file.toString() : undefined
 }
 
-function nodeOf(document: Document, value: string | readonly string[]): unknown {
+function nodeOf(document: Document, value: EntryFields[string]): unknown {
   if (typeof value !== 'string') return document.createNode(value, { flow: true })
   const node = new Scalar(value)
   node.type = 'QUOTE_DOUBLE'
@@ -276,7 +278,7 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
   return undefined
 }
 
-const known = new Set<unknown>(['password', 'scram', 'tenant', 'groups'])
+const known = new Set<unknown>(['password', 'scram', 'tenant', 'groups', 'clientId', 'disabled'])
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
 function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
@@ -291,7 +293,13 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'groups') {
     if (!Array.isArray(value) || !value.every(isName)) return '.groups: must be a list of names'
     found.groups = value
-  } else return ': unknown key: password, scram, tenant and groups are known'
+  } else if (name === 'clientId') {
+    if (!isName(value)) return '.clientId: must be a text of 1 to 256 characters'
+    found.clientId = value
+  } else if (name === 'disabled') {
+    if (typeof value !== 'boolean') return '.disabled: must be true or false'
+    found.disabled = value
+  } else return ': unknown key: password, scram, tenant and groups are known, and clientId and disabled'
   return undefined
 }
 

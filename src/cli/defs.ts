@@ -40,11 +40,13 @@ function exportCommand(io: Io): Command {
 
 const importHelp = `
 Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
-is changed if a definition is invalid. A running broker gets the changes at once.`
+is changed if a definition is invalid. A running broker gets the changes at once.
+
+The dynamic-security.json of Mosquitto becomes users and permissions. Warnings name what cannot be carried over.`
 
 function importCommand(io: Io): Command {
   return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
-    .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .argument('<file>', 'file of godwit defs export, dynamic-security.json of Mosquitto, or - for stdin')
     .option('--data <directory>', applyHelp)
     .option('--prune', 'also remove definitions that are not in the file')
     .option('--dry-run', 'show what would change, and change nothing')

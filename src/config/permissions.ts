@@ -1,5 +1,15 @@
 import { z } from 'zod'
-import { type Action, actions, checkTopic, compileRules, type Policy, type Rule, type Who } from '../access/rules.ts'
+import { hasPlaceholder } from '../access/placeholders.ts'
+import {
+  type Action,
+  actions,
+  checkTopic,
+  compileRules,
+  type Policy,
+  refinementsOf,
+  type Rule,
+  type Who,
+} from '../access/rules.ts'
 import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
@@ -40,7 +50,7 @@ const rule = object(
   {
     effect: z
       .enum(['allow', 'deny'], 'must be allow or deny')
-      .describe('A rule that denies wins over all rules that allow.'),
+      .describe('A rule that denies wins over all rules that allow, unless they have a higher `priority`.'),
     who: z
       .preprocess((given) => (given === 'everybody' || given === 'anonymous' ? { [given]: true } : given), who)
       .describe('Clients that the rule applies to: all that at least one of these keys names.'),
@@ -52,9 +62,29 @@ const rule = object(
       .array(topic, 'must be a list of topic filters')
       .min(1, 'must list a topic filter')
       .describe('Topic filters. `%c` stands for the client id and `%u` for the user name; each fills a whole level.'),
+    priority: z
+      .int('must be a whole number')
+      .optional()
+      .describe('Of the rules in `permissions` that match, only those with the highest priority count. Default: 0.'),
+    filters: z
+      .enum(['exact', 'wildcard'], 'must be exact or wildcard')
+      .optional()
+      .describe(
+        'Narrows a rule for `subscribe` or `shared`: `exact` to filters that equal one of `topics`, `wildcard` to filters with `+` or `#`.',
+      ),
   },
   'a map with effect, who, actions and topics',
 )
+  .refine(({ filters, actions }) => !filters || actions.every((one) => one === 'subscribe' || one === 'shared'), {
+    path: ['filters'],
+    error: 'is only for the actions subscribe and shared',
+    when: ({ issues }) => issues.length === 0,
+  })
+  .refine(({ filters, topics }) => filters !== 'exact' || !topics.some(hasPlaceholder), {
+    path: ['filters'],
+    error: 'exact cannot be used with %c or %u',
+    when: ({ issues }) => issues.length === 0,
+  })
 
 /**
  * Permission rules. An empty list is refused, because it is ambiguous: everything or nothing could be allowed.
@@ -63,10 +93,10 @@ export const permissionsSchema = z.array(rule, 'must be a list of rules').min(1,
 
 /** The rules of a file with their places; undefined without rules. */
 export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | undefined {
-  return file?.values.permissions?.map(({ effect, who, actions, topics }, at): Rule => {
+  return file?.values.permissions?.map(({ effect, who, actions, topics, ...optional }, at): Rule => {
     const { source, line, column } = file.where(['permissions', at])
     const place = { source, ...(line !== undefined && { line }), ...(column !== undefined && { column }) }
-    return { effect, who: who as Who, actions, topics, place }
+    return { effect, who: who as Who, actions, topics, place, ...refinementsOf(optional) }
   })
 }
 

@@ -65,7 +65,14 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
   for (const auth of auths)
     for (const file of [auth.users?.users, auth.mosquitto] as (ReadonlyMap<string, Partial<FileUser>> | undefined)[]) {
       if (file === undefined) continue
-      users.push(yield* sumOf(file, ([name, { tenant, groups }]) => [name, tenant, setOf(groups ?? [])]))
+      users.push(
+        yield* sumOf(file, ([name, { tenant, groups, clientId, disabled }]) => [
+          name,
+          tenant,
+          setOf(groups ?? []),
+          ...((clientId ?? disabled) ? [clientId, disabled] : []),
+        ]),
+      )
       hashes.push(
         yield* sumOf(file, ([name, { password, scram }]) => [name, password?.text, scram && verifierText(scram)]),
       )
@@ -110,9 +117,10 @@ function* permissionRows({ permissions }: Config, entrances: readonly Entrance[]
   ]
 }
 
-function meaningOf({ effect, who, actions, topics }: Rule): unknown {
+function meaningOf({ effect, who, actions, topics, priority = 0, filters }: Rule): unknown {
   const clients = Object.entries(who).flatMap(([kind, names]) => [names].flat().map((name: unknown) => [kind, name]))
-  return [effect, setOf(clients), setOf(actions), setOf(topics)]
+  // Without the optional fields, the value equals that of earlier versions.
+  return [effect, setOf(clients), setOf(actions), setOf(topics), ...(priority || filters ? [priority, filters] : [])]
 }
 
 function* linesOf({ stages }: Policy): Generator<unknown, void, void> {

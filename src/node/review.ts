@@ -1,4 +1,4 @@
-import type { Identity, Affiliation } from '../access/identity.ts'
+import { type Identity, userIdentity, type UserTraits } from '../access/identity.ts'
 import type { PasswordUser } from '../access/passwords.ts'
 import { verifierText, type ScramVerifier } from '../access/scram.ts'
 import type { AuthConfig } from '../config/auth.ts'
@@ -54,9 +54,8 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
 }
 
 /** A connected client cannot change its tenant. */
-function renewed(identity: Identity, { tenant, groups }: Affiliation): Identity | undefined {
-  if (tenant !== identity.tenant) return undefined
-  return { ...identity, groups: groups ?? [] }
+function renewed({ user, source, tenant }: Identity, now: UserTraits): Identity | undefined {
+  return tenant === now.tenant ? { groups: [], ...userIdentity(user, now, source) } : undefined
 }
 
 function isSameVerifier(was: ScramVerifier | undefined, now: ScramVerifier | undefined): boolean {

@@ -239,7 +239,8 @@ async function write<T extends object>(
 function ruleFault(rule: StoredRule): string | undefined {
   const { data, error } = permissionsSchema.element.safeParse(rule)
   if (error) return `${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`
-  const { who, actions, topics } = data
+  const { who, actions, topics, priority, filters } = data
+  if ((priority ?? filters) !== undefined) return 'priority and filters are only for the rules of a configuration file'
   const lists = [
     ['who.users', who.users, maxNameChars],
     ['who.groups', who.groups, maxNameChars],

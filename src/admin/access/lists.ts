@@ -1,5 +1,5 @@
 import { parseHash } from '../../access/password-hash.ts'
-import { actionsOf, ruleText, type Statement, whoText } from '../../access/rules.ts'
+import { actionsOf, refinementsOf, ruleText, type Statement, whoText } from '../../access/rules.ts'
 import { ShardedMap } from '../../access/sharded-map.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import type { StoredRule, StoredUser } from '../../access/stored-access.ts'
@@ -182,10 +182,20 @@ function storedUserItem(name: string, user: StoredUser | undefined): UserItem | 
   return { ...summary, scram: scram !== undefined, source: 'stored', readOnly: false }
 }
 
-function fileRuleItem({ allows, who, actions, patterns, place }: Statement, number: number | null): RuleItem {
+function fileRuleItem(statement: Statement, number: number | null): RuleItem {
+  const { allows, who, actions, patterns, place } = statement
   const effect = allows ? 'allow' : 'deny'
   const topics = patterns.map(({ text }) => text)
-  return { number, effect, who: whoText(who), actions: actionsOf(actions), topics, ...place, readOnly: true }
+  return {
+    number,
+    effect,
+    who: whoText(who),
+    actions: actionsOf(actions),
+    topics,
+    ...refinementsOf(statement),
+    ...place,
+    readOnly: true,
+  }
 }
 
 function storedRuleItem(id: string, rule: StoredRule | undefined): RuleItem | undefined {

@@ -10,6 +10,7 @@ import {
   type DenyingSource,
   type Identity,
   type IdentityReview,
+  logInRefusal,
   type PasswordTurn,
   sources,
 } from '../../access/identity.ts'
@@ -195,7 +196,7 @@ export class ClientAuthentication {
   #handleLogIn(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
-    const refusal = this.#tenantRefusal(identity)
+    const refusal = this.#refusal(client, identity)
     if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
     if (!this.#hostAuthenticates() || client.state === 'connected')
@@ -209,8 +210,10 @@ export class ClientAuthentication {
     then()
   }
 
-  #tenantRefusal({ tenant }: Identity): string | undefined {
-    return tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant)
+  #refusal(client: Client, identity: Identity): string | undefined {
+    const { user, tenant } = identity
+    const limit = logInRefusal(identity, client.listener.userNameAsClientId ? user : client.clientId)
+    return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
   }
 
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -443,7 +446,7 @@ export class ClientAuthentication {
     const logIn = this.#parts.identities.get(client)
     if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
     const identity = judge(logIn.identity, client.listener.authName)
-    if (!identity || this.#tenantRefusal(identity) !== undefined) return true
+    if (!identity || this.#refusal(client, identity) !== undefined) return true
     logIn.identity = identity
     return false
   }

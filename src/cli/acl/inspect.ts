@@ -1,6 +1,6 @@
 import { readAclFile } from '../../access/acl-file.ts'
 import type { LineError } from '../../access/mosquitto-passwords.ts'
-import { actionsOf, whoText, type Policy, type Statement } from '../../access/rules.ts'
+import { actionsOf, refinementsOf, refinementText, whoText, type Policy, type Statement } from '../../access/rules.ts'
 import type { AnswerOf, api } from '../../api/index.ts'
 import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
@@ -56,13 +56,15 @@ export function listRules(flags: AclListFlags, io: Io): void {
 }
 
 /** @param number null for a line of an acl_file */
-function rowOf({ allows, who, actions: bits, patterns, place }: Statement, number: number | null) {
+function rowOf(statement: Statement, number: number | null) {
+  const { allows, who, actions: bits, patterns, place } = statement
   return {
     number,
     effect: allows ? 'allow' : 'deny',
     who: who.everybody ? { everybody: who.everybody } : who,
     actions: actionsOf(bits),
     topics: patterns.map(({ text }) => text),
+    ...refinementsOf(statement),
     source: place!.source,
     line: place!.line!,
   }
@@ -70,7 +72,7 @@ function rowOf({ allows, who, actions: bits, patterns, place }: Statement, numbe
 
 const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
   { head: 'RULE', plain: ({ number }) => number ?? '-' },
-  'effect',
+  { head: 'EFFECT', plain: (row) => row.effect + refinementText(row) },
   { head: 'WHO', plain: ({ who }) => whoText(who) },
   { head: 'ACTIONS', plain: ({ actions }) => actions.join(',') },
   { head: 'TOPICS', plain: ({ topics }) => topics.join(', ') },

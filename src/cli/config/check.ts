@@ -3,7 +3,7 @@ import { dirname } from 'node:path'
 import { loadConfig, type Config } from '../../config/config.ts'
 import { parseFile, type ProblemPlace } from '../../config/file.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
-import { Conversion } from '../../config/mosquitto/conversion.ts'
+import { Conversion, importedUsersFile } from '../../config/mosquitto/conversion.ts'
 import { type ConfLine, results } from '../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../config/outputs.ts'
 import type { Flags } from '../../config/overrides.ts'
@@ -99,7 +99,7 @@ export interface ConvertFlags {
 
 /** `godwit config convert`. @throws ConfigError, CliError */
 export async function convert(file: string, { output, json }: ConvertFlags, io: Io): Promise<void> {
-  const { config, lines, leftOut, hints } = new Conversion(file, readWith(file, readTextFile, Exit.config))
+  const { config, lines, leftOut, hints } = new Conversion(file, readWith(file, readTextFile, Exit.config), true)
   const warnings = [...leftOut, ...hints].map(problemText)
   const problems = config === undefined ? [] : await problemsOf(config)
   if (config !== undefined && output !== undefined) create(output, config)
@@ -133,7 +133,8 @@ function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io)
 /** What `config check` would find. */
 async function problemsOf(text: string): Promise<readonly Problem[]> {
   const config = 'output'
-  const readFile: ReadFile = (path, secret) => (path === config ? text : readTextFile(path, secret))
+  const readFile: ReadFile = (path, secret) =>
+    path === config ? text : path === importedUsersFile ? '' : readTextFile(path, secret)
   try {
     return (await checkNamedFiles(loadConfig({ flags: { config }, env: {}, readFile }))).problems
   } catch (error) {

@@ -6,6 +6,8 @@ import { parseVerifier, verifierText } from '../../access/scram.ts'
 import type { FileUser, UserFields, UsersText } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
 import { parseFile } from '../../config/file.ts'
+import { isDynamicSecurity, parseDynamicSecurity } from '../../config/mosquitto/dynamic-security/file.ts'
+import { pluginDefinitions } from '../../config/mosquitto/dynamic-security/import.ts'
 import { ConfigError, type Problem } from '../../config/problem.ts'
 import { didYouMean } from '../../config/suggest.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
@@ -13,7 +15,7 @@ import { changeOwned } from '../../platform/files/owned-file.ts'
 import { decodeText, readText } from '../../platform/files/read-file.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
 import { wholeInput } from '../input.ts'
-import { CliError, Exit, usageError, type Io } from '../io.ts'
+import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
@@ -40,10 +42,16 @@ export function readInstallation(given: string | undefined, usersOptional: boole
   return { config, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
 }
 
-/** Reads and checks an exported file. @throws CliError, ConfigError */
-export async function readDefinitions(file: string, io: Io): Promise<DefinitionsFile> {
+/** Reads and checks an exported file, or the file of Mosquitto's plugin. @throws CliError, ConfigError */
+export async function readDefinitions(
+  file: string,
+  target: Installation | undefined,
+  io: Io,
+): Promise<DefinitionsFile> {
   const source = file === '-' ? 'stdin' : file
-  const json = jsonOf(source, await textOf(file, io))
+  const text = await textOf(file, io)
+  const json = jsonOf(source, text)
+  if (isDynamicSecurity(json)) return fromDynamicSecurity(source, text, target, io)
   if (Array.isArray(json))
     throw new CliError(
       Exit.config,
@@ -62,6 +70,17 @@ export async function readDefinitions(file: string, io: Io): Promise<Definitions
   parseFile(source, JSON.stringify(sectionsOf(definitions)), problems)
   if (problems.length > 0) throw errorWithoutLines(problems)
   return definitions
+}
+
+/** Replaces only the users and rules of the target. */
+function fromDynamicSecurity(source: string, text: string, target: Installation | undefined, io: Io): DefinitionsFile {
+  if (!target)
+    throw usageError(`${source} needs a configuration file: the store has no priorities, client ids and disabled users`)
+  const { auth, listeners = [] } = target.config.values
+  const usesCertificates = [auth, ...listeners.map((listener) => listener.auth)].some((one) => one?.certificate)
+  const { users, permissions, differences } = pluginDefinitions(parseDynamicSecurity(source, text), !usesCertificates)
+  for (const difference of differences) note(io, `warning: ${escapeControls(`${source}: ${difference}`)}`)
+  return { ...target.definitions, users, permissions }
 }
 
 /** For problems in a generated text, whose lines the user cannot see. */
@@ -115,6 +134,8 @@ const userSchema = z
     scram: secret(parseVerifier),
     tenant: z.custom(isTenantName, `must be ${tenantNameRule}`).optional(),
     groups: z.array(z.custom(isName, 'must be a name'), 'must be a list of names').optional(),
+    clientId: z.custom(isName, 'must be a text of 1 to 256 characters').optional(),
+    disabled: z.boolean('must be true or false').optional(),
   })
   .refine(({ password, scram }) => password ?? scram, 'has neither password nor scram')
 

@@ -47,7 +47,7 @@ interface Comparison {
 /** The changes from a broker to an exported file. An export of only files, or of only a store, leaves the other part alone. */
 export async function compare(file: string, flags: DefsFlags, io: Io): Promise<Comparison> {
   const files = await filesOf(flags, true, io)
-  const given = await readDefinitions(file, io)
+  const given = await readDefinitions(file, files, io)
   const { storedUsers: _, storedRules: __, bans: ___, ...forFiles } = given
   const forStore = storedIn(given, !files)
   const sections = storedSections.filter((section) => forStore[section] !== undefined)

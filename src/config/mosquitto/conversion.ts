@@ -2,6 +2,7 @@ import { stringify } from 'yaml'
 import { isLoopback } from '../listener.ts'
 import type { Problem } from '../problem.ts'
 import { bridgeOf } from './bridge.ts'
+import { denyAll } from './dynamic-security/import.ts'
 import { limitKeys, limitsOf, memoryOf } from './limits.ts'
 import { type ConfLine, readConf } from './lines.ts'
 import { ConfListener, listenerKeys } from './listener.ts'
@@ -19,6 +20,9 @@ const globalKeys = {
   maxConnections: 'global_max_connections',
 }
 
+/** For the users of the plugin Dynamic Security. Their import creates it. */
+export const importedUsersFile = 'users.yaml'
+
 /** A mosquitto.conf as a configuration of godwit. A listener or bridge that would allow more is left out. */
 export class Conversion {
   /** All options, each marked with what became of it. */
@@ -33,16 +37,16 @@ export class Conversion {
   readonly #source: string
   readonly #places = new Map<string, ConfLine>()
 
-  /** @throws ConfigError */
-  constructor(source: string, text: string) {
+  /** @param awaitsImport see `Plugins.apply` @throws ConfigError */
+  constructor(source: string, text: string, awaitsImport = false) {
     this.#source = source
     this.lines = readConf(source, text)
-    const { global, listeners, bridges } = sectionsOf(this.lines)
+    const { global, listeners, bridges } = sectionsOf(this.lines, awaitsImport)
     const kept = this.#usable(listeners.map((section) => new ConfListener(section, global)))
     this.omitsListeners = this.leftOut.length > 0
     const storage = storageOf(global)
     const values = {
-      ...this.#access(kept),
+      ...this.#access(kept, global.get('dynamic_security') !== undefined),
       ...storage,
       user: userOf(global),
       ...loggingOf(global),
@@ -116,10 +120,10 @@ export class Conversion {
   }
 
   /** `listeners`, with one `auth` for all where that is possible. */
-  #access(kept: readonly ConfListener[]): object {
+  #access(kept: readonly ConfListener[], importsUsers: boolean): object {
     const sections = new Set(kept.map(({ auth }) => JSON.stringify(auth)))
     const isOpen = sections.size === 1 && sections.has('{}')
-    const isShared = sections.size === 1 && !kept.some(({ refusesAll }) => refusesAll)
+    const isShared = !importsUsers && sections.size === 1 && !kept.some(({ refusesAll }) => refusesAll)
     const entries = kept.flatMap((listener) => listener.urls.map((url) => ({ url, listener })))
     for (const [at, { listener }] of entries.entries()) {
       this.#place(`listeners.${at}`, listener.line)
@@ -130,10 +134,11 @@ export class Conversion {
     return {
       listeners: entries.map(({ url, listener }) => ({
         ...{ url, ...listener.settings() },
-        ...(!isShared && { auth: listener.auth }),
+        ...(!isShared && !(importsUsers && Object.keys(listener.auth).length === 0) && { auth: listener.auth }),
       })),
       ...(isPublic && { allowPublic: true }),
       ...(isShared && !isOpen && { auth: kept[0]!.auth }),
+      ...(importsUsers && { auth: { users: importedUsersFile }, permissions: [denyAll] }),
     }
   }
 

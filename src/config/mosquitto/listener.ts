@@ -97,7 +97,12 @@ export class ConfListener {
   }
 
   get refusesAll(): boolean {
-    return !this.allowsAnonymous && this.#identity === undefined && !this.get('password_file')
+    return (
+      !this.allowsAnonymous &&
+      this.#identity === undefined &&
+      !this.get('password_file') &&
+      !this.get('dynamic_security')
+    )
   }
 
   get urls(): string[] {
@@ -115,7 +120,7 @@ export class ConfListener {
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
       ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
-      ...(this.get('acl_file') && { acceptDeniedWills: true }),
+      ...((this.get('acl_file') ?? this.get('dynamic_security')) && { acceptDeniedWills: true }),
       ...(this.port === 0 && { socketMode: '770' }),
       retainAvailable: this.get('retain_available')?.flag(),
       maxQos: this.get('max_qos')?.number(),

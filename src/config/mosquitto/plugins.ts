@@ -27,16 +27,18 @@ export class Plugins {
     return true
   }
 
-  /** @throws ConfigError */
-  apply(global: Section): void {
-    for (const { line, options, uses } of this.#all) {
+  /** @param awaitsImport the configuration is written to a file, into which Dynamic Security can be imported @throws ConfigError */
+  apply(global: Section, listeners: readonly Section[], awaitsImport: boolean): void {
+    for (const plugin of this.#all) {
+      const { line, options, uses } = plugin
       const name = /mosquitto_(\w+)\.(so|dll|dylib)$/.exec(line.value)?.[1] ?? ''
       const file = /^(password|acl)_file$/.test(name) && options.find(({ option }) => option.endsWith(`_opt_${name}`))
       for (const option of options) if (option !== file) option.mark('ignored', 'its plugin is not loaded', true)
       if (file) {
         for (const used of [line, file, ...uses.map(([, use]) => use)]) used.mark('converted', `auth.mosquitto.${name}`)
         for (const [section] of uses) section.add(file, name)
-      } else if (name === 'persist_sqlite') {
+      } else if (name === 'dynamic_security') this.#dynamicSecurity(plugin, global, listeners, awaitsImport)
+      else if (name === 'persist_sqlite') {
         line.mark('unsupported', 'godwit stores its data on disk, but does not import the SQLite file')
         global.add(line, name)
       } else if (name === 'sparkplug_aware') line.mark('unsupported', 'godwit loads no plugins')
@@ -46,5 +48,36 @@ export class Plugins {
           section.restrict(use, 'godwit loads no plugins; use password_file and acl_file')
       }
     }
+  }
+
+  /** Its rules become `permissions`, which apply to all listeners and would add to the rights of an acl_file. */
+  #dynamicSecurity(
+    { line, options, uses }: Plugin,
+    global: Section,
+    listeners: readonly Section[],
+    awaitsImport: boolean,
+  ): void {
+    const file = options.findLast(({ option }) => option.endsWith('_opt_config_file'))
+    const command = `godwit defs import ${file?.value ?? 'dynamic-security.json'} -c godwit.yaml`
+    const users = new Set(uses.map(([section]) => section))
+    const hasFiles = [global, ...listeners].some((section) => section.get('password_file') ?? section.get('acl_file'))
+    const hasOthers = this.#all.some(
+      ({ line: other }) => other !== line && /dynamic_security|_file\./.test(other.value),
+    )
+    const isAlone = !hasFiles && !hasOthers && (users.has(global) || listeners.every((section) => users.has(section)))
+    if (awaitsImport && isAlone) {
+      for (const used of [line, ...(file ? [file] : []), ...uses.map(([, use]) => use)])
+        used.mark('converted', 'auth.users and permissions')
+      line.mark('converted', `no client has access until you import its users and rules: ${command}`)
+      return global.add(line, 'dynamic_security')
+    }
+    const first = isAlone ? '' : 'make it the only source of log-ins and rules for all listeners, then '
+    const steps = `${first}godwit config convert MOSQUITTO_CONF -o godwit.yaml, then ${command}`
+    line.mark('unsupported', 'godwit loads no plugins', true)
+    for (const [section, use] of uses)
+      section.restrict(
+        use,
+        `godwit loads no plugins; use password_file and acl_file, or import its clients and roles: ${steps}`,
+      )
   }
 }

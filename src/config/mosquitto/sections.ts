@@ -61,7 +61,7 @@ interface Sections {
 }
 
 /** Assigns each option to the listeners or the bridge that it applies to, and marks it. @throws ConfigError */
-export function sectionsOf(lines: readonly ConfLine[]): Sections {
+export function sectionsOf(lines: readonly ConfLine[], awaitsImport: boolean): Sections {
   const perListener = isPerListener(lines)
   const global = new Section()
   const byDefault = new Section()
@@ -108,9 +108,10 @@ export function sectionsOf(lines: readonly ConfLine[]): Sections {
       if (!plugins.take(line, section)) section.add(line)
     }
   }
-  plugins.apply(global)
   if (listeners.length === 0 || byDefault.get('port') || byDefault.get('bind_address')) listeners.unshift(byDefault)
-  else byDefault.leaveOut('it applies to no listener: move it below a line with listener', false)
+  plugins.apply(global, listeners, awaitsImport)
+  if (listeners[0] !== byDefault)
+    byDefault.leaveOut('it applies to no listener: move it below a line with listener', false)
   return { global, listeners, bridges }
 }
 

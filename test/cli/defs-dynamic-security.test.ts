@@ -1,0 +1,155 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { Permissions } from '../../src/access/permissions.ts'
+import { Act, compileRules } from '../../src/access/rules.ts'
+import { parseDynamicSecurity } from '../../src/config/mosquitto/dynamic-security/file.ts'
+import { pluginDefinitions } from '../../src/config/mosquitto/dynamic-security/import.ts'
+import type { TopicFilter } from '../../src/mqtt/topic.ts'
+import { explain, explainReceiving } from '../../src/access/explain.ts'
+import { as, logInAt, mayPublish } from '../node/kit.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { migrated, pluginClient, pluginConf } from '../support/dynamic-security.ts'
+import { godwit } from './godwit.ts'
+
+const listener = 'listener 1 127.0.0.1'
+const acl = (acltype: string, topic: string, allow: boolean, priority = 0) => ({ acltype, topic, allow, priority })
+const definitionsOf = (json: object) => pluginDefinitions(parseDynamicSecurity('f', JSON.stringify(json)), true)
+
+/** A file in which ann has one role. */
+function withRole(role: object, more: object = {}): object {
+  const clients = [pluginClient('ann', { roles: [{ rolename: 'r' }] })]
+  return { defaultACLAccess: { unsubscribe: true }, clients, roles: [{ rolename: 'r', ...role }], ...more }
+}
+
+function rightsOf(json: object) {
+  const { users, permissions, differences } = definitionsOf(json)
+  const policies = [compileRules(permissions)]
+  const subject = { user: 'ann', groups: users['ann']!.groups ?? [], clientId: 'c1' }
+  const rights = new Permissions(policies).for(subject, subject.clientId)
+  const subscribes = (filter: string): boolean => {
+    const isAllowed = rights.mayFilter(filter as TopicFilter, false)
+    expect(explain(policies, subject, 'subscribe', filter).allowed).toBe(isAllowed)
+    return isAllowed
+  }
+  return { rights, subscribes, differences, policies, subject }
+}
+
+test.each<[string, object, allowed: string[], denied: string[]]>([
+  ['a literal allows only itself', { acls: [acl('subscribeLiteral', 'a/#', true)] }, ['a/#'], ['a/b', 'a/+']],
+  [
+    'a literal denies only itself',
+    { acls: [acl('subscribePattern', '#', true, 9), acl('subscribeLiteral', '#', false)] },
+    ['a/#', '+', '$SYS/#'],
+    ['#', '$queue/jobs', '$dlq/#'],
+  ],
+  [
+    'an exception to a denial',
+    {
+      acls: [
+        acl('subscribePattern', '#', true),
+        acl('subscribePattern', 'a/#', false, 1),
+        acl('SUBSCRIBEpattern', 'a/b/#', true, 2),
+      ],
+    },
+    ['b', 'a/b/c'],
+    ['a/c'],
+  ],
+  [
+    'no wildcards',
+    { allowwildcardsubs: false, acls: [acl('subscribePattern', 'a/#', true)] },
+    ['a/b'],
+    ['a/+', 'a/#', 'b'],
+  ],
+  [
+    'placeholders of 2.1',
+    { allowwildcardsubs: true, acls: [acl('subscribePattern', '%u/%c/#', true)] },
+    ['ann/c1/+'],
+    ['ann/c2'],
+  ],
+  ['no placeholders in 2.0', { acls: [acl('subscribePattern', '%u/#', true)] }, [], ['ann/a']],
+])('subscriptions: %s', (_, role, allowed, denied) => {
+  const { subscribes } = rightsOf(withRole(role))
+  expect([...allowed, ...denied].filter(subscribes)).toEqual(allowed)
+})
+
+test('a denial with a lower priority keeps back only some messages', () => {
+  const acls = [acl('publishClientReceive', 'a/b', true, 1), acl('publishClientReceive', '#', false)]
+  const { policies, subject, rights } = rightsOf(withRole({ acls }))
+  const delivered = ['a/b', 'a/#', 'b/#'].map((filter) => explainReceiving(policies, subject, filter).delivered)
+  expect(delivered).toEqual(['all', 'some', 'none'])
+  expect([rights.denies(Act.receive, 'a/b'), rights.denies(Act.receive, 'a/c')]).toEqual([false, true])
+})
+
+test.each<[object, RegExp]>([
+  [
+    withRole({ acls: [acl('publishClientSend', '$CONTROL/dynamic-security/#', true)] }),
+    /role "r".*left out.*admin API/,
+  ],
+  [withRole({ acls: [acl('subscribePattern', '$queue/#', true)] }), /left out: \$queue/],
+  [withRole({ acls: [acl('subscribePattern', '$share/g/a', true)] }), /left out.*name the group/],
+  [withRole({ acls: [acl('unsubscribePattern', 'a', false)] }), /UNSUBSCRIBE/],
+  [withRole({ acls: [acl('publishClientSend', 'a/%u', false)] }), /denied as "a\/\+"/],
+  [{ clients: [{ username: 'ann' }] }, /client "ann".*password is missing/],
+  [{ clients: [pluginClient('ann', { clientid: '' })] }, /client "ann": it is disabled/],
+  [{ clients: [pluginClient('ann', { roles: [{ rolename: 'x' }] })] }, /role "x" is used, but not defined/],
+])('names a difference: %#', (json, expected) => {
+  const { differences, permissions } = definitionsOf(json)
+  expect(differences.join('\n')).toMatch(expected)
+  expect(permissions.filter(({ effect }) => effect === 'allow')).toEqual([])
+  expect(permissions).not.toEqual([])
+})
+
+test.each([
+  ['{"clients":[{"username":"a","disabled":"true"}]}', 'clients.0.disabled: must be true or false'],
+  ['{"clients":[{"username":"a"},{"username":"a"}]}', 'clients.1.username: is listed twice'],
+  ['{"clients":[{"username":"a",\n"Disabled":true,"disabled":false}]}', 'f:2'],
+  ['{"roles":[{"rolename":"r","acls":[{"acltype":"publish","topic":"a"}]}]}', 'roles.0.acls.0.acltype'],
+  ['{"roles":[{"rolename":"r","acls":[{"acltype":"subscribePattern","topic":"#/a"}]}]}', 'roles.0.acls.0.topic'],
+])('refuses %s', (text, expected) => expect(() => parseDynamicSecurity('f', text)).toThrow(expected))
+
+test('check, convert, import, start, and import again', { tags: ['slow'] }, async () => {
+  const files = new AuthFiles()
+  const { password, salt } = pluginClient('bob') as { password: string; salt: string }
+  const fileOf = (ann: object, bob: object): object => ({
+    clients: [pluginClient('ann', ann), { username: 'bob', encoded_password: `$7$101$${salt}$${password}`, ...bob }],
+    groups: [{ groupname: 'lamps', roles: [{ rolename: 'r' }], clients: [{ username: 'ann' }, { username: 'bob' }] }],
+    roles: [{ rolename: 'r', acls: [acl('publishClientSend', 'a/%u', true, 1), acl('publishClientSend', '#', false)] }],
+  })
+  const conf = pluginConf(files, fileOf({ ClientId: 'lamp' }, {}), listener)
+  const checked = await godwit(['config', 'check', conf])
+  expect([checked.code, checked.err]).toEqual([
+    3,
+    expect.stringMatching(/convert.*defs import .*dynamic-security.json/),
+  ])
+  const { ports, codeOf, config, importAgain } = await migrated(files, conf)
+  expect((parse(readFileSync(config, 'utf8')) as { permissions: unknown }).permissions).toMatchObject([
+    { effect: 'allow', who: { groups: ['lamps'] } },
+    { effect: 'deny', who: { groups: ['lamps'] }, priority: -1 },
+  ])
+  expect((await godwit(['acl', 'ls', '-c', config])).out).toContain('deny (priority -1)')
+  const [ann] = await logInAt(ports[0]!, { ...as('ann', 'pw'), clientId: 'lamp' })
+  const [bob] = await logInAt(ports[0]!, as('bob', 'pw'))
+  expect([await mayPublish(ann, 'a/ann'), await mayPublish(ann, 'a/bob'), await mayPublish(bob, 'a/bob')]).toEqual([
+    true,
+    false,
+    true,
+  ])
+  expect([await codeOf(0, { ...as('ann', 'pw'), clientId: 'other' }), await codeOf(0)]).toEqual([0x86, 0x87])
+
+  pluginConf(files, fileOf({ clientid: 'other' }, { disabled: true }), listener)
+  await importAgain()
+  await Promise.all([ann.expectDisconnect(0x87), bob.expectDisconnect(0x87)])
+  expect([await codeOf(0, { ...as('ann', 'pw'), clientId: 'other' }), await codeOf(0, as('bob', 'pw'))]).toEqual([
+    0, 0x86,
+  ])
+})
+
+test.each([
+  `${listener}\nacl_file acl`,
+  `per_listener_settings true\n${listener}\nallow_anonymous true\nlistener 2 127.0.0.1`,
+])('leaves out the listeners of a plugin that is not the only source of rules: %j', async (lines) => {
+  const { err, out } = await godwit(['config', 'convert', pluginConf(new AuthFiles(), {}, lines)])
+  expect(err).toMatch(/left out.*make it the only source/)
+  expect(out).not.toContain('users.yaml')
+})
