@@ -196,14 +196,22 @@ groups:
             Its messages wait on disk. godwit outputs show NAME has the last error. Start the destination, or check the
             network; the output continues by itself.
 
+      - alert: GodwitOutputDegraded
+        expr: godwit_alarms{kind="output-degraded"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'An output of {{ $labels.instance }} skips or rejects most messages'
+          description: >-
+            godwit outputs ls shows the output and the reason. godwit dlq ls --output NAME lists the rejected messages.
+
       - alert: GodwitOutputImpaired
         expr: godwit_alarms{kind="output-impaired"} > 0
         labels: { severity: warning }
         annotations:
           summary: 'A part of an output or bridge of {{ $labels.instance }} does not work'
           description: >-
-            For example, the remote broker has refused a subscription. godwit outputs show NAME has the warning. Check
-            the permissions and limits on both sides.
+            For example, the remote broker has refused a subscription, or no message has a field that the output reads.
+            godwit outputs show NAME has the warning.
 
       - alert: GodwitOutputFilling
         expr: godwit_alarms{kind="output-filling"} > 0

@@ -57,7 +57,13 @@ export class AcrossNodes {
     const { nodes = 'this', slow = false } = route
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
-    const ask = (other: string): Promise<unknown> => this.#ask(other, request, body, slow)
+    const ask = (other: string): Promise<unknown> =>
+      this.#ask(other, request, body, slow).catch((error: unknown) => {
+        // This node has checked the request by the same rules, unless the releases differ.
+        if (route.ofOlderNode === undefined || knownProblem(error)?.status !== 400) throw error
+        const get = (target: string) => this.#ask(other, { ...request, method: 'GET', target }, new Uint8Array(), false)
+        return route.ofOlderNode(input, { name: other, get })
+      })
     const known = [self, ...this.#nodes.names()]
     const asked = node === undefined ? (route.hosts?.(input) ?? known) : [node]
     const unknown = asked.find((name) => !known.includes(name))

@@ -139,7 +139,7 @@ export function mergePages(
   pages: readonly Page<unknown>[],
   limit: number,
   natural?: boolean,
-): { items: unknown[]; total: number; next?: string } {
+): { items: unknown[]; total: number; isPartial?: true; next?: string } {
   const sign = pages[0]?.descending ? -1 : 1
   const byId = new Map<string, { readonly item: unknown; readonly key: SortKey }>()
   let total = 0
@@ -153,10 +153,15 @@ export function mergePages(
     }
   }
   const compare = comparisonOf(natural)
-  const shown = [...byId.values()].sort((a, b) => sign * compareKeys(a.key, b.key, compare)).slice(0, limit)
+  const order = (a: SortKey, b: SortKey): number => sign * compareKeys(a, b, compare)
+  // Behind the end of the shortest search, items of its node could be missing.
+  const [end] = pages.flatMap(({ searchedTo }) => (searchedTo ? [searchedTo] : [])).sort(order)
+  const complete = [...byId.values()].filter(({ key }) => end === undefined || order(key, end) <= 0)
+  const shown = complete.sort((a, b) => order(a.key, b.key)).slice(0, limit)
   // A full page may be the last one. Then the next page is empty.
-  const last = shown.length === limit ? shown.at(-1)!.key : undefined
-  return { items: shown.map(({ item }) => item), total, ...(last && { next: cursorOf(last) }) }
+  const last = shown.length === limit ? shown.at(-1)!.key : end
+  const partial = pages.some(({ isPartial }) => isPartial) && ({ isPartial: true } as const)
+  return { items: shown.map(({ item }) => item), total, ...partial, ...(last && { next: cursorOf(last) }) }
 }
 
 interface Movable {
@@ -196,4 +201,6 @@ const wirePageSchema = z.object({
   keys: z.array(keySchema),
   total: z.number(),
   descending: z.boolean(),
+  isPartial: z.boolean().exactOptional(),
+  searchedTo: keySchema.exactOptional(),
 })

@@ -48,6 +48,13 @@ type NodeAnswer<Spec extends RouteSpec> = Spec extends { nodes: 'pages' }
   ? Page<DeepReadonly<z.input<Spec['answer']>>>
   : DeepReadonly<z.input<Spec['answer']>>
 
+/** A node that has refused a parameter, which its release does not know. */
+export interface OlderNode {
+  readonly name: string
+  /** Its own answer to a GET request. */
+  get(target: string): Promise<unknown>
+}
+
 interface Handling<Request, Answer> {
   /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
   readonly hosts?: (request: Request) => readonly string[]
@@ -55,6 +62,8 @@ interface Handling<Request, Answer> {
   readonly merge?: (a: never, b: never) => Answer
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
+  /** Makes the answer of such a node from requests that it knows. */
+  readonly ofOlderNode?: (request: Request, node: OlderNode) => Promise<Answer>
   /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
   readonly withoutPayloads?: (answer: never) => object
   /** @throws AdminProblem, ControlError */

@@ -15,6 +15,7 @@ export const alarmKinds = {
   'output-full': { severity: 'critical', summary: 'the buffer of an output is full, and refuses messages' },
   'output-blocked': { severity: 'critical', summary: 'an output has an error that only an operator can remove' },
   'output-failing': { severity: 'warning', summary: 'the destination of an output keeps failing' },
+  'output-degraded': { severity: 'warning', summary: 'an output skips or rejects most messages' },
   'output-impaired': { severity: 'warning', summary: 'a part of an output or bridge does not work' },
   'output-filling': { severity: 'warning', summary: 'the buffer of an output is nearly full' },
   'output-removed': { severity: 'warning', summary: 'an output that is no longer configured has unsent messages' },

@@ -21,16 +21,33 @@ const summary = z.object({
   to: z.string().describe('The destination, without secrets.'),
   filters: z.array(z.string()),
   stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),
-  state: z.enum(outputStates).describe('`removed`: it is no longer configured, and still has messages.'),
+  state: z
+    .enum(outputStates)
+    .describe(
+      '`degraded`: it skips or rejects most messages. `removed`: it is no longer configured, and still has messages.',
+    ),
   lastError: z
     .string()
     .optional()
-    .describe('Why the last attempt has failed, until one succeeds. The scope `read` gets `lastErrorSummary` here.'),
+    .describe(
+      'Why the last attempt has failed, until one succeeds, or why it is degraded. The scope `read` gets `lastErrorSummary` here.',
+    ),
   lastErrorSummary: z
     .string()
     .optional()
     .describe('`lastError` without the words of the destination, which may quote a payload.'),
   warning: z.string().optional().describe('A fault that does not stop the sending, such as a refused subscription.'),
+  missingFields: z
+    .array(
+      z.object({
+        path: z.string().describe('As an expression reads it.'),
+        messages: int.describe(
+          'Messages without it, since the output has started on this node, or was changed or rewound.',
+        ),
+        isAbsent: z.boolean().describe('No message has it.'),
+      }),
+    )
+    .optional(),
   failingSeconds: int.describe('Since the first of the attempts that have failed in a row.'),
   offset: int.describe('Of the oldest message that is not confirmed.'),
   lagMessages: int.describe('Messages that are not confirmed.'),
@@ -76,6 +93,10 @@ const preview = z.object({
       topic: z.string(),
       result: z.enum(['sent', 'skipped', 'dead-letter']).describe('What would happen, if the destination accepts it.'),
       why: z.string().optional(),
+      missingFields: z
+        .array(z.object({ path: z.string(), suggestion: z.string().optional().describe('The likely spelling.') }))
+        .optional()
+        .describe('Fields that expressions read, and the message does not have.'),
     }),
   ),
   preview: z.array(z.string()).describe('The rows or requests, without secrets.'),

@@ -37,12 +37,22 @@ export interface Page<Item> {
   /** Items on all pages. */
   readonly total: number
   readonly descending: boolean
+  /** As in `ListPage`. */
+  readonly isPartial?: boolean
+  /** A search has ended after this key. Further matches may follow it. */
+  readonly searchedTo?: SortKey
 }
 
 export function pageSchema<Item extends z.ZodType>(item: Item) {
   return z.object({
     items: z.array(item),
     total: int.describe('Items on all pages.'),
+    isPartial: z
+      .boolean()
+      .optional()
+      .describe(
+        'A search has seen a part of the list: `total` counts only its matches, and a short or empty page may have `next`.',
+      ),
     next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
     unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
   })
@@ -61,6 +71,8 @@ export interface ListPage<Item> {
   readonly items: readonly Item[]
   /** Items on all pages. */
   readonly total: number
+  /** A search has seen a part of the list: `total` counts only its matches, and a short or empty page may have `next`. */
+  readonly isPartial?: boolean
   /** `cursor` of the next page; absent on the last one. */
   readonly next?: string
   /** Nodes of the cluster that did not answer: their items are missing. */

@@ -1,5 +1,8 @@
 import { z } from 'zod'
+import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
+import { isInYearRange, parseTime } from '../platform/parse-time.ts'
 import { int, plainFilter } from './fields.ts'
+import { letterReasons } from './letter-reasons.ts'
 import { shownContent, tenantName } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
@@ -82,7 +85,7 @@ export const firstArrival = z
 const deadLetterItem = z.object({
   id: int.describe('Number of the letter on its node.'),
   node: z.string(),
-  at: z.string().optional().describe('When the message was lost. Absent, with all following fields: it is damaged.'),
+  at: z.string().optional().describe('When the letter was written. Absent, with all following fields: it is damaged.'),
   reason: z.string().optional(),
   client: z.string().optional().describe('Client that did not get the message.'),
   isOfSource: z.boolean().optional().describe('`client` is a queue, or a consumer group of a stream.'),
@@ -105,13 +108,31 @@ const deadLetterItem = z.object({
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
 
-const letterFields = {
-  ...bulkFields,
+const timeRule = 'a time like 2030-01-31T14:00:00Z (UTC without a zone), or a Unix time'
+const time = z.union([z.string(), z.number()], `must be ${timeRule}`).transform((given, context) => {
+  const instant = parseTime(given)
+  // A year such as 2030 would be read as a time in 1970.
+  if (instant !== undefined && instant.ms >= 1e11 && isInYearRange(instant.ms)) return instant
+  context.addIssue(`must be ${timeRule}`)
+  return z.NEVER
+})
+const name = z.string().refine(isDestinationName, `must be ${destinationNameRule}`).optional()
+
+const letterFilters = {
+  filter: bulkFields.filter,
+  tenant: bulkFields.tenant,
+  queue: name.describe('Letters of this queue.'),
+  stream: name.describe('Letters of the consumer groups of this stream.'),
+  output: name.describe('Letters of this output or bridge.'),
+  since: time.optional().describe(`Written at or after ${timeRule}.`),
+  until: time.optional().describe('Written before this time.'),
   reason: z.string().optional(),
   client: z.string().optional().describe('Client id, queue or consumer group, as `client` of a letter.'),
-  olderSeconds: seconds.describe('Lost at least so long ago.'),
-  newerSeconds: seconds.describe('Lost at most so long ago.'),
+  olderSeconds: seconds.describe('Written at least so long ago.'),
+  newerSeconds: seconds.describe('Written at most so long ago.'),
 }
+export type LetterFilters = Infer<typeof letterFilters>
+const letterFields = { ...bulkFields, ...letterFilters }
 export type LetterSelection = Infer<typeof letterFields>
 
 const replayed = affected.extend({
@@ -124,9 +145,14 @@ const named = z.object({ id: z.coerce.number().int().min(0) })
 
 export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   list: listOf({
-    summary: 'Messages that did not reach a client, the latest first',
+    summary: 'Messages that did not reach a client, the latest first; all, or those that match filters',
     scope: 'read',
-    query: {},
+    query: {
+      ...letterFilters,
+      reason: z.enum(letterReasons, `must be ${letterReasons.join(', ')}`).optional(),
+      olderSeconds: z.coerce.number().int().min(0).optional().describe(letterFilters.olderSeconds.description!),
+      newerSeconds: z.coerce.number().int().min(0).optional().describe(letterFilters.newerSeconds.description!),
+    },
     item: deadLetterItem,
   }),
   show: {

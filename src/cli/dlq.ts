@@ -1,23 +1,34 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { type FullLetter, recipientOf, resend } from '../admin/stored/resend.ts'
 import type { DeadLetterItem } from '../api/stored-messages.ts'
 import { api } from '../api/index.ts'
+import { letterReasons } from '../api/letter-reasons.ts'
 import { type BulkFlags, bulkFlags, changeSelected, checkSelection } from './admin/bulk.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from './admin/list.ts'
-import { formatOf, type Column } from './output.ts'
+import { formatOf, type Column, shortened } from './output.ts'
 import { confirm } from './confirm.ts'
+import { parseMoment, timeRule } from './destinations/position.ts'
 import { commandGroup, duration, integer, repeatedly, topicFilter } from './flags.ts'
 import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
-interface LetterFlags extends BulkFlags {
+interface FilterFlags {
+  readonly queue?: string
+  readonly stream?: string
+  readonly output?: string
+  readonly tenant?: string
+  readonly since?: string
+  readonly until?: string
   readonly topic?: string
-  readonly reason?: string
+  readonly reason?: (typeof letterReasons)[number]
   readonly client?: string
   readonly olderThan?: number
   readonly newerThan?: number
+}
+
+interface LetterFlags extends BulkFlags, FilterFlags {
   readonly toClient?: string
 }
 
@@ -35,12 +46,15 @@ const columns: readonly Column<DeadLetterItem>[] = [
   { head: 'ID', plain: ({ id }) => id, right: true },
 ]
 
+const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
+
 const listHelp = `
 Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
 
 Examples:
   godwit dlq ls
-  godwit dlq ls --json | jq 'select(.client == "lamp-7")'`
+  godwit dlq ls --output readings --since 2h
+  godwit dlq ls --queue jobs --topic 'job/print/#' --reason too-many-attempts --json`
 
 const replayHelp = `
 A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
@@ -49,7 +63,7 @@ into that queue. That of a consumer group is appended to the stream, so all its 
 Examples:
   godwit dlq replay 17
   godwit dlq replay 17 18 19 --to-client lamp-8
-  godwit dlq replay --client '$queue/jobs' --newer-than 2h --dry-run
+  godwit dlq replay --queue jobs --since 2h --dry-run
   godwit dlq replay --all --yes`
 
 const removeHelp = `
@@ -62,9 +76,17 @@ Examples:
 export function dlqCommand(io: Io): Command {
   return commandGroup('dlq', 'list, replay and remove messages that did not reach a client (dead letters)')
     .addCommand(
-      listFlags(adminCommand('ls', 'list dead letters, the latest first'))
+      listFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first')))
         .addHelpText('after', listHelp)
-        .action((flags: ListFlags) => showList(api.deadLetters.list, {}, columns, flags, io)),
+        .action(async (flags: ListFlags & FilterFlags) => {
+          await showList(
+            api.deadLetters.list,
+            filtersOf(flags),
+            flags.output === undefined ? columns : [...columns, detail],
+            flags,
+            io,
+          )
+        }),
     )
     .addCommand(
       adminCommand('show', 'print a dead letter with its payload')
@@ -81,7 +103,7 @@ export function dlqCommand(io: Io): Command {
         .option('--to-client <client>', 'send them to this client')
         .addHelpText('after', replayHelp)
         .action(async (ids: readonly number[], flags: LetterFlags) => {
-          const filters = filtersOf(ids, flags)
+          const filters = selectionOf(ids, flags)
           const request = { ...filters, toClient: flags.toClient }
           if (ids.length === 0)
             return changeSelected(api.deadLetters.replayAll, request, ['Replay', 'replayed'], flags, io)
@@ -93,7 +115,7 @@ export function dlqCommand(io: Io): Command {
       letterCommand('rm', 'remove dead letters')
         .addHelpText('after', removeHelp)
         .action(async (ids: readonly number[], flags: LetterFlags) => {
-          const filters = filtersOf(ids, flags)
+          const filters = selectionOf(ids, flags)
           if (ids.length === 0)
             return changeSelected(api.deadLetters.deleteAll, filters, ['Remove', 'removed'], flags, io)
           const client = await clientForItems(flags, 'godwit dlq ls', io)
@@ -105,25 +127,40 @@ export function dlqCommand(io: Io): Command {
 }
 
 function letterCommand(name: string, description: string): Command {
-  const command = adminCommand(name, description)
-    .argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)
+  return bulkFlags(
+    filterFlags(adminCommand(name, description).argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)),
+  )
+}
+
+function filterFlags(command: Command): Command {
+  const moment = (text: string): string => parseMoment(text)
+  return command
+    .option('--queue <name>', 'only messages of this queue')
+    .option('--stream <name>', 'only messages of the consumer groups of this stream')
+    .option('--output <name>', 'only messages of this output or bridge')
     .option(
       '-t, --topic <filter>',
       'only messages that match this topic filter; for those of a tenant, add --tenant',
       topicFilter,
     )
-    .option('--reason <reason>', 'only messages with this reason, such as too-many-attempts')
+    .addOption(new Option('--reason <reason>', 'only messages with this reason').choices(letterReasons))
     .option('--client <client>', 'only messages for this client, queue or consumer group, as `dlq ls` shows it')
     .option('--tenant <name>', 'only messages of this tenant')
-    .option('--older-than <time>', 'only messages that were lost at least so long ago, such as 7d', duration())
-    .option('--newer-than <time>', 'only messages that were lost at most so long ago', duration())
-  return bulkFlags(command)
+    .option('--since <time>', `only letters from this time on: ${timeRule}`, moment)
+    .option('--until <time>', 'only letters from before this time', moment)
+    .option('--older-than <time>', 'only letters of at least this age, such as 7d', duration())
+    .option('--newer-than <time>', 'only letters of at most this age', duration())
+}
+
+function filtersOf(flags: FilterFlags) {
+  const { queue, stream, output, topic: filter, reason, client, tenant, since, until } = flags
+  const times = { since, until, olderSeconds: flags.olderThan, newerSeconds: flags.newerThan }
+  return { queue, stream, output, filter, reason, client, tenant, ...times }
 }
 
 /** @throws CliError unless the letters are selected in exactly one way */
-function filtersOf(ids: readonly number[], flags: LetterFlags) {
-  const { topic: filter, reason, client, tenant, olderThan: olderSeconds, newerThan: newerSeconds } = flags
-  const filters = { filter, reason, client, tenant, olderSeconds, newerSeconds }
+function selectionOf(ids: readonly number[], flags: LetterFlags): ReturnType<typeof filtersOf> {
+  const filters = filtersOf(flags)
   checkSelection(ids.length > 0, filters, flags)
   return filters
 }

@@ -10,6 +10,7 @@ import { type Io, note } from './io.ts'
 import { type Column, numbers, printJson, rowsText, shortened } from './output.ts'
 import { outputCommand } from './outputs/command.ts'
 import { testCommand } from './outputs/test.ts'
+import { escapeControls } from './terminal.ts'
 import { bytesText, durationText, plural } from './text.ts'
 
 const columns: readonly Column<OutputSummary>[] = [
@@ -22,8 +23,26 @@ const columns: readonly Column<OutputSummary>[] = [
   numbers('SENT', ({ sent }) => sent),
   numbers('DEAD LETTERS', ({ deadLetters }) => deadLetters),
   'node',
-  shortened('LAST ERROR', ({ lastError, warning }) => lastError ?? warning),
+  shortened('LAST ERROR', lastErrorOf),
 ]
+
+function lastErrorOf(output: OutputSummary): string | undefined {
+  const { lastError, warning } = output
+  const letters = lettersCommand(output)
+  return lastError === undefined ? warning : letters === undefined ? lastError : `${lastError}; see ${letters}`
+}
+
+function lettersCommand({ name, deadLetters }: OutputSummary): string | undefined {
+  return deadLetters > 0 ? `godwit dlq ls --output ${name}` : undefined
+}
+
+/** A table on a terminal cuts the reasons, so those of degraded outputs follow it. */
+function listOutputs(flags: ListFlags, io: Io): Promise<void> {
+  return showList(api.outputs.list, {}, columns, flags, io, (outputs) => {
+    for (const output of outputs)
+      if (output.state === 'degraded') note(io, escapeControls(`${output.name}: ${lastErrorOf(output)!}`))
+  })
+}
 
 /** `godwit outputs`. */
 export function outputsCommand(io: Io): Command {
@@ -31,7 +50,7 @@ export function outputsCommand(io: Io): Command {
     .addCommand(
       listFlags(adminCommand('ls', 'list the outputs and bridges of all nodes, with their lag'))
         .addHelpText('after', '\nExample:\n  godwit outputs ls')
-        .action((flags: ListFlags) => showList(api.outputs.list, {}, columns, flags, io)),
+        .action((flags: ListFlags) => listOutputs(flags, io)),
     )
     .addCommand(showCommand(io))
     .addCommand(stateCommand('pause', 'stop sending, also after a restart; messages are buffered', io))
@@ -47,7 +66,11 @@ function showCommand(io: Io): Command {
     .action(async (name: string, flags: AdminFlags) => {
       const output = await callAdmin(flags, io, api.outputs.show, { name, node: flags.node })
       if (flags.json) return printJson(io, output)
-      const rows = Object.entries(output).filter(([field]) => field !== 'schemaVersion')
+      const missingFields = output.missingFields?.map(
+        ({ path, messages }) => `${path} (${plural(messages, 'message')})`,
+      )
+      const shown = { ...output, missingFields: missingFields?.join(', '), listLetters: lettersCommand(output) }
+      const rows = Object.entries(shown).filter(([field, value]) => field !== 'schemaVersion' && value !== undefined)
       const pairs = [0, 1].map((at) => ({ head: '', plain: (row: unknown[]) => [row[at]].flat().join(' ') }))
       io.stdout.write(rowsText(rows, pairs, { headers: false }, io))
     })

@@ -16,6 +16,7 @@ import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
 import { Configuration } from './pages/configuration.tsx'
+import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
 import { Output, Outputs } from './pages/outputs.tsx'
@@ -47,6 +48,7 @@ const pages: readonly Page[] = [
   { path: 'queues', title: 'Queues and streams', View: Queues },
   { path: 'queue', title: 'Queue', View: (props) => <DestinationPage kind="queue" {...props} />, parent: 'queues' },
   { path: 'stream', title: 'Stream', View: (props) => <DestinationPage kind="stream" {...props} />, parent: 'queues' },
+  { path: 'dead-letters', title: 'Search of dead letters', View: DeadLetters, parent: 'queues' },
   { path: 'delayed', title: 'Delayed messages', View: Delayed },
   { path: 'outputs', title: 'Outputs', View: Outputs },
   { path: 'output', title: 'Output', View: Output, parent: 'outputs' },

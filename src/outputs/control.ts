@@ -1,12 +1,14 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Expression } from './expression.ts'
+import type { MissingField } from './fields.ts'
+import type { Degradation } from './outcomes.ts'
 import type { OutputRecord, Sink } from './sink.ts'
 
 // What the admin API, metrics and alarms use of outputs and bridges.
 
-/** `removed`: it is no longer in the configuration, and its buffer still has messages. */
-export const outputStates = ['running', 'connecting', 'retrying', 'blocked', 'paused', 'removed'] as const
+/** `degraded`: it skips or rejects most messages. `removed`: it is no longer in the configuration, and its buffer still has messages. */
+export const outputStates = ['running', 'degraded', 'connecting', 'retrying', 'blocked', 'paused', 'removed'] as const
 
 export interface OutputStats {
   readonly name: string
@@ -19,13 +21,17 @@ export interface OutputStats {
   /** The name of the stream that it reads instead of a buffer of its own. */
   readonly stream: string | undefined
   readonly state: (typeof outputStates)[number]
-  /** Why the last attempt has failed, until one succeeds. It contains no text of a payload. */
+  /** Why the last attempt has failed, until one succeeds; otherwise why it is degraded. It contains no text of a payload. */
   readonly problem: string | undefined
   /** `problem` with the words of the destination, which may quote a payload. */
   readonly fullProblem?: string | undefined
   /** A fault that does not stop the sending, such as a subscription of a bridge that was refused. */
   readonly warning?: string | undefined
-  /** Time since the first of the attempts that have failed in a row; 0 without a `problem`. */
+  /** Most of the last messages have not arrived. Also set while an attempt fails. */
+  readonly degradation?: Degradation | undefined
+  /** Since the output has started on this node, or was changed or rewound. */
+  readonly missingFields?: readonly MissingField[] | undefined
+  /** Time since the first of the attempts that have failed in a row; 0 without one. */
   readonly failingMs: number
   /** Of the oldest message that is not confirmed. */
   readonly offset: number

@@ -22,6 +22,8 @@ export interface MissingField {
   readonly path: string
   /** Messages without it. */
   readonly messages: number
+  /** Each expression that reads it has a default or a test. */
+  readonly isOptional: boolean
   /** No message has it, so the expression is probably wrong. */
   readonly isAbsent: boolean
   /** The likely spelling. It quotes a name from a payload. */
@@ -42,9 +44,11 @@ interface FieldCount {
 /** Paths come from the configuration, not from payloads. The limit bounds the size of an answer. */
 const maxFields = 256
 /** A field is absent after so many messages, if none has had it. */
-const absentMessages = 10
+export const absentMessages = 10
 /** A field that messages have had before may be rare. */
 const vanished = { messages: 1000, ms: 3_600_000 }
+/** In a warning. */
+const namedFields = 5
 /** Bounds the search for a spelling. */
 const searched = { names: 256, length: 64, depth: 3 }
 
@@ -127,13 +131,24 @@ export class FieldCounts implements FieldObserver {
   }
 
   #describe(count: FieldCount): MissingField {
-    const { path, missing: messages } = count
-    return { path, messages, isAbsent: this.#isAbsent(count), suggestion: this.#suggestionOf(count) }
+    const { path, missing: messages, isOptional } = count
+    return { path, messages, isOptional, isAbsent: this.#isAbsent(count), suggestion: this.#suggestionOf(count) }
   }
 }
 
+/** The warning about the fields that no message has. It quotes no payload. */
+export function absentWarning(output: string, fields: readonly MissingField[] = []): string | undefined {
+  const absent = fields.filter(({ isAbsent }) => isAbsent)
+  if (absent.length === 0) return undefined
+  const more = absent.length > namedFields ? ` and ${absent.length - namedFields} more fields` : ''
+  const paths = absent.slice(0, namedFields).map(({ path }) => path)
+  const hasSimilar = absent.some(({ suggestion }) => suggestion !== undefined)
+  const advice = hasSimilar ? `; godwit outputs test ${output} --from earliest shows the likely spelling` : ''
+  return `no message has ${paths.join(', ')}${more}${advice}`
+}
+
 /** `payload.tmep (did you mean payload.temp?)` */
-export function withSuggestion({ path, suggestion }: Pick<MissingField, 'path' | 'suggestion'>): string {
+export function withSuggestion({ path, suggestion }: { path: string; suggestion?: string | undefined }): string {
   return suggestion === undefined ? path : `${path} (did you mean ${suggestion}?)`
 }
 

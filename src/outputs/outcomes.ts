@@ -1,5 +1,5 @@
 import type { Host } from '../host.ts'
-import { FieldCounts, withSuggestion } from './fields.ts'
+import { absentMessages, FieldCounts, withSuggestion } from './fields.ts'
 import type { FailureReason, OutputRecord } from './sink.ts'
 
 // A message passes three stages. Each has the share of its recent messages that did not pass:
@@ -80,7 +80,10 @@ export class RecentOutcomes {
       : isUnconverted
         ? [unconverted, 'most messages cannot be converted, and become dead letters']
         : [rejected, 'the destination rejects most messages, which become dead letters']
-    const absent = isSkipping && this.#absent !== undefined ? this.fields.get(this.#absent) : undefined
+    const absent =
+      isSkipping && this.#absent !== undefined && reason.why.endsWith(this.#absent)
+        ? this.fields.get(this.#absent)
+        : undefined
     return {
       why: `${text}: ${absent ? `when reads a field that no message has: ${withSuggestion(absent)}` : reason.why}`,
       summary: reason.summary === undefined ? text : `${text}: ${reason.summary}`,
@@ -149,9 +152,14 @@ export class RecentOutcomes {
   }
 
   #skip(summary: string, detail: string | undefined, absent: string | undefined): void {
+    // The earlier messages without the field have passed as left out on purpose.
+    const isFirst = absent !== undefined && this.#absent === undefined
+    const earlier = isFirst ? Math.min(this.#skipped.passed, absentMessages - 1) : 0
     this.#skipped.add(0, 1, this.#nowMs)
+    this.#skipped.passed = Math.max(0, this.#skipped.passed - earlier)
+    this.#skipped.faults += earlier
     this.#skipped.reason = { why: detail === undefined ? summary : `${summary}: ${detail}`, summary }
-    this.#absent = absent
+    this.#absent = absent ?? this.#absent
   }
 
   /** Of the recent messages that have not arrived. */

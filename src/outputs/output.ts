@@ -54,7 +54,10 @@ export class LocalOutput implements HostedOutput {
     if (isSame || running === undefined) return
     const { sink } = running.target
     running.target = this.#newTarget()
-    this.#apply(() => sink.dispose?.())
+    this.#apply(() => {
+      sink.dispose?.()
+      running.reader.outcomes.reset()
+    })
   }
 
   /** Sends no more, and calls `done` when the batches that are sent have their answers, or after a short time. */
@@ -82,7 +85,8 @@ export class LocalOutput implements HostedOutput {
 
   rewind(to: StreamStart): void {
     if (this.#running === undefined) this.buffer.save(rewound(this.buffer, to))
-    else this.#running.reader.rewind(to)
+    this.#running?.reader.rewind(to)
+    this.#running?.reader.outcomes.reset()
   }
 
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {
@@ -106,12 +110,14 @@ export class LocalOutput implements HostedOutput {
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
     const state = this.#state()
-    const problem = failure?.summary ?? failure?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
+    const { degradation, fields } = reader?.outcomes ?? {}
+    const cause = failure ?? (state === 'degraded' ? degradation : undefined)
+    const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
     const warning = [shareWarning(this.buffer.fullOwners), target?.sink.warning].filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
       ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },
-      ...{ problem, fullProblem: failure?.why, warning, failingMs },
+      ...{ problem, fullProblem: cause?.why, warning, failingMs, degradation, missingFields: fields?.missing },
       ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,
     }
@@ -124,7 +130,8 @@ export class LocalOutput implements HostedOutput {
     const reader = this.#running?.reader
     const failure = reader?.attempts.failure
     if (failure !== undefined) return failure.type === 'blocked' ? 'blocked' : 'retrying'
-    return reader?.isOpen === true ? 'running' : 'connecting'
+    if (reader?.isOpen !== true) return 'connecting'
+    return reader.outcomes.degradation === undefined ? 'running' : 'degraded'
   }
 
   #apply(done?: () => void): void {

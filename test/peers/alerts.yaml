@@ -87,7 +87,9 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-removed"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-removed"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-impaired"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-degraded"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-impaired"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="output-degraded"}', values: '1x90' }
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 90m
@@ -111,6 +113,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitOutputBlocked"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputFailing"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputImpaired"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitOutputDegraded"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputFilling"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitOutputRemoved"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDeadLetters"}', value: 1 }

@@ -14,8 +14,8 @@ async function start() {
 
 test('overview and clients: figures, alarms, pages, sort, search, disconnect, details and why', async () => {
   const { ui, url } = await start()
-  await shows(ui.main, /Connected clients 3 .*Dropped: queue full 1 /)
-  await shows(ui.card('Active alarms'), /dropped for client billing \(queue full\) What to do: .* 1 new dead letter/)
+  await shows(ui.main, /Connected clients 3 .*Kept as dead letters 1 .*Dropped 0 /)
+  await shows(ui.card('Active alarms'), /1 new dead letter of client billing \(queue full\) What to do:/)
   for (let count = 0; count < 4; count++) await device(url, 'twin')
   await shows(ui.card('Active alarms'), 'twin was taken over')
 
@@ -111,10 +111,31 @@ test('queues, streams and dead letters: contents, replay and offsets', async () 
   await expect.poll(() => late.payloads).toEqual(['open', 'closed', 'locked'])
 })
 
+test('a degraded output shows its reason and a missing field, and links to a search of its dead letters', async () => {
+  const { ui, gateway, folder } = await start()
+  writeFileSync(join(folder, 'godwit.yaml'), configuration.replace('levels[1]', 'payload.nmae'))
+  await ui.follow('Configuration')
+  await ui.act(ui.main, 'Reload', 'Reloaded')
+  for (let count = 0; count < 12; count++)
+    await gateway.publishAsync(`doors/${count < 2 ? 'south' : 'north'}`, '{"name":"<b>"}', { qos: 1 })
+  await ui.follow('Outputs')
+  await shows(rows(ui.main), /^archive degraded most messages cannot be converted.* 12 letters$/)
+  await ui.follow('archive')
+  await ui.inspect('output-degraded', /Missing fields .* payload.nmae no message 12/)
+  await ui.follow('12 letters')
+  await expect.poll(() => rows(ui.main).count()).toBe(12)
+  await submit(ui.main, 'Search', { 'Topic filter': 'doors/south', Since: '2020-01-31T14:00' })
+  await expect.poll(() => rows(ui.main).count()).toBe(2)
+  await ui.inspect('dead-letters', 'a field is missing')
+  // The dialog begins with the filters of the search.
+  await ui.act(ui.main, 'Remove in bulk', '2 dead letters removed.')
+  await shows(ui.main, 'No dead letter matches.')
+})
+
 test('outputs: lag, pause, resume, rewind, and deleting a removed one', async () => {
   const { ui, url, gateway, folder } = await start()
   await ui.follow('Outputs')
-  await shows(rows(ui.main), /^archive running – topic .* 0 – 3 0$/)
+  await shows(rows(ui.main), /^archive running – topic .* 0 – 3 0 letters$/)
   const reader = await device(url, 'reader', 'archive/#')
   await ui.follow('archive')
   await ui.act(ui.main, 'Pause', 'archive was paused.')

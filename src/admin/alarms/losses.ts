@@ -114,10 +114,21 @@ export class LossAlarms {
     if (this.#letters.repeat(id, 1)) return
     const names = isOfSource ? consumerNames(key) : clientNames(key)
     this.#letters.begin(id, 1, (count) => ({
-      ...{ alarm: 'dead-letters', reason, names, remedy: replayRemedy },
+      ...{
+        alarm: 'dead-letters',
+        reason,
+        names,
+        remedy: replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`),
+      },
       text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason})`,
     }))
   }
+}
+
+/** Names of queues, streams and outputs need no quotes in a shell, unlike client ids. */
+function listFlag({ source = '' }: AlarmNames): string {
+  const [, kind, name] = /^\$(queue|stream|output)\/(.+)/.exec(source) ?? []
+  return kind === undefined ? '' : ` --${kind} ${name}`
 }
 
 function destinationRemedy(loss: Loss, message: Message | undefined): string | undefined {

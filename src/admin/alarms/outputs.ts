@@ -1,4 +1,5 @@
 import type { OutputControl, OutputStats } from '../../outputs/control.ts'
+import { absentWarning } from '../../outputs/fields.ts'
 import { type AlarmCause, counted } from './alarm.ts'
 import { RecentEvents } from './recent.ts'
 
@@ -60,6 +61,24 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       alarm: 'output-failing',
       text: `output ${name} has failed for more than a minute, with ${waiting} waiting: ${problem}`,
       remedy: 'start the destination, or check the network; the output continues by itself',
+    }
+  const { degradation } = stats
+  if (degradation !== undefined && state !== 'paused' && state !== 'blocked')
+    yield {
+      alarm: 'output-degraded',
+      reason: degradation.hasLetters ? 'output-rejected' : 'skipped',
+      text: `output ${name} is degraded: ${degradation.summary}`,
+      remedy: degradation.hasLetters
+        ? `godwit dlq ls --output ${name} lists the messages with their reasons; remove the cause, and use godwit dlq replay`
+        : `godwit outputs test ${name} --from earliest shows why; correct the output and reload, and use godwit outputs rewind`,
+    }
+  const absent = absentWarning(name, stats.missingFields)
+  if (absent !== undefined)
+    yield {
+      alarm: 'output-impaired',
+      reason: 'missing-field',
+      text: `output ${name} works only in part: ${absent}`,
+      remedy: 'correct the expression and reload; if the field is rare, test it with has()',
     }
   if (stats.warning !== undefined)
     yield {

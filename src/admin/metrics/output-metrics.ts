@@ -10,6 +10,13 @@ const isIn =
 
 const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) => number | undefined, string])[] = [
   [gauge, 'up', isIn('running'), '1 while an output or bridge runs without errors.'],
+  [gauge, 'degraded', isIn('degraded'), '1 while it skips or rejects most messages.'],
+  [
+    gauge,
+    'absent_fields',
+    (one) => one.missingFields?.filter(({ isAbsent }) => isAbsent).length ?? 0,
+    'Fields that its expressions read, and no message has.',
+  ],
   [gauge, 'paused', isIn('paused'), '1 while an operator has paused it.'],
   [gauge, 'blocked', isIn('blocked'), '1 while it has an error that only an operator can remove.'],
   [gauge, 'lag_messages', (one) => one.lagMessages, 'Messages that the destination has not confirmed.'],

@@ -5,6 +5,7 @@ import type { StreamStart } from '../../destinations/consumer.ts'
 import { resolvedStart } from '../../destinations/stream/start.ts'
 import { replayNote, senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
+import { absentWarning } from '../../outputs/fields.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing } from '../problem.ts'
@@ -164,10 +165,21 @@ export class OutputAdmin {
 function summaryOf(stats: OutputStats, node: string): OutputSummary {
   const { name, kind, to, stream, state, offset, lagMessages, lagBytes, maxBytes, isFull } = stats
   const { sent, skipped, undecided, retries, deadLetters, expired, dropped } = stats
+  const warning = [stats.warning, absentWarning(name, stats.missingFields)].filter(Boolean).join('; ') || undefined
+  // Without the suggestions: a node of an earlier release would pass these parts of payloads on to the scope `read`.
+  const missingFields = (stats.missingFields ?? []).map(({ path, messages, isAbsent }) => ({
+    path,
+    messages,
+    isAbsent,
+  }))
   return {
     ...{ name, node, kind, to, filters: [...stats.filters], stream, state },
     ...{ lastError: stats.fullProblem ?? stats.problem, lastErrorSummary: stats.problem },
-    ...{ warning: stats.warning, failingSeconds: Math.floor(stats.failingMs / 1000) },
+    ...{
+      warning,
+      ...(missingFields.length > 0 && { missingFields }),
+      failingSeconds: Math.floor(stats.failingMs / 1000),
+    },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
     ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
   }

@@ -7,6 +7,7 @@ import { type Topic, topicMatches, TopicTable } from '../../mqtt/topic.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { verdictOf } from '../../outputs/draft.ts'
 import { whyNoValue } from '../../outputs/expression.ts'
+import { FieldCounts } from '../../outputs/fields.ts'
 import { type Batch, NothingToSend, type OutputRecord, type Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../services/limits.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
@@ -14,7 +15,7 @@ import { parseField } from '../problem.ts'
 
 // What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
 
-type PreviewOutcome = Pick<OutputPreview['messages'][number], 'result' | 'why'>
+type PreviewOutcome = Pick<OutputPreview['messages'][number], 'result' | 'why' | 'missingFields'>
 
 /** @throws AdminProblem that names the field */
 export function sampleRecord(
@@ -93,6 +94,16 @@ export class Preview {
 
   /** Adds a message that has matched the filter. */
   add(record: OutputRecord): PreviewOutcome {
+    const fields = new FieldCounts()
+    fields.observe(record, 0)
+    const outcome = this.#convert(record)
+    const missingFields = fields.missing
+      .filter(({ isOptional, suggestion }) => !isOptional || suggestion !== undefined)
+      .map(({ path, suggestion }) => ({ path, ...(suggestion !== undefined && { suggestion }) }))
+    return missingFields.length === 0 ? outcome : { ...outcome, missingFields }
+  }
+
+  #convert(record: OutputRecord): PreviewOutcome {
     const why = whyUnmet(this.#output, record)
     if (why !== undefined) return { result: 'skipped', why }
     const last = this.#batches.at(-1)

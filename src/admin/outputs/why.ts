@@ -62,6 +62,8 @@ export function explainOutput(
   if (stats === undefined)
     return { answer: 'queued', text: `it waits for node ${host}, which has the output${condition}` }
   if (stats.state === 'running') return { answer: 'yes', text: `it is sent to ${stats.to}${condition}` }
+  if (stats.state === 'degraded')
+    return { answer: 'yes', text: `it is sent to ${stats.to}${condition}, but ${stats.problem!}` }
   const cause = stats.problem === undefined ? '' : ` (${stats.problem})`
   const place = `it waits behind ${counted(stats.lagMessages, 'message')}${condition}`
   return { answer: 'queued', text: `the output is ${stats.state}${cause}: ${place}` }

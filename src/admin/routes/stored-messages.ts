@@ -12,9 +12,10 @@ import { timeText } from '../../platform/host.ts'
 import { selectPage } from '../pages.ts'
 import { missing } from '../problem.ts'
 import type { RetainedAdmin } from '../retained.ts'
-import { bind, type Route } from '../route.ts'
-import { DeadLetterAdmin } from '../stored/dead-letter-admin.ts'
+import { bind, type OlderNode, type Route } from '../route.ts'
+import { DeadLetterAdmin, LetterReplay } from '../stored/dead-letter-admin.ts'
 import { delayedSelector } from '../stored/delayed-selector.ts'
+import { OlderLetters } from '../stored/older-letters.ts'
 import { removeSelected } from '../stored/selection.ts'
 
 /** Retained messages. */
@@ -31,9 +32,11 @@ export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
 /** Deliveries that were lost. An id belongs to one node, so name it with `node`. @param node the name of this one */
 export function deadLetterRoutes(broker: Broker, node: string): readonly Route[] {
   const letters = new DeadLetterAdmin(broker, node)
+  const lettersOf = (older: OlderNode): OlderLetters => new OlderLetters(older, broker.parts.clock)
   return bind(deadLetterContract, {
     list: {
       handle: ({ query }) => letters.list(query),
+      ofOlderNode: ({ query }, older) => lettersOf(older).list(query),
       withoutPayloads: (page: ListPage<DeadLetterItem>) => ({
         ...page,
         items: page.items.map(({ detail: _, ...item }) => item),
@@ -44,8 +47,17 @@ export function deadLetterRoutes(broker: Broker, node: string): readonly Route[]
       letters.remove(id)
       return { id }
     },
-    replayAll: { handle: ({ body, call }) => letters.replayAll(body, body.toClient, call), combine: sumOfReplays },
-    deleteAll: { handle: ({ body }) => letters.removeAll(body), combine: sumOfAffected },
+    replayAll: {
+      handle: ({ body, call }) => letters.replayAll(body, body.toClient, call),
+      ofOlderNode: ({ body, call }, older) =>
+        lettersOf(older).remove(body, call, new LetterReplay(call, body.toClient)),
+      combine: sumOfReplays,
+    },
+    deleteAll: {
+      handle: ({ body }) => letters.removeAll(body),
+      ofOlderNode: ({ body, call }, older) => lettersOf(older).remove(body, call),
+      combine: sumOfAffected,
+    },
   })
 }
 

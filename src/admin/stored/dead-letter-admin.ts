@@ -1,13 +1,19 @@
 import type { ApiCall } from '../../api/index.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
-import type { Affected, DeadLetterItem, LetterSelection, ReplayedLetters } from '../../api/stored-messages.ts'
+import type {
+  Affected,
+  DeadLetterItem,
+  LetterFilters,
+  LetterSelection,
+  ReplayedLetters,
+} from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
-import { topicMatches } from '../../mqtt/topic.ts'
 import { contentOf } from '../messages.ts'
-import { selectPage } from '../pages.ts'
+import { selectPage, selectPageInSlices } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
 import { untilDurable } from '../publishing.ts'
+import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
 import { type FullLetter, recipientOf, resend } from './resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 
@@ -29,11 +35,27 @@ export class DeadLetterAdmin {
     this.#node = node
   }
 
-  list(request: PageRequest): Page<DeadLetterItem> {
+  async list(request: PageRequest & LetterFilters): Promise<Page<DeadLetterItem>> {
+    const { limit: _, cursor, ...filters } = request
     // All letters are kept for the same time, so their expiry tells their order.
     const value = (id: number): number => this.#letters.expiryOf(id)
     const tie = (id: number): string => `${String(id).padStart(16, '0')} ${this.#node}`
-    return selectPage(this.#letters.numbers(), request, { value, id: tie, descending: true }, (id) => this.#item(id))
+    const order = { value, id: tie, descending: true }
+    if (Object.values(filters).every((filter) => filter === undefined))
+      return selectPage(this.#letters.numbers(), request, order, (id) => this.#item(id))
+    const { clock } = this.#broker.parts
+    const part = await selectPageInSlices(
+      this.#letters.numbers(),
+      { limit: searchedLetters, cursor },
+      order,
+      (id) => id,
+      clock,
+    )
+    const examine = (id: number) => {
+      const letter = this.#item(id)
+      return [letter, this.#matches(letter, filters)] as const
+    }
+    return searchPart(part, searchedLetters, request, examine, clock)
   }
 
   /** @throws AdminProblem */
@@ -85,29 +107,17 @@ export class DeadLetterAdmin {
     return { id, node: this.#node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
   }
 
-  /** A damaged letter matches no filter. */
-  #selector({ all, filter, reason, client, tenant, olderSeconds, newerSeconds }: LetterSelection): StoredSelector {
-    if (all) return () => true
-    return (id) => {
-      const letter = this.#letters.letter(id)
-      if (letter === undefined) return false
-      const ageSeconds = this.#letters.ageSeconds(id)!
-      // Without `tenant`, the topics of tenants have their prefix, so that a filter does not select them by accident.
-      const topic = tenant === undefined ? letter.message.topic.name : letter.topic
-      return (
-        (filter === undefined || topicMatches(filter, topic)) &&
-        (reason === undefined || reason === letter.reason) &&
-        (client === undefined || client === letter.client) &&
-        (tenant === undefined || tenant === letter.tenant) &&
-        ageSeconds >= (olderSeconds ?? -Infinity) &&
-        ageSeconds <= (newerSeconds ?? Infinity)
-      )
-    }
+  #selector(selection: LetterSelection): StoredSelector {
+    return selection.all ? () => true : (id) => this.#matches(this.#item(id), selection)
+  }
+
+  #matches(letter: DeadLetterItem, filters: LetterFilters): boolean {
+    return matchesFilters(letter, filters, () => this.#letters.ageSeconds(letter.id)!)
   }
 }
 
 /** Sends the letters of one request, and counts the results. */
-class LetterReplay {
+export class LetterReplay {
   readonly result: { messages: number; remaining: number; problem?: string } = { messages: 0, remaining: 0 }
   readonly #call: ApiCall
   readonly #toClient: string | undefined

@@ -6,8 +6,8 @@ import type { PageOptions } from '../methods.ts'
 type BulkMethod<Route> = (selection: InputOf<Route>) => Promise<AnswerOf<Route>>
 
 export interface DeadLetterMethods {
-  /** The latest first. */
-  list(options?: PageOptions): Promise<ListPage<DeadLetterItem>>
+  /** The latest first. With filters, follow `next` also after a short or empty page. */
+  list(options?: InputOf<typeof api.deadLetters.list>): Promise<ListPage<DeadLetterItem>>
   /** Sends the selected letters again, and removes them. Those that cannot be sent are counted in `remaining`. */
   readonly replay: BulkMethod<typeof api.deadLetters.replayAll>
   readonly delete: BulkMethod<typeof api.deadLetters.deleteAll>

@@ -29,6 +29,7 @@ export function listFlags(command: Command): Command {
 /**
  * Prints a list of the admin API page by page, so that the first lines appear at once.
  * @param query filters and order; undefined values are left out
+ * @param afterTable gets the rows of a table for the screen
  */
 export async function showList<Input extends object, Row extends object>(
   route: ApiRoute<Input, Omit<ListPage<Row>, 'total'> & { readonly total?: number }>,
@@ -36,6 +37,7 @@ export async function showList<Input extends object, Row extends object>(
   columns: readonly Column<NoInfer<Row>>[],
   flags: ListFlags,
   io: Io,
+  afterTable?: (rows: readonly NoInfer<Row>[]) => void,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const isTable = isForScreen(flags, io)
@@ -47,11 +49,12 @@ export async function showList<Input extends object, Row extends object>(
   let shown = 0
   let cursor: string | undefined
   let total = 0
+  let isPartial = false
   do {
     const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
     const page = await client.call(route, pageQuery)
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
-    const headers = flags.headers && shown === 0
+    const headers = flags.headers && shown === 0 && (page.items.length > 0 || page.next === undefined)
     const lines = (): string =>
       flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
     if (isTable) tableRows.push(...page.items)
@@ -59,12 +62,16 @@ export async function showList<Input extends object, Row extends object>(
     for (const node of page.unreachable ?? []) missing.add(node)
     shown += page.items.length
     total = Math.max(total, page.total ?? 0)
+    if (cursor === undefined) isPartial = page.isPartial === true
     cursor = page.next
   } while (cursor !== undefined && shown < limit)
   if (isTable) io.stdout.write(rowsText(tableRows, columns, flags, io))
-  if (shown < total && cursor !== undefined && io.stdout.isTTY)
+  if (isPartial && cursor !== undefined && io.stdout.isTTY)
+    note(io, `the first ${countText(shown)}; --limit shows more`)
+  else if (shown < total && cursor !== undefined && io.stdout.isTTY)
     note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
   for (const node of missing) note(io, `node ${node} did not answer: its items are missing`)
+  afterTable?.(tableRows)
 }
 
 /** The only node that was asked did not answer. */

@@ -279,7 +279,7 @@ async function outputs(client: AdminClient): Promise<readonly Finding[]> {
     const text = `is ${state}, with a lag of ${plural(lagMessages, 'message')}`
     if (state === 'running') return finding(text, name, 'ok')
     if (state === 'paused') return finding(text, name, 'warning', `godwit outputs resume ${name}`)
-    if (state === 'blocked' || state === 'removed') return []
+    if (state === 'blocked' || state === 'degraded' || state === 'removed') return []
     return finding(`${text}: ${lastError}`, name, 'warning', 'start its destination, or check the network')
   })
 }

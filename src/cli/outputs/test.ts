@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import { api } from '../../api/index.ts'
 import type { OutputPreview, OutputSample } from '../../api/outputs.ts'
+import { withSuggestion } from '../../outputs/fields.ts'
 import { type AdminFlags, callAdmin } from '../admin/client.ts'
 import { parsePosition, positionRule } from '../destinations/position.ts'
 import { integer, qos, topicName } from '../flags.ts'
@@ -71,8 +72,9 @@ async function previewOf(name: string, flags: TestFlags, io: Io): Promise<Output
 
 function print({ messages, preview }: OutputPreview, io: Io): void {
   for (const text of preview) io.stdout.write(`${escapeControlsInLines(text).replace(/\n$/, '')}\n`)
-  for (const { offset, topic, result, why = '' } of messages) {
+  for (const { offset, topic, result, why = '', missingFields = [] } of messages) {
     const what = offset === undefined ? topic : `offset ${offset} (${topic})`
+    for (const field of missingFields) note(io, escapeControls(`${what} has no ${withSuggestion(field)}`))
     if (result !== 'sent')
       note(io, escapeControls(`${what} would ${result === 'skipped' ? 'be skipped' : 'be a dead letter'}: ${why}`))
   }

@@ -13,7 +13,6 @@ const queues: Link = ['All queues and streams', linkTo('queues')]
 /** The page about a kind of alarm, besides those of its names. */
 const pagesOfKinds: Readonly<Record<string, Link>> = {
   ...{ disk: nodes, memory: nodes, replica: nodes, 'disk-filling': queues, overtaken: queues },
-  'dead-letters': ['Dead letters', linkTo('queues')],
   limit: ['Limits', linkTo('configuration')],
 }
 
@@ -59,7 +58,7 @@ export function AlarmList({ alarms, showsNodes }: { alarms: readonly NodeAlarm[]
   )
 }
 
-function causesOf({ alarm, names = {} }: NodeAlarm): Link[] {
+function causesOf({ alarm, reason, names = {} }: NodeAlarm): Link[] {
   const { client, tenant, output, node, source = output && `$output/${output}` } = names
   const [, kind, name] = /^\$(queue|stream|output)\/(.+)/.exec(source ?? '') ?? []
   const links: Link[] = []
@@ -67,6 +66,8 @@ function causesOf({ alarm, names = {} }: NodeAlarm): Link[] {
   // A source without a node has no page.
   if (kind && alarm !== 'no-node')
     links.push([`${kind[0]!.toUpperCase()}${kind.slice(1)} ${name}`, linkTo(kind, { name })])
+  if (alarm === 'dead-letters' || (alarm === 'output-degraded' && reason === 'output-rejected'))
+    links.push(['Dead letters', linkTo('dead-letters', kind ? { [kind]: name } : { client, tenant })])
   if (node) links.push([`Node ${node}`, nodes[1]])
   const page = alarm === 'no-node' ? queues : pagesOfKinds[alarm]
   return page ? [...links, page] : links.length > 0 ? links : [diagnostics]

@@ -96,6 +96,7 @@ type Cursor = string | number
 interface Page<Row> {
   readonly items: readonly Row[]
   readonly total?: number
+  readonly isPartial?: boolean
   readonly next?: Cursor
 }
 
@@ -129,15 +130,23 @@ export function PagedTable<Input extends object, Row>({
       throw error
     }),
   )
-  const { next, total } = page.data ?? {}
+  const { next, total, isPartial } = page.data ?? {}
   return (
     <>
-      <Loaded from={page}>{({ items }) => <Table {...table} rows={items} />}</Loaded>
+      <Loaded from={page}>
+        {({ items }) =>
+          isPartial && items.length === 0 && next !== undefined ? (
+            <Empty>No match so far. Next continues the search.</Empty>
+          ) : (
+            <Table {...table} rows={items} />
+          )
+        }
+      </Loaded>
       {(next ?? cursor) !== undefined && (
         <div class="pager">
           <span>
             Page {cursors.length + 1}
-            {total !== undefined && ` · ${number(total)} in total`}
+            {total !== undefined && !isPartial && ` · ${number(total)} in total`}
           </span>
           <button disabled={cursor === undefined} onClick={() => setPosition({ list, cursors: cursors.slice(0, -1) })}>
             Previous

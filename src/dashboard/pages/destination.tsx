@@ -12,7 +12,7 @@ import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { bytes, many, payloadText, time } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
-import type { PageProps } from '../router.ts'
+import { linkTo, type PageProps } from '../router.ts'
 
 const consumerColumns: Column<SourceDetails['clients'][number]>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
@@ -49,7 +49,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
               </>
             }
           >
-            <Summary {...destination} />
+            <Summary kind={kind} {...destination} />
           </Card>
           <SourceCharts kind={kind} name={name} />
           {kind === 'stream' && <Groups name={name} address={address} />}
@@ -69,7 +69,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
   )
 }
 
-function Summary(destination: SourceSummary): VNode {
+function Summary({ kind, ...destination }: SourceSummary & { kind: DestinationKind }): VNode {
   const facts = {
     State: <Badge state={destination.state} />,
     Node: destination.node,
@@ -80,6 +80,7 @@ function Summary(destination: SourceSummary): VNode {
     Received: destination.received,
     Acknowledged: destination.acknowledged,
     Redelivered: destination.redelivered,
+    'Dead letters': <a href={linkTo('dead-letters', { [kind]: destination.name })}>Search</a>,
   }
   return <Facts of={facts} />
 }

@@ -7,7 +7,7 @@ import { AddMessage, positions } from '../components/destination-actions.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
-import { type Column, PagedTable } from '../components/table.tsx'
+import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { bytes, duration, many, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
@@ -22,7 +22,13 @@ const columns: Column<OutputSummary>[] = [
   { head: 'Lag', cell: (row) => row.lagMessages, right: true },
   { head: 'Oldest', cell: oldest, right: true },
   { head: 'Sent', cell: (row) => row.sent, right: true },
-  { head: 'Dead letters', cell: (row) => row.deadLetters, right: true },
+  { head: 'Dead letters', cell: (row) => <LettersLink {...row} />, right: true },
+]
+
+const fieldColumns: Column<NonNullable<OutputSummary['missingFields']>[number]>[] = [
+  { head: 'Field', cell: (row) => <Code text={row.path} /> },
+  { head: 'Found in', cell: (row) => (row.isAbsent ? 'no message' : undefined) },
+  { head: 'Messages without it', cell: (row) => row.messages, right: true },
 ]
 
 export function Outputs(): VNode {
@@ -46,9 +52,17 @@ export function Output({ query: { name = '' } }: PageProps): VNode {
             title="Summary"
             actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}
           >
-            <Problem text={words(output.lastError ?? output.warning ?? '') || undefined} />
+            <Problem text={output.lastError && words(output.lastError)} />
+            <Problem text={output.warning} />
             <Facts of={factsOf(output)} />
           </Card>
+          {output.missingFields && (
+            <Card title="Missing fields">
+              <Table columns={fieldColumns} rows={output.missingFields}>
+                None.
+              </Table>
+            </Card>
+          )}
           <SourceCharts kind="output" name={name} />
         </>
       )}
@@ -73,7 +87,7 @@ function factsOf(output: OutputSummary) {
     Skipped: output.skipped,
     'Skipped by an error': output.undecided,
     Retries: output.retries,
-    'Dead letters': output.deadLetters,
+    'Dead letters': <LettersLink {...output} />,
     Expired: output.expired,
     Dropped: output.dropped,
   }
@@ -85,6 +99,11 @@ function State({ state, isFull }: OutputSummary): VNode {
       <Badge state={state} /> {isFull && <Badge state="full" />}
     </>
   )
+}
+
+/** Letters from before the start of the output are not in its counter, so the link is always there. */
+function LettersLink({ name, deadLetters }: OutputSummary): VNode {
+  return <a href={linkTo('dead-letters', { output: name })}>{many(deadLetters, 'letter')}</a>
 }
 
 function oldest({ lagMessages, lagSeconds }: OutputSummary): string | undefined {
@@ -108,7 +127,9 @@ function Controls({ name, state, stream }: OutputSummary): VNode {
           run={() => call(api.outputs.pause, { name }).then(() => `${name} was paused.`)}
         />
       )}
-      {state !== 'running' && <Action label="Resume" question={`Let ${name} send its messages now?`} run={resume} />}
+      {state !== 'running' && state !== 'degraded' && (
+        <Action label="Resume" question={`Let ${name} send its messages now?`} run={resume} />
+      )}
       <Action
         label="Rewind"
         danger

@@ -89,6 +89,11 @@ const causes: Record<AlarmKind, Cause> = {
   'output-blocked': withOutput({ result: { type: 'blocked', why: 'status 401' } }),
   'output-failing': withOutput(failing, 1, 60),
   'output-impaired': withOutput({ warning: 'a subscription was refused' }),
+  async 'output-degraded'() {
+    const node = await adminNode({ config: { durability: 'fsync', outputs: [scriptedOutput(new ScriptedSink())] } })
+    await publish(node.broker, 'plant/1', 'nothing', 'nothing', 'nothing')
+    return { node, names: { output: 'readings' }, end: () => publish(node.broker, 'plant/1', '1', '2', '3') }
+  },
   'output-filling': withOutput(failing, 850),
   'output-full': withOutput(failing, 2000),
   async 'output-removed'(pass) {
