@@ -1,6 +1,8 @@
 import type { Log } from '../host.ts'
+import { isLarge } from './each.ts'
 import type { Expression } from './expression.ts'
 import type { RecentOutcomes } from './outcomes.ts'
+import { inTurns, isPause } from './pausable.ts'
 import {
   type Batch,
   type FailureReason,
@@ -20,7 +22,9 @@ export function verdictOf(when: Expression | undefined, record: OutputRecord): '
   return typeof verdict === 'string' ? verdict : 'failed'
 }
 
-function judge(when: Expression | undefined, record: OutputRecord): 'met' | 'unmet' | FailureReason {
+type Judgement = 'met' | 'unmet' | FailureReason
+
+function judge(when: Expression | undefined, record: OutputRecord): Judgement {
   if (when === undefined) return 'met'
   try {
     const value = when.evaluate(record) ?? false
@@ -30,6 +34,7 @@ function judge(when: Expression | undefined, record: OutputRecord): 'met' | 'unm
         ? 'unmet'
         : { why: `${when.source}: the value is not true or false` }
   } catch (error) {
+    if (isPause(error)) throw error
     return { why: (error as Error).message }
   }
 }
@@ -59,6 +64,8 @@ export class Draft {
   batchEnd = 0
   readonly batch: Batch
   readonly #context: DraftContext
+  /** The last message, while `when` is evaluated in steps. */
+  #unjudged: { readonly record: OutputRecord; readonly steps: Iterator<void, Judgement> } | undefined = undefined
   /** The last message, while it is converted in steps. */
   #unfinished: { readonly record: OutputRecord; readonly steps: Iterator<void> } | undefined = undefined
 
@@ -91,20 +98,31 @@ export class Draft {
     if (isLeftOut || record.isDone === true) return
     if (record.message.expiresAtMs <= nowMs) return void this.expired++
     outcomes?.examine(record)
-    const verdict = judge(when, record)
+    if (when === undefined || !isLarge(record)) return this.#judged(record, judge(when, record))
+    record.message.keep()
+    this.#unjudged = { record, steps: inTurns(() => judge(when, record)) }
+  }
+
+  /** Does one step of the work on the last message. False: there is none, so `add` may follow. */
+  continue(): boolean {
+    if (this.#unjudged !== undefined) {
+      const { record, steps } = this.#unjudged
+      const step = steps.next()
+      if (step.done !== true) return true
+      this.#unjudged = undefined
+      this.#judged(record, step.value)
+    } else if (this.#unfinished !== undefined) this.#convert(this.#unfinished.record, this.#unfinished.steps)
+    else return false
+    return true
+  }
+
+  #judged(record: OutputRecord, verdict: Judgement): void {
+    const { outcomes } = this.#context
     if (verdict === 'met') return this.#convert(record, undefined)
     this.skipped++
     if (verdict === 'unmet') return outcomes?.judged(record, 'unmet')
     this.undecided++
     outcomes?.judged(record, 'failed', verdict.why)
-  }
-
-  /** Does one step of an unfinished conversion. False: there is none, so `add` may follow. */
-  continue(): boolean {
-    if (this.#unfinished === undefined) return false
-    const { record, steps } = this.#unfinished
-    this.#convert(record, steps)
-    return true
   }
 
   #convert(record: OutputRecord, steps: Iterator<void> | undefined): void {

@@ -1,9 +1,11 @@
 // One message can give several rows, points, requests or messages. It stays the unit of progress and of dead letters: a batch gets
 // all its parts, or none.
 
-import { isMap, typeName } from './cel/operators.ts'
+import { isMap, typeName } from './cel/types.ts'
 import { type Expression, type Value, whyNoValue } from './expression.ts'
+import { keysIn } from './json-reader.ts'
 import { isList } from './json.ts'
+import { inTurns, largeSize } from './pausable.ts'
 import { NothingToSend, type OutputRecord, RecordError } from './sink.ts'
 
 const maxElements = 10_000
@@ -41,7 +43,7 @@ export function elementsOf(expression: Expression): Splitter {
       if (value === null) return []
       if (!isList(value) && !isMap(value))
         throw new RecordError(`each: ${expression.source} is of type ${typeName(value)}, not a list or map`)
-      const { length } = isList(value) ? value : Object.keys(value)
+      const { length } = isList(value) ? value : keysIn(value)
       if (length > maxElements)
         throw new RecordError(`each: ${expression.source} has ${length} elements, and the limit is ${maxElements}`)
       return isList(value)
@@ -58,10 +60,20 @@ export function elementLabel({ noun }: Splitter, key: bigint | string): string {
 
 /** Does the work of `Batch.add`. */
 export function convert<P>(record: OutputRecord, conversion: Conversion<P>): Iterator<void> | undefined {
-  if (conversion.each === undefined) return void conversion.keep([conversion.part(record)])
+  const { each } = conversion
+  if (each === undefined && !isLarge(record)) return void conversion.keep([conversion.part(record)])
   // The steps continue in later turns.
   record.message.keep()
-  return convertElements(record, conversion.each, conversion)
+  return each === undefined ? convertWhole(record, conversion) : convertElements(record, each, conversion)
+}
+
+/** Its expressions and its conversion need pauses. */
+export const isLarge = ({ message }: OutputRecord): boolean => message.payloadLength >= largeSize
+
+function* convertWhole<P>(record: OutputRecord, conversion: Conversion<P>): Generator<void> {
+  const part = yield* inTurns(() => conversion.part(record))
+  yield
+  conversion.keep([part])
 }
 
 function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: Conversion<P>): Generator<void> {
@@ -70,10 +82,12 @@ function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: C
   let size = 0
   let index = 0
   let nothing: NothingToSend | undefined
-  for (const [key, item] of entriesOf(record, each)) {
+  const entries = (): ReturnType<Splitter['entries']> => entriesOf(record, each)
+  for (const [key, item] of isLarge(record) ? yield* inTurns(entries) : entries()) {
     yield
     try {
-      const part = conversion.part(withElement(record, { key, item, index: index++, shared }))
+      const element = withElement(record, { key, item, index: index++, shared })
+      const part = isLarge(record) ? yield* inTurns(() => conversion.part(element)) : conversion.part(element)
       parts.push(part)
       size += conversion.sizeOf(part)
     } catch (error) {

@@ -2,10 +2,10 @@ import { isUtf8 } from 'node:buffer'
 import type { TimeZone } from '../platform/time-zone.ts'
 import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
-import { checkedTime } from './cel/functions.ts'
 import { checkTypes, parse } from './cel/library.ts'
-import { isMap, keysOf, typeName } from './cel/operators.ts'
-import { isList } from './json.ts'
+import { keysOf } from './cel/operators.ts'
+import { Duration, isMap, Uint } from './cel/types.ts'
+import { canPause } from './pausable.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
 
 /** What an expression gives: JSON, with 64-bit integers, bytes and times. */
@@ -24,7 +24,7 @@ export interface Expression {
   readonly usesElement: boolean
   /** The key `timezone` of its output: the zone of times that have none. */
   readonly timezone: TimeZone | undefined
-  /** Expressions share the parsed payload of a record. Undefined: it reads a field that is not there. @throws RecordError */
+  /** It can pause. Undefined: it reads a field that is not there. @throws RecordError */
   evaluate(record: OutputRecord): Value | undefined
 }
 
@@ -46,7 +46,7 @@ export function compileExpression(source: string, timezone?: TimeZone): Expressi
     evaluate(record) {
       try {
         budget.reset(record.message.payloadLength)
-        const result = run(record)
+        const result = canPause() ? budget.inSteps(() => () => run(record)) : run(record)
         return isVariable || typeof result !== 'object' ? (result as Value | undefined) : checkedValue(result, budget)
       } catch (error) {
         throw error instanceof RecordError ? new RecordError(`${source}: ${error.message}`) : error
@@ -61,17 +61,21 @@ export function whyNoValue({ source, usesText }: Expression, { message }: Output
   return `${source} ${isBinary ? 'reads text, but the payload is not UTF-8; raw has its bytes' : 'reads a field that the message does not have'}`
 }
 
-/** Pays for writing the result, and replaces durations by their text. */
+/** Pays for writing the result, and replaces durations and uints. Only the lists and maps that the expression has made have these. */
 function checkedValue(result: unknown, budget: CostBudget): Value {
   budget.spend(1)
   budget.read(result)
-  if (typeof result !== 'object' || result === null || result instanceof Uint8Array) return result as Value
-  if (result instanceof Date) return checkedTime(result)
-  if (isList(result)) return result.map((item) => checkedValue(item, budget))
-  if (isMap(result))
-    return Object.fromEntries(
-      keysOf(result, budget, 12).map((key) => [checkedValue(key, budget) as string, checkedValue(result[key], budget)]),
-    )
-  if (typeName(result) === 'duration') return (result as { toString(): string }).toString()
-  throw new RecordError('a type cannot be a result')
+  if (typeof result !== 'object' || result === null || result instanceof Uint8Array || result instanceof Date)
+    return result as Value
+  if (result instanceof Uint) return result.value
+  if (result instanceof Duration) return result.toString()
+  const members = result as Record<string | number, unknown>
+  const check = (key: string | number): void => {
+    const value = checkedValue(members[key], budget)
+    if (typeof value !== 'object' && typeof members[key] === 'object') members[key] = value
+  }
+  if (Array.isArray(result)) budget.some(result, (_, at) => check(at))
+  else if (isMap(result)) budget.some(keysOf(result, budget, 12), (key) => check(checkedValue(key, budget) as string))
+  else throw new RecordError('a type cannot be a result')
+  return result as Value
 }

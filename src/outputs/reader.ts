@@ -284,7 +284,7 @@ export class OutputReader {
           startMs,
         )
       }
-      if (step >= slice.messages || (step % 4 === 0 && clock.now() >= startMs + slice.ms)) return false
+      if (step >= slice.messages || clock.now() >= startMs + slice.ms) return false
     }
   }
 

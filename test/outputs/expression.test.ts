@@ -100,7 +100,6 @@ test.for<[string | Uint8Array, string]>([
   ['null', 'null'],
   ['ON', '"ON"'],
   ['', '""'],
-  ['{broken', '"{broken"'],
   ['\uFEFF{"a":1}', '{"a":1}'],
   ['\uFFFD', '"\uFFFD"'],
   [Uint8Array.of(0xff, 0), '"/wA="'],
@@ -130,7 +129,7 @@ const long = 'a'.repeat(20_000)
 
 test.for<[string, RegExp, string]>([
   ['payload.s > 1', /^payload.s > 1: ">" is not defined for string and number$/, reading],
-  ['payload.temp', /payload is of type string, not a JSON object/, '{broken'],
+  ['payload.temp', /payload is of type string, not a JSON object/, 'ON'],
   ['payload.no + 1', /null and number/, reading],
   ['payload.big * payload.big', /overflow/, reading],
   ['1 / int(payload)', /division by zero/, '0'],
@@ -145,7 +144,7 @@ test.for<[string, RegExp, string]>([
   ['payload.all(a, a in payload)', /steps/, numbers],
   ["text.split('').join(text)", /steps/, long],
   ["text.lastIndexOf(text.substring(10000) + 'b')", /steps/, long],
-  ['duration(text)', /steps/, '1'.repeat(5000)],
+  ['duration(text)', /steps/, '1'.repeat(100_000)],
   ['text.matches(text)', /256 characters/, long],
   ['payload.t.matches(payload.p)', /steps/, JSON.stringify({ t: long, p: '(a?){1000}b' })],
   ['text.matches(text)', /missing closing/, '('],
@@ -173,7 +172,7 @@ test('usesPublisher', () => {
 test.for<[unknown, RegExp]>([
   ['payload.temp >', /not a valid expression: .*\(column 15\)/],
   ['1 < paylod.temp', /"paylod" is none of topic, .*\(column 5\)/],
-  ['topic.reverse()', /no function reverse\(\) with 0 arguments/],
+  ['topic.rotate()', /no function rotate\(\) with 0 arguments/],
   ["topic.matches('(')", /missing closing.*\(column 15\)/],
   ['topic > 3', /string > int/],
   ['topic', /type bool, not string/],

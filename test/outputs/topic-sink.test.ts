@@ -34,7 +34,8 @@ function load(values: object, list?: string): Promise<CreateSink> {
 
 async function preview(values: object, sample: OutputRecord): Promise<string[]> {
   const batch = (await load(values))({ host: {} as Host, broker: undefined }).batch()
-  batch.add(sample)
+  const steps = batch.add(sample)
+  if (steps) while (steps.next().done !== true);
   return batch.preview()
 }
 
@@ -64,7 +65,7 @@ test.for<[object, OutputRecord, string]>([
 
 test.for([
   ...['$SYS/x', '$events/connected/c', '$tenant/other/x', '$queue/q', '$delayed/1/x', '$dlq/x', '$tx/1/x'],
-  ...['', 'a/+', 'a/#', 'a\0', '1', '/'.repeat(200), 'a'.repeat(70_000)],
+  ...['', 'a/+', 'a/#', 'a\0b', '1', '/'.repeat(200), 'a'.repeat(70_000)],
 ])('a client cannot choose the topic %#', async (text) => {
   for (const topic of ['a', '$tenant/north/a'])
     await expect(preview({ topic: 'payload' }, record(topic, text))).rejects.toThrow(RecordError)

@@ -1,22 +1,16 @@
 import type { ASTNode } from '@marcbachmann/cel-js'
 import type { TimeZone } from '../../platform/time-zone.ts'
 import { isList } from '../json.ts'
+import { canPause, more } from '../pausable.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
+import { namespaces } from './extensions.ts'
 import { findFunction } from './functions.ts'
 import { ExpressionError, libraryFunction } from './library.ts'
-import {
-  binaryOperator,
-  checkedInteger,
-  isMap,
-  isNumber,
-  keysOf,
-  mapKey,
-  member,
-  typeName,
-  wrongTypes,
-} from './operators.ts'
+import { binaryOperator, keysOf, mapKey, member } from './operators.ts'
+import { timestampAt } from './times.ts'
+import { checkedInt, Duration, isMap, isNumber, typeName, Uint, withoutUint, wrongTypes } from './types.ts'
 import { variables } from './variables.ts'
 
 /** Undefined: it has read a field that is not there. This spreads like an error of CEL, and is also the empty optional. */
@@ -29,7 +23,7 @@ interface MacroVariable {
 }
 
 const loops = new Set(['all', 'exists', 'exists_one', 'map', 'filter'])
-const typeNames = new Set(['bool', 'bytes', 'double', 'int', 'list', 'map', 'null_type', 'string', 'type'])
+const typeNames = new Set(['bool', 'bytes', 'double', 'int', 'list', 'map', 'null_type', 'string', 'type', 'uint'])
 /** An exception takes as long as this many steps. */
 const errorSteps = 200
 const timestampSteps = 20
@@ -55,8 +49,8 @@ export class CelCompiler {
     this.#nodes++
     switch (node.op) {
       case 'value': {
-        // `valueOf` makes a bigint of a uint.
-        const value = node.args === null ? null : node.args.valueOf()
+        const isUint = typeof node.args === 'object' && node.args !== null && !(node.args instanceof Uint8Array)
+        const value = isUint ? new Uint(node.args.valueOf()) : node.args
         return () => value
       }
       case 'id':
@@ -151,7 +145,7 @@ export class CelCompiler {
     }
     return (record) => {
       const value = container(record)
-      const name = key(record)
+      const name = withoutUint(key(record))
       if (value === undefined || name === undefined) return undefined
       if (typeof field !== 'string') this.#budget.read(name)
       const found = member(value, name)
@@ -169,7 +163,8 @@ export class CelCompiler {
     return (record) => {
       const a = left(record)
       const b = right(record)
-      return a === undefined || b === undefined ? undefined : operate(a, b)
+      if (a === undefined || b === undefined) return undefined
+      return canPause() ? this.#budget.once(sizeOf(a) + sizeOf(b), () => operate(a, b)) : operate(a, b)
     }
   }
 
@@ -177,7 +172,10 @@ export class CelCompiler {
     const operands = nodes.map((node) => this.compile(node))
     return (record) => {
       const values = operands.map((operand) => operand(record))
-      return values.includes(undefined) ? undefined : operate(values)
+      if (values.includes(undefined)) return undefined
+      if (!canPause()) return operate(values)
+      const size = values.reduce((sum: number, value) => sum + sizeOf(value), 0)
+      return this.#budget.once(size, () => operate(values))
     }
   }
 
@@ -199,20 +197,28 @@ export class CelCompiler {
 
   /** In CEL, one decisive operand gives the result, even if others fail. */
   #decide<T>(decisive: boolean, items: readonly T[], test: (item: T) => boolean | undefined): boolean | undefined {
-    let failure: RecordError | undefined
-    let isMissing = false
-    for (const item of items)
-      try {
-        const holds = test(item)
-        if (holds === decisive) return decisive
-        isMissing ||= holds === undefined
-      } catch (error) {
-        if (error instanceof CostError || !(error instanceof RecordError)) throw error
-        this.#budget.spend(errorSteps)
-        failure ??= error
+    return this.#budget.inSteps(() => {
+      let failure: RecordError | undefined
+      let isMissing = false
+      let at = 0
+      return () => {
+        if (at === items.length) {
+          if (failure) throw failure
+          return isMissing ? undefined : !decisive
+        }
+        try {
+          const holds = test(items[at]!)
+          if (holds === decisive) return decisive
+          isMissing ||= holds === undefined
+        } catch (error) {
+          if (error instanceof CostError || !(error instanceof RecordError)) throw error
+          this.#budget.spend(errorSteps)
+          failure ??= error
+        }
+        at++
+        return more
       }
-    if (failure) throw failure
-    return isMissing ? undefined : !decisive
+    })
   }
 
   #call(name: string, isMethod: boolean, nodes: readonly ASTNode[], at: number): Evaluation {
@@ -226,7 +232,8 @@ export class CelCompiler {
       return (record) => {
         const value = operand(record)
         this.#budget.spend(timestampSteps)
-        return value === undefined ? undefined : new Date(instantOf(value, this.#timezone, record.atMs).ms)
+        if (value === undefined || value instanceof Date) return value
+        return timestampAt(instantOf(withoutUint(value), this.#timezone, record.atMs))
       }
     }
     try {
@@ -241,6 +248,12 @@ export class CelCompiler {
 
   #method(name: string, receiver: ASTNode, nodes: readonly ASTNode[], at: number): Evaluation {
     const [first, ...rest] = nodes
+    if (
+      receiver.op === 'id' &&
+      namespaces.has(receiver.args) &&
+      !this.#scope.some(({ name }) => name === receiver.args)
+    )
+      return this.#call(`${receiver.args}.${name}`, false, nodes, at)
     if (name === 'value' && first === undefined) return this.compile(receiver)
     if ((name === 'orValue' || name === 'or') && nodes.length === 1) {
       const outer = this.#hasDefault
@@ -289,17 +302,29 @@ export class CelCompiler {
       if (!isList(items)) throw wrongTypes(`${name}()`, container)
       const test = (item: unknown): boolean | undefined => (predicate ? asCondition(predicate(record, item)) : true)
       if (name === 'all' || name === 'exists') return this.#decide(name === 'exists', items, test)
-      const results: unknown[] = []
-      for (const item of items) {
-        const holds = test(item)
-        if (holds === false) continue
-        const result = holds && (transform ? transform(record, item) : item)
-        if (result === undefined) return undefined
-        results.push(result)
-      }
-      return name === 'exists_one' ? results.length === 1 : results
+      return this.#budget.inSteps(() => {
+        const results: unknown[] = []
+        let at = 0
+        return () => {
+          if (at === items.length) return name === 'exists_one' ? results.length === 1 : results
+          const item = items[at]
+          const holds = test(item)
+          if (holds !== false) {
+            const result = holds && (transform ? transform(record, item) : item)
+            if (result === undefined) return undefined
+            results.push(result)
+          }
+          at++
+          return more
+        }
+      })
     }
   }
+}
+
+/** What an operation on the value may have to go through without a pause. */
+function sizeOf(value: unknown): number {
+  return typeof value === 'string' || isList(value) || value instanceof Uint8Array ? value.length : 0
 }
 
 function isOptionalChain(node: ASTNode): boolean {
@@ -314,7 +339,8 @@ function asCondition(value: unknown): boolean | undefined {
 
 function negate(value: unknown): unknown {
   if (typeof value === 'number') return -value
-  if (typeof value === 'bigint') return checkedInteger(-value)
+  if (typeof value === 'bigint') return checkedInt(-value)
+  if (value instanceof Duration) return new Duration(-value.nanos)
   if (value === undefined) return undefined
   throw wrongTypes('"-"', value)
 }

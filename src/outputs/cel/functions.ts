@@ -1,18 +1,17 @@
 import type { RE2JS } from 're2js'
-import { isInYearRange } from '../../platform/parse-time.ts'
-import { asBuffer, isList, parseJson } from '../json.ts'
+import { isList } from '../json.ts'
+import { kept } from '../pausable.ts'
+import { Payload } from '../payload.ts'
 import { RecordError } from '../sink.ts'
-import { charactersPerStep, type CostBudget } from './cost.ts'
+import type { CostBudget } from './cost.ts'
+import { overloads } from './extensions.ts'
 import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
-import { checkedInteger, isMap, keysOf, typeName, wrongTypes } from './operators.ts'
+import { listFunctions } from './math.ts'
+import { keysOf } from './operators.ts'
+import { codePoints } from './strings.ts'
+import { checkedInt, Duration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
 
 const maxPatternLength = 256
-
-/** @throws RecordError */
-export function checkedTime(time: Date): Date {
-  if (isInYearRange(time.getTime())) return time
-  throw new RecordError('a time must be in the years 1 to 9999')
-}
 
 /** @param constant the pattern, if the expression has it as a literal */
 function matcher(budget: CostBudget, constant: unknown): CelFunction {
@@ -31,30 +30,45 @@ function matcher(budget: CostBudget, constant: unknown): CelFunction {
   }
 }
 
-/** The steps of a function of the library, in addition to one pass over its arguments. */
-function extraSteps(name: string, first: unknown, second: unknown): number {
-  const length = typeof first === 'string' ? first.length : 0
-  const otherLength = typeof second === 'string' ? second.length : 0
-  // The library parses a duration with a backtracking pattern, and converts time zones with `Intl`.
-  if (name === 'duration') return length ** 3 / 16
-  if (first instanceof Date && second !== undefined) return 5000
-  const search = (length * otherLength) / 128
-  if (name === 'split') return search + length / 2
-  return name === 'contains' || name === 'indexOf' || name === 'lastIndexOf' ? search : 0
+/** Devices pad their numbers, and end them with a line break or a zero byte. */
+function unpadded(value: unknown): unknown {
+  return typeof value === 'string' && value.length <= 100 ? value.replace(/\0+$/, '').trim() : value
 }
 
-function join(budget: CostBudget, list: unknown, separator: unknown = ''): string {
-  if (!isList(list) || typeof separator !== 'string') throw wrongTypes('join()', list, separator)
-  const texts = list.map((item) => {
-    if (typeof item !== 'string') throw wrongTypes('join()', item)
-    budget.spend(1 + (item.length + separator.length) / charactersPerStep)
-    return item
-  })
-  return texts.join(separator)
+/** For `int()` and `uint()`, which check the range. */
+function integerOf(name: string, given: unknown): bigint {
+  const value = unpadded(withoutUint(given))
+  if (typeof value === 'bigint') return value
+  if (value instanceof Date) return BigInt(Math.floor(value.getTime() / 1000))
+  if (typeof value === 'number') {
+    // The specification excludes the least int too, because a double of that value may be a rounded one.
+    if (!(value > -(2 ** 63) && value < 2 ** 64)) throw new RecordError(`integer overflow: ${name}(${value})`)
+    return BigInt(Math.trunc(value))
+  }
+  if (typeof value !== 'string') throw wrongTypes(`${name}()`, value)
+  if (/^[+-]?\d{1,100}$/.test(value)) return BigInt(value)
+  throw new RecordError(`${name}() needs a text with a whole number`)
+}
+
+function ownFunction(name: string, count: number, budget: CostBudget): CelFunction | undefined {
+  if (listFunctions.has(name) && count > 0) {
+    const ofList = overloads.find((overload) => overload.name === name)!
+    return (...values) => ofList.call(budget, count === 1 && isList(values[0]) ? values : [values])
+  }
+  const forms = overloads.filter((overload) => overload.name === name && overload.parameters.length === count)
+  if (forms.length === 0) return undefined
+  return (...values) => {
+    for (const form of forms) {
+      const result = form.call(budget, values)
+      if (result !== undefined) return result
+    }
+    throw wrongTypes(`${name.replace(/^\./, '')}()`, ...values)
+  }
 }
 
 /**
  * A function, or a method whose receiver is the first of `count` values.
+ * @param name with its namespace, if it has one
  * @param constant the last argument, if it is a literal
  * @returns undefined if there is none
  * @throws RecordError for an invalid pattern
@@ -67,48 +81,60 @@ export function findFunction(
   budget: CostBudget,
 ): CelFunction | undefined {
   if (name === 'matches' && count === 2) return matcher(budget, constant)
+  const own = ownFunction(isMethod ? `.${name}` : name, count, budget)
+  if (own !== undefined || name.includes('.')) return own
   const library = libraryFunction(count, (names) =>
     isMethod ? `${names[0]}.${name}(${names.slice(1).join()})` : `${name}(${names.join()})`,
   )
   if (library === undefined) return undefined
   const standard: CelFunction = (...values) => {
-    budget.spend(10 + extraSteps(name, values[0], values[1]))
+    budget.spend(10)
     for (const value of values) {
-      if (isList(value) || isMap(value)) throw wrongTypes(`${name}()`, ...values)
+      if (isList(value) || isMap(value) || value instanceof Duration) throw wrongTypes(`${name}()`, ...values)
       budget.read(value)
     }
     // Positions are ints, and may come from JSON.
-    return library(...values.map((value, at) => (at > 0 && Number.isInteger(value) ? BigInt(value as number) : value)))
+    return library(
+      ...values.map((value, at) => (at > 0 && Number.isInteger(value) ? BigInt(value as number) : withoutUint(value))),
+    )
   }
   switch (name) {
     case 'dyn':
       return (value) => value
-    case 'type':
-      return (value) => library(isList(value) ? [] : isMap(value) ? {} : value)
+    case 'type': {
+      const uint = libraryFunction(0, () => 'uint')!()
+      const duration = libraryFunction(0, () => 'google.protobuf.Duration')!()
+      return (value) => {
+        if (value instanceof Uint || value instanceof Duration) return value instanceof Uint ? uint : duration
+        return library(isList(value) ? [] : isMap(value) ? {} : value instanceof Date ? new Date(0) : value)
+      }
+    }
     case 'size':
-      return (value) =>
-        isList(value) ? BigInt(value.length) : isMap(value) ? BigInt(keysOf(value, budget).length) : standard(value)
-    case 'join':
-      return (list, separator) => join(budget, list, separator)
+      return (value) => {
+        if (isList(value) || isMap(value)) return BigInt((isList(value) ? value : keysOf(value, budget)).length)
+        if (typeof value !== 'string') return standard(value)
+        budget.read(value)
+        return BigInt(codePoints(value))
+      }
     case 'string':
       return (value) => {
-        if (value instanceof Date) return checkedTime(value).toISOString()
-        return typeName(value) === 'duration' ? String(value) : standard(value)
+        if (value instanceof Date) return value.toISOString()
+        return value instanceof Duration ? value.toString() : standard(value)
       }
     case 'double':
-      return (value) => (value instanceof Date ? value.getTime() / 1000 : standard(value))
-    case 'int':
-    case 'uint':
       return (value) => {
-        if (value === '') throw new RecordError(`${name}() is not defined for an empty text`)
-        const number = value instanceof Date ? Math.floor(value.getTime() / 1000) : value
-        return checkedInteger((standard(number) as bigint).valueOf())
+        if (value instanceof Date) return value.getTime() / 1000
+        return value instanceof Duration ? Number(value.nanos) / 1e9 : standard(unpadded(value))
       }
+    case 'int':
+      return (value) => checkedInt(integerOf(name, value))
+    case 'uint':
+      return (value) => new Uint(integerOf(name, value))
     case 'json':
       return (bytes) => {
         if (!(bytes instanceof Uint8Array)) throw wrongTypes('json()', bytes)
         budget.spend(200 + bytes.length)
-        const value = parseJson(asBuffer(bytes).toString())
+        const value = kept(() => new Payload(bytes)).value()
         if (value === undefined) throw new RecordError('json() needs valid JSON')
         return value
       }

@@ -2,9 +2,10 @@ import type { ASTNode, Environment } from '@marcbachmann/cel-js'
 import type { RE2JS } from 're2js'
 import { loadPackage } from '../../platform/load-package.ts'
 import { RecordError } from '../sink.ts'
+import { namespaces, overloads } from './extensions.ts'
 import { variables } from './variables.ts'
 
-// The library parses, checks types and provides the standard functions. Its evaluator is not used for whole expressions: it has no
+// The library parses, checks types and provides some standard functions. Its evaluator is not used for whole expressions: it has no
 // cost limit, throws for each missing field, and fails for JSON with a key `constructor`.
 
 /** The source is not a valid expression. */
@@ -32,7 +33,22 @@ function environment(): Environment {
   loaded = new cel.Environment({ homogeneousAggregateLiterals: false, enableOptionalTypes: true })
   for (const [name, { type }] of variables) loaded.registerVariable(name, type)
   for (const name of parameters) loaded.registerVariable(name, 'dyn')
+  declareExtensions(loaded)
   return loaded
+}
+
+/** For the type check only. A namespace is a variable with a type of its own. */
+function declareExtensions(environment: Environment): void {
+  const known = new Set(environment.getDefinitions().functions.map(({ name }) => name))
+  for (const name of namespaces)
+    environment.registerType(`${name}Namespace`, class {}).registerVariable(name, `${name}Namespace`)
+  for (const { name, parameters, result } of overloads) {
+    const [namespace, method] = name.split('.')
+    if (method === undefined || known.has(method)) continue
+    const types = parameters.map((type) => (type === 'string' || type === 'bytes' ? type : 'dyn'))
+    const receiver = namespace === '' ? types.shift() : `${namespace}Namespace`
+    environment.registerFunction(`${receiver}.${method}(${types.join(', ')}): ${result}`, () => undefined)
+  }
 }
 
 /** @throws ExpressionError */
@@ -47,8 +63,9 @@ export function parse(source: string): ASTNode {
 /** What the library refuses, but `operators.ts` and `functions.ts` accept. */
 const accepted = [
   /^no such overload: (dyn|u?int|double) \S+ (dyn|u?int|double)$|^no such overload: .*\bnull\b/,
+  /^no such overload: bytes [<>]=? bytes$/,
   /^no such overload: (u?int|double) in list<(u?int|double)>$/,
-  /^found no matching overload for '(timestamp|string|int|double|matches)\(/,
+  /^found no matching overload for '(timestamp|duration|string|int|double|matches|mathNamespace\.(greatest|least))\(/,
   /^(Ternary branches|has\(\) invalid|List index must be int, got 'double|optional\.or)/,
 ]
 
@@ -60,7 +77,7 @@ export function checkTypes(source: string): string {
 }
 
 function invalid({ summary, message, range }: LibraryError): ExpressionError {
-  return new ExpressionError(summary ?? message, range?.start ?? 0)
+  return new ExpressionError((summary ?? message).replace('Namespace.', '.'), range?.start ?? 0)
 }
 
 export type CelFunction = (...values: unknown[]) => unknown

@@ -1,8 +1,7 @@
-import { isUtf8 } from 'node:buffer'
 import type { Message } from '../../mqtt/message.ts'
 import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
 import type { Value } from '../expression.ts'
-import { asBuffer, parseJson } from '../json.ts'
+import { payloadOf } from '../payload.ts'
 import type { OutputRecord } from '../sink.ts'
 
 interface CelVariable {
@@ -26,18 +25,11 @@ function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord
   }
 }
 
-const text = shared(({ source, payloadStart, payloadEnd }) => {
-  const decoded = asBuffer(source).toString('utf8', payloadStart, payloadEnd)
-  if (decoded.includes('\uFFFD') && !isUtf8(source.subarray(payloadStart, payloadEnd))) return undefined
-  return decoded.charCodeAt(0) === 0xfeff ? decoded.slice(1) : decoded
-})
-
-const payload = shared((message): Value => {
-  const decoded = text({ message })
-  if (decoded === undefined) return message.payload()
-  const json = parseJson(decoded)
-  return json === undefined ? decoded : json
-})
+function payload(record: OutputRecord): Value {
+  const readings = payloadOf(record)
+  const value = readings.value()
+  return value === undefined ? (readings.plainText ?? record.message.payload()) : value
+}
 
 /** User properties by name. Of several with one name, the first counts. */
 const properties = shared((message): Value => {
@@ -52,7 +44,7 @@ export const variables: ReadonlyMap<string, CelVariable> = new Map<string, CelVa
   ['topic', { type: 'string', read: ({ message }) => message.topic.shown }],
   ['levels', { type: 'list<string>', read: shared(({ topic }) => topic.shown.split('/')) }],
   ['payload', { type: 'dyn', read: payload }],
-  ['text', { type: 'string', read: text }],
+  ['text', { type: 'string', read: (record) => payloadOf(record).text }],
   ['raw', { type: 'bytes', read: ({ message }) => message.payload() }],
   ['properties', { type: 'map<string, dyn>', read: properties }],
   ['qos', { type: 'int', read: ({ message }) => BigInt(message.qos) }],

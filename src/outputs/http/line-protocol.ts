@@ -1,4 +1,5 @@
 import type { Value } from '../expression.ts'
+import { mapText, once } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
 
 // measurement,tag=text,tag=text number=1.5,count=2i,flag=true,text="a" 1700000000000000000
@@ -16,13 +17,13 @@ export function nameOf(name: string, what: string): string {
 
 function escaped(name: string, special: RegExp, what: string): string {
   if (name === '') throw new RecordError(`${what} is empty`)
-  if (!/[\x00-\x20,=\\]/.test(name)) return name
+  if (once(name.length, () => !/[\x00-\x20,=\\]/.test(name))) return name
   // The protocol has no escape for these, and the versions of InfluxDB read such a backslash in different ways.
-  if (/[\x00-\x1f]|\\([,= "\\]|$)/.test(name))
+  if (once(name.length, () => /[\x00-\x1f]|\\([,= "\\]|$)/.test(name)))
     throw new RecordError(
       `${what} has a control character, or a backslash at its end or before one of , = " \\ and space`,
     )
-  return name.replace(special, '\\$&')
+  return mapText(name, (piece) => piece.replace(special, '\\$&'))
 }
 
 export type Scalar = boolean | number | bigint | string | Uint8Array | Date
@@ -32,7 +33,7 @@ export function isScalar(value: Value): value is Scalar {
 }
 
 export function textOf(value: Scalar): string {
-  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64')
+  if (value instanceof Uint8Array) return once(value.length, () => Buffer.from(value).toString('base64'))
   return value instanceof Date ? value.toISOString() : String(value)
 }
 
@@ -52,7 +53,7 @@ export interface Field {
 export function fieldOf(name: string, value: Scalar, isInteger: boolean): Field {
   if (typeof value === 'boolean') return { kind: 'flag', text: String(value) }
   if (typeof value !== 'bigint' && !Number.isFinite(value))
-    return { kind: 'text', text: `"${textOf(value).replace(/["\\]/g, '\\$&')}"` }
+    return { kind: 'text', text: `"${mapText(textOf(value), (piece) => piece.replace(/["\\]/g, '\\$&'))}"` }
   if (!isInteger) return { kind: 'number', text: textOf(value) }
   const integer = typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value
   if (typeof integer === 'bigint' && BigInt.asIntN(64, integer) === integer)

@@ -20,6 +20,7 @@ interface ParsedLine {
 
 /** InfluxDB has this limit for a text and for the key of a series. A line is parsed in one step. */
 const maxLineLength = 4 * 65_536
+const maxMembers = 1000
 const maxNs = 2n ** 63n - 2n
 
 /** The key of a line is its number. */
@@ -99,7 +100,7 @@ const unescaped = (name: string): string => name.replace(/\\([,= ])/g, '$1')
 function addOnce<T>(map: Map<string, T>, what: string, name: string, value: T): void {
   if (name === 'time') throw new RecordError(`InfluxDB has no ${what} named "time"`)
   if (map.has(name)) throw new RecordError(`it has the ${what} ${JSON.stringify(name.slice(0, 100))} twice`)
-  map.set(name, value)
+  if (map.set(name, value).size > maxMembers) throw new RecordError(`it has more than ${maxMembers} ${what}s`)
 }
 
 function parseField(name: string, text: string): Field {

@@ -1,7 +1,9 @@
 // How a message, an element or a line becomes a point of InfluxDB.
 
 import { compileExpression, type Expression, type Value } from '../expression.ts'
+import { keysIn } from '../json-reader.ts'
 import { isList } from '../json.ts'
+import { kept, mapList, someOf } from '../pausable.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import {
@@ -59,9 +61,12 @@ export function pointOf(record: OutputRecord, settings: PointSettings): Point {
 
 function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   const tags = settings.tags ? tagsOf(record, settings.tags) : defaultTags(record)
-  const fields = new Map<string, Field>()
-  for (const [name, value] of valuesOf(record, settings.fields, tags))
-    fields.set(name, fieldOf(name, value, settings.integers.has(name)))
+  const fields = new Map(
+    mapList([...valuesOf(record, settings.fields, tags)], ([name, value]) => [
+      name,
+      fieldOf(name, value, settings.integers.has(name)),
+    ]),
+  )
   const measurement = labelOf(settings.measurement.evaluate(record), 'the measurement')
   return assemble(measurement, tags, fields, (series) => {
     const ms = timeOf(record, settings.timestamp)
@@ -71,8 +76,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
 }
 
 function linePoint(record: OutputRecord, settings: PointSettings, precision: Precision): Point {
-  const { measurement, tags, fields, time } = parseLine(record.element!.item as string, precision)
-  if (fields.size > maxFields) throw new RecordError(`it has more than ${maxFields} fields`)
+  const { measurement, tags, fields, time } = kept(() => parseLine(record.element!.item as string, precision))
   for (const [name, text] of tagsOf(record, settings.tags ?? new Map())) tags.set(name, text)
   for (const name of fields.keys()) checkName(name)
   const sorted = new Map([...tags].sort(([a], [b]) => (a < b ? -1 : 1)))
@@ -141,13 +145,14 @@ function valuesOf(
   given: PointSettings['fields'],
   tags: ReadonlyMap<string, string>,
 ): Map<string, Scalar> {
-  const fields = new Map<string, Scalar>()
+  const fields = kept(() => new Map<string, Scalar>())
+  const add = (name: string, value: Value | undefined): void => kept(() => addField(fields, name, value))
   if (given) {
     let isFound = false
     for (const [name, expression] of given) {
       const value = expression.evaluate(record)
       isFound ||= value !== undefined
-      addField(fields, name, value)
+      add(name, value)
     }
     // The names may be misspelled, so the values are kept as a dead letter.
     if (!isFound && hasValue(contentOf(record))) throw new RecordError('it gives no field, and a point needs one')
@@ -157,16 +162,16 @@ function valuesOf(
   const payload = contentOf(record)
   if (payload === null || isScalar(payload) || isList(payload)) {
     // The text stays too, because it may be a serial number.
-    if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload))
-      addField(fields, 'value', Number(payload))
-    addField(fields, plainNames[typeof payload] ?? (isList(payload) ? 'value' : 'text'), payload)
+    if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload)) add('value', Number(payload))
+    add(plainNames[typeof payload] ?? (isList(payload) ? 'value' : 'text'), payload)
     return fields
   }
-  for (const [name, value] of Object.entries(payload)) {
-    if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) continue
+  someOf(keysIn(payload), (name) => {
+    const value = payload[name]!
+    if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) return
     // InfluxDB drops a field named "time", and version 3 refuses one with the name of a tag.
     addField(fields, name === 'time' || tags.has(name) ? `payload_${name}` : name, value)
-  }
+  })
   return fields
 }
 
@@ -176,7 +181,8 @@ function contentOf(record: OutputRecord): Value {
 
 function hasValue(value: Value): boolean {
   if (value === null) return false
-  return isScalar(value) ? !Number.isNaN(value) : Object.values(value).some(hasValue)
+  if (isScalar(value)) return !Number.isNaN(value)
+  return isList(value) ? someOf(value, hasValue) : someOf(keysIn(value), (key) => hasValue(value[key]!))
 }
 
 /** Topics with plain payloads of different types share a measurement, so each type has a field of its own. */
@@ -186,9 +192,8 @@ const plainNames: Readonly<Record<string, string>> = { number: 'value', bigint: 
 function addField(fields: Map<string, Scalar>, name: string, value: Value | undefined): void {
   if (value === undefined || value === null || Number.isNaN(value)) return
   checkName(name)
-  if (isList(value)) value.forEach((member, index) => addField(fields, `${name}_${index}`, member))
-  else if (!isScalar(value))
-    for (const [key, member] of Object.entries(value)) addField(fields, `${name}_${key}`, member)
+  if (isList(value)) someOf(value, (member, index) => addField(fields, `${name}_${index}`, member))
+  else if (!isScalar(value)) someOf(keysIn(value), (key) => addField(fields, `${name}_${key}`, value[key]))
   else if (fields.has(name)) throw new RecordError(`the message gives the field ${JSON.stringify(name)} twice`)
   else if (fields.set(name, value).size > maxFields)
     throw new RecordError(`the message gives more than ${maxFields} fields`)

@@ -1,10 +1,11 @@
-import { isUtf8 } from 'node:buffer'
 import type { Bytes } from '../../host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
 import type { SinkContext } from '../definition.ts'
 import type { Splitter } from '../each.ts'
 import { compileExpression, type Expression, whyNoValue } from '../expression.ts'
-import { asBuffer, parseJson, toJson } from '../json.ts'
+import { toJson } from '../json.ts'
+import { kept } from '../pausable.ts'
+import { payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
 import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './http-sink.ts'
 
@@ -56,32 +57,35 @@ function contentOf(record: OutputRecord, { body, batch }: WebhookSettings): Cont
 
 function messageJson(record: OutputRecord): string {
   const { message, client, user, element } = record
-  const { encoding, json } = element ? { encoding: 'json', json: toJson(element.item) } : payloadOf(message.payload())
+  const { encoding, json, error } = element ? { encoding: 'json', json: toJson(element.item) } : encodedPayload(record)
   const { topic, qos, retain } = message
   if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }
   return (
     `{"id":"${record.id()}","time":"${lastTime.text}","topic":${JSON.stringify(topic.shown)},"qos":${qos},"retain":${retain},` +
-    `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},"encoding":"${encoding}",` +
-    `"properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},` +
+    `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},` +
+    (error === undefined ? '' : `"error":${JSON.stringify(error)},`) +
+    `"encoding":"${encoding}","properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},` +
     `${element ? `"key":${toJson(element.key)},` : ''}"payload":${json}}`
   )
 }
 
 /** A payload that is JSON stays as it is written, so that large numbers keep their digits. */
-function payloadOf(payload: Bytes): { encoding: 'json' | 'text' | 'base64'; json: string } {
-  const bytes = asBuffer(payload)
-  if (!isUtf8(bytes)) return { encoding: 'base64', json: `"${bytes.toString('base64')}"` }
-  const text = bytes.toString()
-  return isJson(text) ? { encoding: 'json', json: text } : { encoding: 'text', json: JSON.stringify(text) }
-}
-
-/** JSON that is too deep or too large counts as text. It could make the receiver fail at each attempt. */
-function isJson(text: string): boolean {
+function encodedPayload(record: OutputRecord): { encoding: string; json: string; error?: string | undefined } {
+  const payload = payloadOf(record)
+  let error: string | undefined
   try {
-    return parseJson(text) !== undefined
-  } catch {
-    return false
+    const found = payload.json('json')
+    if (found?.fits) return { encoding: 'json', json: found.json }
+    // As JSON, it could make the receiver fail at each attempt.
+    if (found) error = 'the payload is JSON that is too large or too deep'
+  } catch (fault) {
+    if (!(fault instanceof RecordError)) throw fault
+    error = fault.message
   }
+  const bytes = record.message.payload()
+  if (payload.text === undefined) return { encoding: 'base64', json: toJson(bytes), error }
+  const hasMark = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
+  return { encoding: 'text', json: toJson(hasMark ? kept(() => `\uFEFF${payload.text}`) : payload.text), error }
 }
 
 /** A receiver may drop a request whose id it knows. So a batch has the id of an earlier one only if it has the same messages. */

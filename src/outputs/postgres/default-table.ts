@@ -1,14 +1,22 @@
-import { Message } from '../../mqtt/message.ts'
 import { toJson } from '../json.ts'
-import { defaultShape, type RowShape } from './values.ts'
+import { kept } from '../pausable.ts'
+import { Payload } from '../payload.ts'
+import { defaultRow, defaultShape, type RowShape } from './values.ts'
 
 /** With `each`: a row has the element in place of the payload, and its index or name. */
 export const elementShape: RowShape = {
   columns: [...defaultShape.columns, { name: 'key', definition: 'text not null', isArrivalTime: false }],
-  row(record, types) {
+  row(record) {
     const { item, key } = record.element!
-    const message = new Message(record.message.topic, 0, false, Buffer.from(toJson(item)))
-    return [...defaultShape.row({ ...record, message }, types), String(key)]
+    const bytes = kept(() => Buffer.from(toJson(item)))
+    return [
+      ...defaultRow(
+        record,
+        kept(() => new Payload(bytes)),
+        bytes,
+      ),
+      String(key),
+    ]
   },
 }
 

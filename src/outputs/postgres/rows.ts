@@ -1,4 +1,5 @@
 import { Buffer } from 'node:buffer'
+import { mapText, once } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
 import type { Cell } from './values.ts'
 
@@ -10,7 +11,7 @@ const rowCharacters = 250 * 2 ** 20
 const special = /[\\\n\r\t]/
 const specials = new RegExp(special, 'g')
 const escaped: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' }
-const unescaped = Object.fromEntries(Object.entries(escaped).map(([character, escape]) => [escape, character]))
+const escape = (text: string): string => text.replace(specials, (one) => escaped[one]!)
 
 /** @throws RecordError */
 export function copyLine(row: readonly Cell[]): string {
@@ -19,7 +20,7 @@ export function copyLine(row: readonly Cell[]): string {
     const cell = row[at] ?? null
     if (line.length + (cell?.length ?? 0) > rowCharacters)
       throw new RecordError('the row is larger than 250 MiB as text')
-    line += cell === null ? '\\N' : special.test(cell) ? cell.replace(specials, (one) => escaped[one]!) : cell
+    line += cell === null ? '\\N' : once(cell.length, () => special.test(cell)) ? mapText(cell, escape) : cell
     line += at === row.length - 1 ? '\n' : '\t'
   }
   return line
@@ -44,13 +45,28 @@ export class CopyRows {
     return Buffer.concat([...this.#pieces, Buffer.from(this.#text)])
   }
 
+  /** Removes the escapes in a copy of the bytes, because a pattern is slow for a text that has millions of them. */
   cells(): Cell[][] {
-    const lines = this.bytes().toString().split('\n').slice(0, -1)
-    return lines.map((line) => line.split('\t').map(cellOf))
+    const bytes = this.bytes()
+    const rows: Cell[][] = []
+    let row: Cell[] = []
+    let isNull = false
+    for (let at = 0, start = 0, end = 0; at < bytes.length; at++) {
+      const byte = bytes[at]!
+      if (byte === 0x5c) {
+        const letter = bytes[++at]!
+        isNull = letter === 0x4e
+        bytes[end++] = letter === 0x6e ? 0x0a : letter === 0x72 ? 0x0d : letter === 0x74 ? 0x09 : letter
+      } else if (byte !== 0x09 && byte !== 0x0a) bytes[end++] = byte
+      else {
+        row.push(isNull ? null : bytes.toString('utf8', start, end))
+        start = end
+        isNull = false
+        if (byte === 0x09) continue
+        rows.push(row)
+        row = []
+      }
+    }
+    return rows
   }
-}
-
-function cellOf(text: string): Cell {
-  if (!text.includes('\\')) return text
-  return text === '\\N' ? null : text.replace(/\\./g, (escape) => unescaped[escape]!)
 }

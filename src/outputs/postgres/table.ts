@@ -36,7 +36,9 @@ const catalogColumns = `
     relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
     exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
     t.typcategory = 'A' as "isArray",
-    case when e.typoutput::text in ('json_out', 'jsonb_out') then 'json'
+    case when e.typoutput::text = 'json_out' then 'json'
+      when e.typoutput::text = 'jsonb_out' then 'jsonb'
+      when e.typoutput::text in ('int2out', 'int4out', 'int8out') then 'integer'
       when e.typoutput::text = 'byteaout' then 'bytes'
       when e.typoutput::text in ('timestamptz_out', 'timestamp_out', 'date_out') then 'time'
       when e.typcategory = 'S' then 'text' else 'other' end as kind,

@@ -4,10 +4,12 @@ import { Buffer, isUtf8 } from 'node:buffer'
 import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
 import { asBuffer, isList, toJson } from '../json.ts'
+import { addWork, joinList, mapList, mapText, once } from '../pausable.ts'
+import { type Payload, type PayloadJson, payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 
-type ColumnKind = 'json' | 'bytes' | 'time' | 'text' | 'other'
+type ColumnKind = 'json' | 'jsonb' | 'integer' | 'bytes' | 'time' | 'text' | 'other'
 
 export interface ColumnType {
   /** For an array, that of the elements. */
@@ -37,12 +39,19 @@ export const defaultShape: RowShape = {
     { name: 'payload', definition: 'jsonb', isArrivalTime: false },
     { name: 'payload_bytes', definition: 'bytea', isArrivalTime: false },
   ],
-  row({ message, atMs }) {
-    const bytes = asBuffer(message.payload())
-    const text = isUtf8(bytes) ? bytes.toString() : ''
-    const isJson = fitsJsonb(text)
-    return [timeOf(atMs), message.topic.shown, isJson ? text : null, isJson ? null : hexOf(bytes)]
-  },
+  row: (record) => defaultRow(record, payloadOf(record), record.message.payload()),
+}
+
+/** JSON that needed a repair is also kept as it was published. */
+export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, bytes: Uint8Array): Cell[] {
+  let found: PayloadJson | undefined
+  try {
+    found = payload.json('jsonb')
+  } catch (error) {
+    if (!(error instanceof RecordError)) throw error
+  }
+  const json = found?.fits ? found.json : null
+  return [timeOf(atMs), message.topic.shown, json, json === null || found!.isRepaired ? hexOf(asBuffer(bytes)) : null]
 }
 
 /** By the type in CEL. */
@@ -65,7 +74,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
   return {
     columns,
     row: (record, types) =>
-      columns.map(({ name, expression, isPayload }, at) => {
+      mapList(columns, ({ name, expression, isPayload }, at) => {
         const type = types[at]!
         try {
           const cell = isPayload && payloadCell(record, type)
@@ -83,26 +92,37 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
 }
 
 /** The payload as it was published, because parsing would round numbers. Undefined: the parsed one is needed. */
-function payloadCell({ message }: OutputRecord, { kind, isArray }: ColumnType): string | undefined {
-  const bytes = asBuffer(message.payload())
-  if (isArray || kind === 'time') return undefined
+function payloadCell(record: OutputRecord, { kind, isArray }: ColumnType): string | undefined {
+  const bytes = asBuffer(record.message.payload())
+  if (isArray || kind === 'time' || kind === 'integer') return undefined
   if (kind === 'bytes') return hexOf(bytes)
-  const text = textOf(bytes)
-  if (kind === 'json') return isJsonText(text) ? text : JSON.stringify(text)
-  return kind === 'text' || /^-?\d[\d.]*$/.test(text) ? text : undefined
+  const payload = payloadOf(record)
+  const { plainText } = payload
+  if (isJson(kind)) return payload.json(kind)?.json ?? toJson(plainText ?? textOf(bytes))
+  if (kind !== 'text') return plainText !== undefined && /^-?\d[\d.]*$/.test(plainText) ? plainText : undefined
+  if (plainText === undefined) return payload.json('json')?.json
+  return plainText === payload.text ? textOf(bytes) : plainText
 }
+
+const isJson = (kind: ColumnKind): kind is 'json' | 'jsonb' => kind === 'json' || kind === 'jsonb'
 
 /** Without the digits that PostgreSQL reads as a date, such as `260131`, `2026031` and `2026.031`. */
 const unixText = /^(?!\d{6,8}$|\d{4}\.\d{3}$)-?\d+(\.\d+)?$/
+
+const timeWork = 100
+
+/** A sensor that has failed reports `nan`. In a column, it would make each sum and average NaN. */
+const isNull = (value: Value): value is null => value === null || Number.isNaN(value)
 
 /**
  * Replaces times by their texts. With a zone, these are local times with their offsets, so that `timestamp` and `date` get the local
  * time. Without one, the database reads other texts than Unix times itself, in its own zone.
  */
 function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | undefined, arrivalMs: number): Value {
-  if (value === undefined || value === null) return null
-  if (isArray && isList(value)) return value.map((item) => timesOf(item, isList(item), zone, arrivalMs))
+  if (value === undefined || isNull(value)) return null
+  if (isArray && isList(value)) return mapList(value, (item) => timesOf(item, isList(item), zone, arrivalMs))
   if (typeof value === 'string' && (isArray || (zone === undefined && !unixText.test(value)))) return value
+  addWork(timeWork)
   const { ms, nanos } = instantOf(value, zone, arrivalMs)
   if (zone === undefined) return timeOf(ms)
   const offsetMs = zone.offsetMs(ms)
@@ -112,13 +132,13 @@ function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | un
 }
 
 function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
-  if (value === undefined || value === null) return null
+  if (value === undefined || isNull(value)) return null
   if (!isArray) return scalarOf(value, kind)
   return isList(value) ? arrayOf(value, kind) : scalarOf(value, 'other')
 }
 
 function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
-  if (kind === 'json') return toJson(value)
+  if (isJson(kind)) return toJson(value)
   if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
   if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
@@ -127,12 +147,12 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
 }
 
 function arrayOf(values: readonly Value[], kind: ColumnKind): string {
-  const elements = values.map((value) => {
-    if (value === null) return 'NULL'
-    if (isList(value) && kind !== 'json') return arrayOf(value, kind)
-    return `"${scalarOf(value, kind).replace(/["\\]/g, '\\$&')}"`
+  const elements = joinList(values, (value) => {
+    if (isNull(value)) return 'NULL'
+    if (isList(value) && !isJson(kind)) return arrayOf(value, kind)
+    return `"${mapText(scalarOf(value, kind), (piece) => piece.replace(/["\\]/g, '\\$&'))}"`
   })
-  return `{${elements.join()}}`
+  return `{${elements}}`
 }
 
 /** Consecutive messages mostly have the same time, and formatting it costs as much as the rest of a row. */
@@ -147,43 +167,10 @@ function timeOf(ms: number): string {
 function hexOf(bytes: Buffer): string {
   // The text has twice the size, and strings of V8 are limited.
   if (bytes.length > 120 * 2 ** 20) throw new RecordError('the bytes are more than 120 MiB')
-  return `\\x${bytes.toString('hex')}`
+  return once(bytes.length, () => `\\x${bytes.toString('hex')}`)
 }
 
 function textOf(bytes: Buffer): string {
   if (!isUtf8(bytes)) throw new RecordError('the bytes are not UTF-8, so they need a column of the type bytea')
-  return bytes.toString()
-}
-
-function isJsonText(text: string): boolean {
-  // An exception is slow, so the usual texts that are not JSON do not get that far.
-  if (!/^\s*[[{"\dtfn-]/.test(text)) return false
-  try {
-    JSON.parse(text)
-    return true
-  } catch {
-    return false
-  }
-}
-
-/** Far below the limits of PostgreSQL, which depend on its settings. */
-const jsonbLimit = 1000
-const escapes = /\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f])|.)/gi
-const hugeExponent = /\de[+-]?\d{4}/i
-
-/** jsonb refuses some valid JSON: `\u0000`, half a surrogate pair, numbers beyond `numeric`, and deep nesting. */
-function fitsJsonb(text: string): boolean {
-  if (!isJsonText(text)) return false
-  if (text.includes('\\u')) for (const [, refused] of text.matchAll(escapes)) if (refused) return false
-  if (text.length <= jsonbLimit && !hugeExponent.test(text)) return true
-  const withoutStrings = text.replace(/\\./g, '').replace(/"[^"]*"/g, '')
-  let depth = 0
-  let digits = 0
-  for (const character of withoutStrings) {
-    if (character === '[' || character === '{') depth++
-    else if (character === ']' || character === '}') depth--
-    digits = character >= '0' && character <= '9' ? digits + 1 : 0
-    if (depth > jsonbLimit || digits > jsonbLimit) return false
-  }
-  return !hugeExponent.test(withoutStrings)
+  return once(bytes.length, () => bytes.toString())
 }

@@ -1,0 +1,9 @@
+import { mathFunctions } from './math.ts'
+import type { Overload } from './overload.ts'
+import { stringFunctions } from './strings.ts'
+import { timeFunctions } from './times.ts'
+
+/** The functions that the library lacks, or for which its results are not those of the specification. */
+export const overloads: readonly Overload[] = [...stringFunctions, ...mathFunctions, ...timeFunctions]
+
+export const namespaces: ReadonlySet<string> = new Set(['base64', 'math', 'strings'])
