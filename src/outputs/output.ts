@@ -85,8 +85,7 @@ export class LocalOutput implements HostedOutput {
 
   rewind(to: StreamStart): void {
     if (this.#running === undefined) this.buffer.save(rewound(this.buffer, to))
-    this.#running?.reader.rewind(to)
-    this.#running?.reader.outcomes.reset()
+    else this.#running.reader.rewind(to)
   }
 
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {

@@ -38,12 +38,12 @@ test('an output that rejects most messages is degraded, and names the command fo
   })
   expect(await run('outputs ls')).toMatch(/\tdegraded\t.*the payload is bad; see godwit dlq ls --output readings\n/)
   expect(await metrics('output_up{output="readings"}', 'output_degraded{output="readings"}')).toEqual([0, 1])
-  expect(
-    (await alarmsAt(broker)).map(({ alarm, remedy }) => [alarm, remedy?.includes('dlq ls --output readings')]),
-  ).toEqual([
-    ['output-degraded', true],
-    ['dead-letters', true],
-  ])
+  expect((await alarmsAt(broker)).map(({ alarm, text }) => [alarm, text.endsWith('dlq ls --output readings')])).toEqual(
+    [
+      ['output-degraded', true],
+      ['dead-letters', false],
+    ],
+  )
   expect(await run('dlq ls --output readings -t plant/2 --since 10m --no-headers')).toMatch(
     /^(.*\tplant\/2\t.*is bad\n){2}$/,
   )

@@ -125,10 +125,10 @@ export class LossAlarms {
   }
 }
 
-/** Names of queues, streams and outputs need no quotes in a shell, unlike client ids. */
+/** A remedy has no names, because the bundle of `godwit doctor` contains it. */
 function listFlag({ source = '' }: AlarmNames): string {
-  const [, kind, name] = /^\$(queue|stream|output)\/(.+)/.exec(source) ?? []
-  return kind === undefined ? '' : ` --${kind} ${name}`
+  const [, kind] = /^\$(queue|stream|output)\//.exec(source) ?? []
+  return kind === undefined ? '' : ` --${kind} NAME`
 }
 
 function destinationRemedy(loss: Loss, message: Message | undefined): string | undefined {

@@ -67,10 +67,10 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
     yield {
       alarm: 'output-degraded',
       reason: degradation.hasLetters ? 'output-rejected' : 'skipped',
-      text: `output ${name} is degraded: ${degradation.summary}`,
+      text: `output ${name} is degraded: ${degradation.summary}${degradation.hasLetters ? `; see godwit dlq ls --output ${name}` : ''}`,
       remedy: degradation.hasLetters
-        ? `godwit dlq ls --output ${name} lists the messages with their reasons; remove the cause, and use godwit dlq replay`
-        : `godwit outputs test ${name} --from earliest shows why; correct the output and reload, and use godwit outputs rewind`,
+        ? 'godwit outputs show NAME has the last error; remove the cause, and use godwit dlq replay --output NAME'
+        : 'godwit outputs test NAME --from earliest shows why; correct the output, reload, and rewind it',
     }
   const absent = absentWarning(name, stats.missingFields)
   if (absent !== undefined)
