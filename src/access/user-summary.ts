@@ -11,11 +11,14 @@ export interface UserSummary {
   readonly scram: boolean
   readonly tenant: string | null
   readonly groups: string[]
+  readonly clientId?: string | undefined
+  readonly disabled?: boolean | undefined
 }
 
 export function userSummary([name, user]: readonly [string, ListedUser]): UserSummary {
-  const { password, scram, tenant = null, groups = [] } = user
-  return { name, password: kindOf(password), scram: scram !== undefined, tenant, groups: [...groups] }
+  const { password, scram, tenant = null, groups = [], clientId, disabled } = user
+  const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
+  return { name, password: kindOf(password), scram: scram !== undefined, tenant, groups: [...groups], ...limits }
 }
 
 /** Hash algorithms of `$6$` and `$7$` in Mosquitto's files. */

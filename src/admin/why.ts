@@ -96,6 +96,13 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       found: `its packet exceeds ${limits.packetBytes} bytes`,
       change: 'raise limits.packetBytes',
     }
+  if (payloadLength > limits.payloadBytes)
+    yield {
+      check: 'size',
+      result: 'no',
+      found: `its payload exceeds ${limits.payloadBytes} bytes`,
+      change: 'raise limits.payloadBytes',
+    }
   const address = broker.admission.address('publish', topic)
   if (address instanceof MqttError) return yield { check: 'publish', result: 'no', found: address.message }
   const reserved = broker.admission.eventDenial(address)

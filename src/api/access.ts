@@ -39,6 +39,8 @@ const userPage = pageSchema(
     scram: z.boolean(),
     tenant: z.string().nullable(),
     groups: texts,
+    clientId: z.string().optional().describe('The only client id that a user of the users file may use.'),
+    disabled: z.boolean().optional(),
     source: z.enum([...userSources, 'stored']),
     readOnly,
   }),

@@ -207,7 +207,7 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
   if (file.format === 'json')
     throw new CliError(
       Exit.config,
-      `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import`,
+      `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import, which also takes a dynamic-security.json with its rules`,
     )
   return (await actionsFor(flags, io)).importUsers(file, flags, io)
 }

@@ -32,7 +32,7 @@ export function list(flags: ListUsersFlags, io: Io): void {
 
 export const columns: readonly Column<UserSummary>[] = [
   { head: 'USER', plain: ({ name }) => name },
-  { head: 'PASSWORD', plain: ({ password }) => password ?? '-' },
+  { head: 'PASSWORD', plain: ({ password, disabled }) => (disabled ? 'disabled' : (password ?? '-')) },
   { head: 'SCRAM', plain: ({ scram }) => scram, shown: ({ scram }) => (scram ? 'yes' : 'no') },
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },

@@ -20,11 +20,16 @@ const lists = [
 const columns: Column<Rule>[] = [
   { head: 'Effect', cell: (row) => <Badge state={row.effect} /> },
   { head: 'Who', cell: (row) => row.who },
-  { head: 'MQTT actions', cell: (row) => row.actions.join(', ') },
+  { head: 'MQTT actions', cell: (row) => row.actions.join(', ') + refinementsOf(row) },
   { head: 'Topics', cell: (row) => <Code text={row.topics.join(', ')} /> },
   { head: 'Source', cell: placeOf, wide: true },
   { head: 'Actions', cell: (row) => (row.readOnly ? <ReadOnly /> : <RuleActions rule={row} />), right: true },
 ]
+
+function refinementsOf({ priority, filters }: Rule): string {
+  const parts = [priority && `priority ${priority}`, filters && `${filters} filters`].filter(Boolean)
+  return parts.length === 0 ? '' : ` (${parts.join(', ')})`
+}
 
 export function Rules(): VNode {
   const [search, setSearch] = useState<Values>({})

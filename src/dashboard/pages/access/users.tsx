@@ -19,7 +19,14 @@ const columns: Column<User>[] = [
   { head: 'Name', cell: (row) => row.name },
   { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
   { head: 'Tenant', cell: (row) => row.tenant ?? '', wide: true },
-  { head: 'Log-in', cell: (row) => [row.password, row.scram && 'SCRAM'].filter(Boolean).join(', '), wide: true },
+  {
+    head: 'Log-in',
+    cell: (row) =>
+      [row.disabled && 'disabled', row.password, row.scram && 'SCRAM', row.clientId && `only as ${row.clientId}`]
+        .filter(Boolean)
+        .join(', '),
+    wide: true,
+  },
   { head: 'Source', cell: (row) => sources[row.source], wide: true },
   { head: 'Actions', cell: (row) => (row.readOnly ? <ReadOnly /> : <UserActions user={row} />), right: true },
 ]
