@@ -6,6 +6,7 @@ import { DeadLetters } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
 import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
+import { BridgeMesh } from '../publish/deduplication/bridge-mesh.ts'
 import { Senders } from '../destinations/output/senders.ts'
 import { StoredSessions } from '../services/stored/stored-sessions.ts'
 import { RetainedStore } from '../retain/retained.ts'
@@ -50,6 +51,7 @@ export interface BrokerParts extends BrokerServices {
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
   readonly senders: Senders
+  readonly mesh: BridgeMesh
   readonly absentDestinations: AbsentDestinations
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
@@ -148,6 +150,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     fullQueues,
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
     senders: new Senders(),
+    mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
     absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }),
     tree,
     retained,

@@ -5,7 +5,7 @@ import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { readText } from '../mqtt/text.ts'
 import { parseFilter, parseTopicName } from '../mqtt/topic.ts'
-import type { BridgeRule, BridgeSettings } from '../outputs/bridge/settings.ts'
+import { type BridgeRule, type BridgeSettings, reversed } from '../outputs/bridge/settings.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import type { DialTls } from '../platform/net/dial.ts'
 import { certificateFilesIn, keyPairFault } from '../platform/tls/client-files.ts'
@@ -146,6 +146,7 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
       out.map(({ source }) => source.slice(tenantPrefix.length)),
     ),
     kind: 'bridge',
+    bridged: [...out.map(({ source }) => source), ...incoming.map(({ target }) => target)],
     to: urls.join(', '),
     when: undefined,
     batch: 500,
@@ -189,10 +190,6 @@ function rulesOf(key: 'out' | 'in' | 'both', values: BridgeValues, tenantPrefix:
     })
     return rule ?? []
   })
-}
-
-function reversed({ source, target, sourcePrefix, targetPrefix, ...rest }: BridgeRule): BridgeRule {
-  return { ...rest, source: target, target: source, sourcePrefix: targetPrefix, targetPrefix: sourcePrefix }
 }
 
 function validText(text: string): string {

@@ -20,6 +20,9 @@ export interface FirstArrival {
   readonly retain: boolean
 }
 
+/** In place of the name of an output: no output gets the message. */
+export const allOutputs = '*'
+
 const retainedMark = '\u0001'
 const arrivalMark = '\u0003'
 

@@ -19,13 +19,15 @@ export interface BufferDefinition {
   readonly node: string | undefined
 }
 
+type SinkBufferMembers = 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'
+
 export interface SinkContext {
   /** Its log adds the name of the output to each line. */
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: Broker | undefined
   /** Undefined for a preview. */
-  readonly buffer?: Pick<OutputBuffer, 'progress' | 'add' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'> | undefined
+  readonly buffer?: Pick<OutputBuffer, SinkBufferMembers> | undefined
 }
 
 export type CreateSink = (context: SinkContext) => Sink
@@ -37,6 +39,8 @@ export interface OutputDefinition extends BufferDefinition {
   /** The destination, without secrets. */
   readonly to: string
   readonly when: Expression | undefined
+  /** Of a bridge: its local filters in both directions, with the prefix of the tenant. */
+  readonly bridged?: readonly string[]
   /** Most messages in a batch. */
   readonly batch: number
   /** A reload restarts the output if this differs. It contains secrets. */
@@ -53,4 +57,9 @@ export interface LoadedOutput extends Omit<OutputDefinition, 'loadSink'> {
 
 export function loadOutputs(definitions: readonly OutputDefinition[] = []): Promise<LoadedOutput[]> {
   return Promise.all(definitions.map(async ({ loadSink, ...rest }) => ({ ...rest, createSink: await loadSink() })))
+}
+
+/** The publisher of the incoming messages of a bridge. */
+export function bridgeClientId(name: string): string {
+  return `$bridge/${name}`
 }

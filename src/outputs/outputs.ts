@@ -37,6 +37,7 @@ export class Outputs implements OutputControl {
   /** Call it before the first client connects, and at each reload. */
   configure(definitions: readonly LoadedOutput[]): void {
     this.configured = new Map(definitions.map((definition) => [definition.name, definition]))
+    this.#broker.parts.mesh.configure(definitions.flatMap(({ bridged }) => (bridged ? [bridged] : [])))
     // This stops those that are removed, or have another stream now.
     this.#buffers.configure(definitions)
     for (const [name, output] of this.#outputs) output.configure(this.configured.get(name))

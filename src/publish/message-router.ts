@@ -12,6 +12,7 @@ import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subs
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import type { BrokerServices } from '../services/services.ts'
+import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 
 export interface RouterParts extends Pick<
   BrokerServices,
@@ -30,6 +31,7 @@ export interface RouterParts extends Pick<
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
   readonly senders: Senders
+  readonly mesh: BridgeMesh
   readonly absentDestinations: AbsentDestinations
 }
 
@@ -54,6 +56,8 @@ export class MessageRouter {
   #unserved = false
   /** `#trace` runs. */
   #isTracing = false
+  /** The message that `#routeOnce` routes. */
+  #admitted: Message | undefined = undefined
 
   constructor(parts: RouterParts) {
     this.#parts = parts
@@ -157,7 +161,9 @@ export class MessageRouter {
     durability: Durability,
     repeatedBy: RepeatedBy,
   ): Lsn {
-    const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters } = this.#parts
+    const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters, mesh } = this.#parts
+    if (mesh.isActive && message !== this.#admitted)
+      return this.#routeOnce(message, publisher, packetId, durability, repeatedBy)
     if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
     if (senders.areNoted) senders.note(message)
@@ -203,6 +209,32 @@ export class MessageRouter {
     account.copies += ledger.copies - copiesBefore
     // The acknowledgement also waits for the dead letters that the message has caused.
     if (deadLetters.hasNew) lsn = Math.max(lsn, deadLetters.recordNew())
+    return lsn
+  }
+
+  /** Routes a message, unless another bridge has brought it before. */
+  #routeOnce(
+    sent: Message,
+    publisher: Session | undefined,
+    packetId: number,
+    durability: Durability,
+    repeatedBy: RepeatedBy,
+  ): Lsn {
+    const { mesh, store } = this.#parts
+    const message = mesh.admit(sent)
+    const { key } = mesh
+    if (message === undefined) {
+      this.forwarded = notForwarded
+      sent.persistent = this.#stores && durability !== 'memory'
+      // The first copy may still wait for the disk.
+      return sent.persistent ? this.record(sent, false, false, publisher, packetId, durability) || store.sync() : 0
+    }
+    const outer = this.#admitted
+    this.#admitted = message
+    // A repetition of the message will be dropped, so its copies for other nodes must be stored here.
+    const lsn = this.route(message, publisher, packetId, durability, key === undefined ? repeatedBy : 'record')
+    this.#admitted = outer
+    if (key !== undefined) mesh.remember(key)
     return lsn
   }
 

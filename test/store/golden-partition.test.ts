@@ -39,9 +39,12 @@ test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'partit
 
 test('the stores of the current format have a row in each table from format 7 on', async () => {
   const golden = join(here, `state-${format}`)
-  const listed = new Godwit(['store', 'ls', '--json', join(golden, 'services')])
-  expect(await listed.code).toBe(0)
-  const used = new Set(Object.keys((JSON.parse(listed.out.text) as { tables: object }).tables))
+  const used = new Set<string>()
+  for (const folder of ['services', 'mesh']) {
+    const listed = new Godwit(['store', 'ls', '--json', join(golden, folder)])
+    expect(await listed.code).toBe(0)
+    for (const table of Object.keys((JSON.parse(listed.out.text) as { tables: object }).tables)) used.add(table)
+  }
   for (const { disk, name } of machinesOf(nodeFolders(join(golden, 'partition'))).machines.values())
     for (const [table, { size }] of readStore({ disk, storeId: name.charCodeAt(0) }).tables)
       if (size > 0) used.add(table)

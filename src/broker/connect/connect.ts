@@ -18,6 +18,7 @@ import type { Presence } from '../presence/presence.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Revocation } from './revocation.ts'
 import type { ConnectionShares } from './connection-shares.ts'
+import type { BridgeMesh } from '../../publish/deduplication/bridge-mesh.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../services/services.ts'
 
@@ -43,6 +44,7 @@ interface HandshakeParts extends Pick<
   readonly authentication: ClientAuthentication
   readonly bans: ClientBans
   readonly connectionShares: ConnectionShares
+  readonly mesh: BridgeMesh
   readonly wills: Wills
   readonly revocation: Revocation
   readonly presence: Presence
@@ -278,7 +280,10 @@ export class ConnectHandshake {
     session.authName = client.listener.authName
     session.rights = permissions.of(client)
     client.session = session
-    if (packet.numbersMessages) client.producer = new ProducerState()
+    if (packet.numbersMessages) {
+      client.producer = new ProducerState()
+      this.#parts.mesh.addPublisher(session, session.clientId)
+    }
     client.keepAliveSeconds = keepAliveOf(packet, limits)
     throttle.begin(client)
     this.#parts.connectionShares.connected(client)

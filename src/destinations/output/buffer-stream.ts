@@ -1,5 +1,5 @@
 import type { Message } from '../../mqtt/message.ts'
-import { senderNote } from '../../mqtt/sender-note.ts'
+import { allOutputs, senderNote } from '../../mqtt/sender-note.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import type { Quotas } from '../../store/quotas.ts'
@@ -72,7 +72,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
 
   /** A bridge must not send back what it has brought in. */
   override ignores({ sender }: Message): boolean {
-    return sender !== undefined && sender.startsWith(this.#ownNote)
+    return sender !== undefined && (sender.startsWith(this.#ownNote) || sender.startsWith(allOutputs))
   }
 
   override isFullFor(message: Message): boolean {

@@ -1,9 +1,10 @@
+import { changeBridgeId, topicChange } from '../../mqtt/bridge-id.ts'
 import { copyInto, varintLength, writeVarint } from '../../mqtt/bytes.ts'
 import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { type Batch, type OutputRecord, type Position, RecordError, type SendResult } from '../sink.ts'
 import type { BridgeLink } from './link.ts'
-import type { LoopMark } from './loop-mark.ts'
+import { circling, type LoopMark } from './loop-mark.ts'
 import { type BridgeRule, mappedTopic, ruleFor } from './settings.ts'
 
 /** A message for the remote broker. */
@@ -12,6 +13,8 @@ export interface OutgoingMessage {
   readonly offset: number
   readonly atMs: number
   readonly topic: Uint8Array
+  /** With the prefix of the tenant. */
+  readonly localTopic: string
   readonly qos: QoS
   readonly retain: boolean
   readonly expiresAtMs: number
@@ -36,6 +39,8 @@ export interface PublishForm {
 interface RemoteTopic {
   readonly bytes: Uint8Array
   readonly qos: QoS
+  /** For `changeBridgeId`. */
+  readonly change: number
 }
 
 const maxBatchBytes = 256 * 1024
@@ -43,6 +48,10 @@ const offsetName = Buffer.from([0x26, 0, producerOffsetProperty.length, ...Buffe
 
 /** What the batches of a bridge share. */
 export class BatchContext {
+  /** Messages before this offset are sent again after a rewind, so the remote broker must not drop them by their id. */
+  rewoundEnd = (): number => 0
+  /** A PUBLISH was given to the link. */
+  onWritten = (_message: OutgoingMessage): void => {}
   readonly #rules: readonly BridgeRule[]
   readonly #topics = new Map<string, RemoteTopic | undefined>()
 
@@ -55,7 +64,7 @@ export class BatchContext {
   }
 
   /** Undefined: no rule sends this topic. @throws RecordError */
-  remoteTopic({ name }: Topic): RemoteTopic | undefined {
+  remoteTopic({ name, wire }: Topic): RemoteTopic | undefined {
     const known = this.#topics.get(name)
     if (known !== undefined) return known
     const rule = ruleFor(this.#rules, name)
@@ -64,7 +73,7 @@ export class BatchContext {
     if (bytes.length === 0 || bytes.length > maxTopicBytes)
       throw new RecordError('with the prefixes of the bridge, the topic is empty, too long or begins with $')
     if (this.#topics.size >= 10_000) this.#topics.clear()
-    const topic = { bytes, qos: rule.qos }
+    const topic = { bytes, qos: rule.qos, change: topicChange(wire, bytes) }
     if (bytes.length <= 256) this.#topics.set(name, topic)
     return topic
   }
@@ -77,11 +86,13 @@ export class BridgeBatch implements Batch {
   /** Messages without an outcome. */
   unsettled = 0
   done: (result: SendResult) => void = () => {}
-  readonly #context: BatchContext
+  readonly context: BatchContext
+  readonly #rewoundEnd: number
   #used = 0
 
   constructor(context: BatchContext) {
-    this.#context = context
+    this.context = context
+    this.#rewoundEnd = context.rewoundEnd()
   }
 
   get isFull(): boolean {
@@ -91,9 +102,10 @@ export class BridgeBatch implements Batch {
   add(record: OutputRecord & { readonly storedMs?: number }): void {
     // The remote broker recognises a repetition by offset and time, so the time of a replay must not go back.
     const { message, offset, storedMs: atMs = record.atMs } = record
-    const { mark } = this.#context
+    const { mark } = this.context
     if (mark.isOn(message)) return
-    const topic = this.#context.remoteTopic(message.topic)
+    if (mark.isCircling(message)) throw new RecordError(circling)
+    const topic = this.context.remoteTopic(message.topic)
     if (topic === undefined)
       throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
     const { properties, source, payloadStart: from, payloadEnd: to, retain, expiresAtMs } = message
@@ -106,7 +118,9 @@ export class BridgeBatch implements Batch {
       this.bytes = larger
     }
     if (properties) copyInto(this.bytes, start, properties, 0, properties.length)
-    const payloadStart = mark.write(this.bytes, markStart, source, from, to)
+    const change = topic.change ^ (offset < this.#rewoundEnd ? 1 : 0)
+    if (properties && change !== 0) changeBridgeId(this.bytes.subarray(start, markStart), change)
+    const payloadStart = mark.write(this.bytes, markStart, message)
     copyInto(this.bytes, payloadStart, source, from, to)
     this.#used = end
     // QoS 0 is raised, so that the remote broker confirms the message.
@@ -117,6 +131,7 @@ export class BridgeBatch implements Batch {
       offset,
       atMs,
       topic: topic.bytes,
+      localTopic: message.topic.name,
       qos,
       retain,
       expiresAtMs,
@@ -129,7 +144,7 @@ export class BridgeBatch implements Batch {
 
   send(end: Position, done: (result: SendResult) => void): void {
     this.done = done
-    this.#context.send(this, end)
+    this.context.send(this, end)
   }
 
   preview(): string[] {
@@ -171,5 +186,6 @@ export function writePublish(link: BridgeLink, message: OutgoingMessage, form: P
     }
   }
   copyInto(page, at, batch.bytes, hasProperties ? start : payloadStart, end)
+  batch.context.onWritten(message)
   return size
 }

@@ -1,23 +1,23 @@
 import type { Broker } from '../../broker/broker.ts'
 import type { Host } from '../../host.ts'
 import { Message } from '../../mqtt/message.ts'
+import { senderNote } from '../../mqtt/sender-note.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { SinkContext } from '../definition.ts'
 import type { Batch, OpenResult, Sink } from '../sink.ts'
 import { BatchContext, BridgeBatch } from './batch.ts'
 import { type AcceptedLink, BridgeConnector } from './connector.ts'
-import { BridgeIncoming } from './incoming.ts'
-import { type BridgeLink, maxMessageId } from './link.ts'
+import { BridgeConnection } from './connection.ts'
+import { Echoes } from './echoes.ts'
+import { maxMessageId } from './link.ts'
 import { LoopMark } from './loop-mark.ts'
 import { batchWindow, BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
-import { type BridgeSettings, type DialUrl, mayOverlap } from './settings.ts'
-import { BridgeKey } from './state.ts'
-import { BridgeSubscriptions } from './subscriptions.ts'
+import { RetainedMemory } from './retained-memory.ts'
+import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
+import { BridgeKey, type Rewind } from './state.ts'
 
 const tickMs = 50
-/** Longest time for which outgoing messages delay the subscriptions. */
-const maxSubscribeDelayMs = 10_000
 
 /**
  * A connection to another broker. To its output it is a sink; the messages of `in` arrive on the same connection.
@@ -36,15 +36,11 @@ export class Bridge implements Sink {
   readonly #connector: BridgeConnector
   readonly #outgoing: BridgeOutgoing
   #retained: RetainedCopy | undefined = undefined
-  #connection:
-    | {
-        readonly link: BridgeLink
-        readonly incoming: BridgeIncoming
-        readonly subscriptions: BridgeSubscriptions
-        readonly sinceMs: number
-        maySubscribe: boolean
-      }
-    | undefined = undefined
+  readonly #memory = new RetainedMemory()
+  readonly #echoes = new Echoes()
+  #connection: BridgeConnection | undefined = undefined
+  /** Of the last connection. */
+  #hasCaughtUp = false
   #stopTicks: (() => void) | undefined = undefined
   #state: '0' | '1' | undefined = undefined
 
@@ -54,10 +50,17 @@ export class Bridge implements Sink {
     this.#context = context
     this.#host = context.host
     this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
-    this.#mark = new LoopMark(id)
+    this.#mark = new LoopMark(id, this.#clientId)
     this.#connector = new BridgeConnector(settings, this.#clientId, whileSafe(dial, context), context.host.clock)
     this.#outgoing = new BridgeOutgoing(settings, context)
-    this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => this.#outgoing.add(batch, end))
+    // Brokers from one disk image have the same stream. The remote broker keeps a mark for each, by their client ids.
+    const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
+    this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => {
+      this.#connection?.watch(batch)
+      this.#outgoing.add(batch, { ...end, stream: end.stream + clone })
+    })
+    this.#batches.onWritten = (message) => this.#connection?.written(message)
+    this.#batches.rewoundEnd = () => rewoundEnd(context)
   }
 
   get warning(): string | undefined {
@@ -72,7 +75,7 @@ export class Bridge implements Sink {
   open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
     const { clock } = this.#host
     const outgoing = this.#outgoing
-    this.#retained ??= new RetainedCopy(this.#settings, this.#context)
+    this.#retained ??= new RetainedCopy(this.#settings, this.#mark, this.#context)
     this.#retained.step()
     this.#publishState('0')
     this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
@@ -80,11 +83,11 @@ export class Bridge implements Sink {
       {
         incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
         acknowledged: (first, packetId, reason) => outgoing.acknowledged(first, packetId, reason),
-        pinged: (count) => outgoing.flight!.pinged(count),
-        subscribed: (reason) => {
-          this.#connection!.incoming.expectRetained()
-          this.#connection!.subscriptions.answered(reason, clock.now())
+        pinged: (count) => {
+          this.#connection!.lull.pinged(count)
+          outgoing.flight!.pinged(count)
         },
+        subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
         ended: (end) => void (outgoing.ended(end) || lost(end.why)),
       },
       (result) => {
@@ -116,29 +119,23 @@ export class Bridge implements Sink {
   #attach(accepted: AcceptedLink): void {
     const { link, url, connack } = accepted
     const settings = this.#settings
-    const { log, clock } = this.#host
+    const { log } = this.#host
     const { state } = this.#context.buffer!
     const hasConnected = state.get(BridgeKey.subscribed) !== undefined
-    if (hasConnected && !connack.sessionPresent && !settings.cleanStart && settings.sessionExpirySeconds > 0) {
-      if (settings.in.length > 0)
-        log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
-      this.#retained!.restart()
-    }
+    const keepsSession = !settings.cleanStart && settings.sessionExpirySeconds > 0
+    if (hasConnected && !connack.sessionPresent && keepsSession && settings.in.length > 0)
+      log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
+    this.#retained!.connected(accepted)
     this.#outgoing.attach(accepted)
-    this.#connection = {
-      link,
-      incoming: new BridgeIncoming(accepted, settings, this.#mark, this.#context),
-      subscriptions: new BridgeSubscriptions(accepted, settings, state, log),
-      sinceMs: clock.now(),
-      // A retained message of the remote broker must not replace a newer one that still waits in the buffer.
-      maySubscribe: !settings.in.some(({ target }) => settings.out.some(({ source }) => mayOverlap(source, target))),
-    }
+    this.#hasCaughtUp = false
+    const shared = { mark: this.#mark, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
+    this.#connection = new BridgeConnection(accepted, { settings, context: this.#context, ...shared })
     log.info({ url, clientId: this.#clientId, protocol: link.version === 5 ? '5' : '3.1.1' }, 'the bridge is connected')
     const topic = settings.remoteStateTopic?.(this.#clientId)
     const { maximumQoS, retainAvailable = true } = connack.properties ?? {}
     const form = { qos: maximumQoS === 0 ? 0 : 1, retain: settings.retain && retainAvailable, dup: false } as const
     if (topic !== undefined) link.send({ cmd: 'publish', topic, payload: '1', messageId: maxMessageId + 1, ...form })
-    if (this.#connection.maySubscribe) this.#connection.subscriptions.tick(clock.now(), Infinity)
+    this.#connection.tick(this.#host.clock.now())
   }
 
   #tick(): void {
@@ -148,12 +145,14 @@ export class Bridge implements Sink {
     this.#connector.tick(nowMs)
     const connection = this.#connection
     if (connection === undefined) return
-    const { link, incoming, subscriptions, sinceMs } = connection
-    const waitedMs = nowMs - sinceMs
-    connection.maySubscribe ||= waitedMs > (this.#outgoing.isIdle ? 2 * tickMs : maxSubscribeDelayMs)
+    const { link, subscriptions } = connection
+    const { progress, end } = this.#context.buffer!
+    if (!this.#hasCaughtUp && progress.offset >= end) {
+      this.#hasCaughtUp = true
+      this.#retained!.caughtUp()
+    }
     if (subscriptions.isAnswered) this.#publishState('1')
-    incoming.resume()
-    if (connection.maySubscribe) subscriptions.tick(nowMs, timeoutMs)
+    connection.tick(nowMs)
     this.#connector.checkPrimary(nowMs, () => link.fail('the first address is reachable again'))
     this.#outgoing.tick(nowMs)
     link.tick(nowMs, timeoutMs)
@@ -162,9 +161,10 @@ export class Bridge implements Sink {
   #publishState(state: '0' | '1'): void {
     const topic = this.#settings.localStateTopic
     if (topic === undefined || state === this.#state) return
-    const payload = Buffer.from(state)
-    const properties = this.#mark.addedTo(undefined, payload, 0, 1)
-    const message = new Message(this.#broker.parts.topics.named(topic), 1, true, payload, 0, 1, properties)
+    const message = new Message(this.#broker.parts.topics.named(topic), 1, true, Buffer.from(state))
+    // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
+    const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)
+    if (state === '0' || isSentDirectly) message.sender = senderNote(this.#settings.name, '', '')
     if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
   }
 }
@@ -180,6 +180,17 @@ function idOf(name: string, { broker, buffer }: SinkContext): string {
   const id = Buffer.from(fingerprint(`${name}/${origin}`), 'base64url').toString('hex', 0, 6)
   buffer?.state.set(BridgeKey.id, id)
   return id
+}
+
+/** The end of the buffer when it was last rewound. */
+function rewoundEnd({ buffer }: SinkContext): number {
+  if (buffer === undefined) return 0
+  const { stream, generation } = buffer.progress
+  const known = buffer.state.get<Rewind>(BridgeKey.rewind)
+  if (known?.stream === stream && known.generation === generation) return known.end
+  const end = known?.stream === stream ? buffer.end : 0
+  buffer.state.set(BridgeKey.rewind, { stream, generation, end })
+  return end
 }
 
 /** A CONNECT takes the remote session from whoever has it, and the process may have been paused since the attempt began. */

@@ -13,14 +13,28 @@ export interface AcceptedLink {
   readonly url: string
   readonly clientId: string
   readonly connack: IConnackPacket
+  /** The remote broker has offered `producer-offset`. */
+  readonly isGodwit: boolean
+  /** MQTT 3.1.1 without the bridge flag: own messages come back, and live ones have no retain flag. */
+  readonly isPlain: boolean
 }
 
 interface ProtocolVariant {
   readonly protocolVersion: 4 | 5
   /** Mosquitto's bit in the protocol level, which stands for No Local and Retain As Published. */
   readonly bridgeMode: boolean
+  /** CONNECT has the user property `producer-offset`. Azure Event Grid refuses any user property there. */
+  readonly asksForOffsets?: boolean
 }
 
+const version5: ProtocolVariant = { protocolVersion: 5, bridgeMode: false }
+/** With these reason codes, a broker may refuse a property. */
+const unexplained = new Set<number>([
+  Reason.unspecifiedError,
+  Reason.malformedPacket,
+  Reason.protocolError,
+  Reason.implementationError,
+])
 /** Incoming QoS 1 and 2 messages that may wait for their acknowledgement. */
 const receiveMaximum = 1024
 const primaryCheckMs = 60_000
@@ -49,7 +63,7 @@ export class BridgeConnector {
     this.#clock = clock
     const { protocol, bridgeFlag } = settings
     this.#variants = [
-      ...(protocol === '3.1.1' ? [] : [{ protocolVersion: 5, bridgeMode: false } as const]),
+      ...(protocol === '3.1.1' ? [] : [{ ...version5, asksForOffsets: true }, version5]),
       ...(protocol === '5' || !bridgeFlag ? [] : [{ protocolVersion: 4, bridgeMode: true } as const]),
       ...(protocol === '5' ? [] : [{ protocolVersion: 4, bridgeMode: false } as const]),
     ]
@@ -129,7 +143,10 @@ export class BridgeConnector {
       ...events,
       connack: (connack) => {
         const reason = reasonOf(connack.reasonCode!)
-        if (reason === Reason.unsupportedProtocolVersion && hasNext) return again(index + 1)
+        const next = index + (variant.asksForOffsets ? 2 : 1)
+        if (reason === Reason.unsupportedProtocolVersion && next < this.#variants.length) return again(next)
+        if (variant.asksForOffsets && unexplained.has(reason) && this.#accepted.get(url) !== variant)
+          return again(index + 1)
         if (reason !== 0)
           return fail(
             `the connection is refused: ${reasonName(reason)}`,
@@ -140,7 +157,9 @@ export class BridgeConnector {
         this.#accepted.set(url, variant)
         this.#lastUrl = url
         this.#checkedMs = this.#clock.now()
-        done({ type: 'accepted', link: link!, url, clientId: this.#clientId, connack })
+        const isGodwit = connack.properties?.userProperties?.[producerOffsetProperty] !== undefined
+        const isPlain = variant.protocolVersion === 4 && !variant.bridgeMode
+        done({ type: 'accepted', link: link!, url, clientId: this.#clientId, connack, isGodwit, isPlain })
       },
       ended: (end) => {
         if (isAccepted) return events.ended(end)
@@ -161,7 +180,7 @@ export class BridgeConnector {
     }
   }
 
-  #packet(variant: ProtocolVariant): IConnectPacket {
+  #packet({ asksForOffsets, ...variant }: ProtocolVariant): IConnectPacket {
     const { cleanStart, keepAliveSeconds, sessionExpirySeconds, username, password, retain } = this.#settings
     const topic = this.#settings.remoteStateTopic?.(this.#clientId)
     return {
@@ -176,7 +195,7 @@ export class BridgeConnector {
       properties: {
         sessionExpiryInterval: cleanStart ? 0 : sessionExpirySeconds,
         receiveMaximum,
-        userProperties: { [producerOffsetProperty]: producerOffsetVersion },
+        ...(asksForOffsets && { userProperties: { [producerOffsetProperty]: producerOffsetVersion } }),
       },
     }
   }

@@ -1,4 +1,4 @@
-import { formatProducerOffset, producerOffsetProperty } from '../../mqtt/producer-offset.ts'
+import { formatProducerOffset } from '../../mqtt/producer-offset.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import { type OutgoingMessage, writePublish } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
@@ -38,7 +38,7 @@ export class InFlightMessages {
   #producer = ''
 
   constructor(
-    { link, connack }: AcceptedLink,
+    { link, connack, isGodwit }: AcceptedLink,
     settings: BridgeSettings,
     ids: RemotePacketIds,
     answered: (message: OutgoingMessage, reason: number) => void,
@@ -46,7 +46,7 @@ export class InFlightMessages {
     const remote = connack.properties ?? {}
     const window = settings.maxInflight ?? defaultWindow
     this.link = link
-    this.hasOffsets = remote.userProperties?.[producerOffsetProperty] !== undefined
+    this.hasOffsets = isGodwit
     this.maxPacketBytes = Math.min(remote.maximumPacketSize ?? maxPacketBytes, settings.maxPacketBytes ?? Infinity)
     this.#answered = answered
     this.#ids = ids

@@ -1,30 +1,52 @@
 import type { Broker } from '../../broker/broker.ts'
+import { bufferAddress } from '../../destinations/address.ts'
 import type { Host } from '../../host.ts'
+import { changeBridgeId, topicChange } from '../../mqtt/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import { checkPayloadFormat } from '../../mqtt/packets.ts'
 import { CheckedProperties, checkProperties, forwardedProperties, PropertyPlace } from '../../mqtt/properties.ts'
 import { ByteReader, malformed } from '../../mqtt/reader.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../../mqtt/reason.ts'
 import { senderNote } from '../../mqtt/sender-note.ts'
-import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
-import type { SinkContext } from '../definition.ts'
+import { bridgeClientId, type SinkContext } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
+import type { Echoes } from './echoes.ts'
+import type { ImportedMessages } from './imported.ts'
 import { type BridgeLink, First } from './link.ts'
-import type { LoopMark } from './loop-mark.ts'
+import { circling, type LoopMark } from './loop-mark.ts'
+import type { Lull } from './lull.ts'
+import type { RetainedMemory } from './retained-memory.ts'
+import type { RetainedSync } from './retained-sync.ts'
 import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
 import { BridgeKey, incomingChecksum } from './state.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
+interface IncomingParts {
+  readonly settings: BridgeSettings
+  readonly context: SinkContext
+  readonly mark: LoopMark
+  readonly memory: RetainedMemory
+  readonly echoes: Echoes
+  readonly lull: Lull
+  readonly imported: ImportedMessages
+  readonly sync: RetainedSync
+}
+
+interface MappedTopic {
+  readonly remote: Topic
+  readonly local: Topic
+  /** For `changeBridgeId`. */
+  readonly change: number
+}
+
 /** Above this, the connection is not read. Below it, acknowledgements of outgoing messages still arrive. */
 const maxWaitingBytes = 8 * 1024 * 1024
 const frameOverheadBytes = 100
 const refusalShownMs = 60_000
-/** Time after a SUBACK in which retained messages are taken as its result. */
-const replayMs = 2000
 
 /**
  * Publishes the messages that arrive on one connection.
@@ -34,45 +56,41 @@ const replayMs = 2000
 export class BridgeIncoming {
   readonly #link: BridgeLink
   readonly #settings: BridgeSettings
-  readonly #mark: LoopMark
+  readonly #parts: IncomingParts
   readonly #host: Host
   readonly #broker: Broker
   readonly #mayRun: () => boolean
   readonly #state: OutputState
-  /** Stands for a session, which a slow subscriber can pause. */
-  readonly #publisher: object
-  /** Keeps the messages out of the buffer of this bridge. */
-  readonly #sender: string
   readonly #reader = new ByteReader()
   readonly #properties = new CheckedProperties()
   #waiting: IncomingFrame[] = []
   #waitingBytes = 0
   #whyWaiting: string | undefined = undefined
-  #holds = 0
+  /** The message of the first waiting packet, if a recipient has refused it. */
+  #refusedMessage: Message | undefined = undefined
   /** First byte, packet id and reason code of each acknowledgement of this turn. */
   #acks: number[] = []
-  #lastTopic: { readonly remote: Topic; readonly local: Topic } | undefined = undefined
+  #lastTopic: MappedTopic | undefined = undefined
   #refusal: { readonly why: string; readonly atMs: number } | undefined = undefined
   #refused = 0
   #isClosed = false
   #syncs = 0
   #whenAcknowledged: (() => void) | undefined = undefined
-  #replay: { readonly untilMs: number; readonly topics: Set<string> } | undefined = undefined
 
-  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, mark: LoopMark, context: SinkContext) {
+  constructor({ link, connack }: AcceptedLink, parts: IncomingParts) {
+    const { settings, context, lull, imported } = parts
     const { host } = context
     const broker = context.broker!
     this.#link = link
     this.#settings = settings
-    this.#mark = mark
+    this.#parts = parts
     this.#host = host
     this.#broker = broker
     this.#mayRun = context.buffer!.mayRun
     this.#state = context.buffer!.state
-    const release = (): void => void (--this.#holds === 0 && host.clock.endOfTurn(() => this.resume()))
-    const clientId = `$bridge/${settings.name}`
-    this.#sender = senderNote(settings.name, clientId, '')
-    this.#publisher = { clientId, connection: { hold: () => this.#holds++, release } }
+    imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
+    lull.isBlocked = () => this.#waiting.length > 0
+    lull.isSettled = () => this.#waiting.length + this.#acks.length + this.#syncs === 0
     if (!connack.sessionPresent)
       for (const [packetId] of this.#state.under(BridgeKey.incoming))
         this.#state.set(BridgeKey.incoming + packetId, undefined)
@@ -91,6 +109,8 @@ export class BridgeIncoming {
     const qos = (first >> 1) & 3
     const needed = first === First.pubrel ? 2 : 2 + ((chunk[body]! << 8) | chunk[body + 1]!) + (qos === 0 ? 0 : 2)
     if (qos === 3 || end - body < needed) throw malformed('MQTT-3.3.2-1', 'a PUBLISH or PUBREL is malformed')
+    // Other messages of QoS 0 wait in no session.
+    if (qos > 0 || (first & 1) === 1) this.#parts.lull.interrupted()
     if (this.#waiting.length === 0 && this.#take(chunk, start, body, end)) return
     this.#waiting.push([chunk, start, body, end])
     this.#waitingBytes += frameOverheadBytes + end - start
@@ -108,11 +128,6 @@ export class BridgeIncoming {
     }
     if (taken > 0) this.#waiting = this.#waiting.slice(taken)
     if (this.#waitingBytes <= maxWaitingBytes) this.#link.pause(false)
-  }
-
-  /** Call it at a SUBACK, which the retained messages of the filter follow. */
-  expectRetained(): void {
-    if (this.#link.version === 4) this.#replay = { untilMs: this.#host.clock.now() + replayMs, topics: new Set() }
   }
 
   /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
@@ -133,15 +148,18 @@ export class BridgeIncoming {
       this.#state.set(BridgeKey.incoming + packetId, undefined)
       return this.#acknowledge(First.pubcomp, packetId, 0)
     }
-    if (this.#holds > 0 || this.#broker.parts.store.behind) return false
+    if (this.#parts.imported.holds > 0 || this.#broker.parts.store.behind) return false
     const qos = ((first >> 1) & 3) as QoS
     const topicStart = reader.skipPrefixed()
     const topicEnd = reader.at
     const packetId = qos === 0 ? 0 : reader.u16()
     let reason = 0
     try {
-      const message = this.#message(first, this.#localTopic(chunk, topicStart, topicEnd), end - start)
-      if (message && !(qos === 2 ? this.#submitOnce(message, first, packetId) : this.#submit(message))) return false
+      const message =
+        this.#refusedMessage ?? this.#message(first, this.#mapped(chunk, topicStart, topicEnd), end - start)
+      const isTaken = !message || (qos === 2 ? this.#submitOnce(message, first, packetId) : this.#submit(message))
+      this.#refusedMessage = isTaken ? undefined : message
+      if (!isTaken) return false
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       reason = allowedReason(publishReasons, error.reason)
@@ -150,10 +168,10 @@ export class BridgeIncoming {
     return qos === 0 || this.#acknowledge(qos === 1 ? First.puback : First.pubrec, packetId, reason)
   }
 
-  #localTopic(chunk: Uint8Array, start: number, end: number): Topic {
+  #mapped(chunk: Uint8Array, start: number, end: number): MappedTopic {
     const { topics } = this.#broker.parts
     const remote = topics.at(chunk, start, end)
-    if (remote === this.#lastTopic?.remote) return this.#lastTopic.local
+    if (remote === this.#lastTopic?.remote) return this.#lastTopic
     const rule = ruleFor(this.#settings.in, remote.name)
     const name = rule && mappedTopic(rule, remote.name)
     if (name === undefined) throw new MqttError(Reason.notAuthorized, 'godwit', 'no entry of `in` allows its topic')
@@ -162,58 +180,52 @@ export class BridgeIncoming {
     const address = this.#broker.admission.address('bridge', local)
     const denial = address instanceof MqttError ? address : this.#broker.admission.eventDenial(address)
     if (denial !== undefined) throw denial
-    this.#lastTopic = { remote, local }
-    return local
+    return (this.#lastTopic = { remote, local, change: local === remote ? 0 : topicChange(remote.bytes, local.wire) })
   }
 
-  /** Reads the rest of a PUBLISH. Undefined: the message has passed this bridge before. */
-  #message(first: number, topic: Topic, packetBytes: number): Message | undefined {
+  /** Reads the rest of a PUBLISH. Undefined: this broker has the message already. */
+  #message(first: number, { remote, local, change }: MappedTopic, packetBytes: number): Message | undefined {
+    const { mark, echoes, sync, imported } = this.#parts
     const { limits } = this.#broker.parts
     const reader = this.#reader
     const source = reader.bytes
-    if (packetBytes > limits.packetBytes)
-      throw new MqttError(Reason.implementationError, 'godwit', 'it is larger than limits.packetBytes')
     const block = this.#properties
     if (this.#link.version === 5) checkProperties(reader, PropertyPlace.publish, limits, block)
     const { at: payloadStart, end: payloadEnd } = reader
-    if (payloadEnd - payloadStart > limits.payloadBytes)
-      throw new MqttError(Reason.implementationError, 'godwit', 'its payload is larger than limits.payloadBytes')
+    const payload = source.subarray(payloadStart, payloadEnd)
     const properties = forwardedProperties(source, block)
-    if (block.payloadIsText) checkPayloadFormat(source.subarray(payloadStart, payloadEnd))
-    if (this.#mark.isOn({ properties, source, payloadStart, payloadEnd })) return undefined
-    if ((first & 1) === 1 && this.#isEcho(topic, source.subarray(payloadStart, payloadEnd))) return undefined
-    const marked = this.#mark.addedTo(properties, source, payloadStart, payloadEnd)
+    if (properties && change !== 0)
+      changeBridgeId(Buffer.from(properties.buffer, properties.byteOffset, properties.length), change)
+    if (block.payloadIsText) checkPayloadFormat(payload)
     const seconds = block.messageExpirySeconds
     const expiresAtMs = seconds < 0 ? Infinity : this.#host.clock.now() + seconds * 1000
     const qos = ((first >> 1) & 3) as QoS
     const retain = (first & 1) === 1
-    const message = new Message(
-      topic,
-      qos,
-      retain,
-      source,
-      payloadStart,
-      payloadEnd,
-      marked,
-      expiresAtMs,
-      retain && topic.hiddenBytes > 0 ? this.#tenantPublisher(topic) : this.#publisher,
-    )
-    message.sender = this.#sender
-    return message
+    const message = new Message(local, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    // The remote broker may have the state from `out`, or as the will.
+    if (local.name === this.#settings.localStateTopic) return undefined
+    if (!retain && echoes.take(remote.name, payload)) return undefined
+    const kind = sync.judge(message, remote.name, mark.isOn(message))
+    if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
+    if (mark.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
+    const limit =
+      packetBytes > limits.packetBytes ? 'packetBytes' : payload.length > limits.payloadBytes && 'payloadBytes'
+    if (limit) throw this.#keepAsLetter(message, kind !== 'live', `it is larger than limits.${limit}`)
+    return imported.formOf(message, kind)
   }
 
-  /** The limit of a tenant for retained messages also holds for those of its bridge. */
-  #tenantPublisher({ tenantPrefix }: Topic): object {
-    return { ...this.#publisher, tenant: this.#broker.tenants.get(TenantTopicPrefix.tenantOf(tenantPrefix)) }
-  }
-
-  /** MQTT 3.1.1 drops the mark, and answers each subscription with all retained messages, also those that the bridge has sent. */
-  #isEcho({ name }: Topic, payload: Uint8Array): boolean {
-    if (this.#replay && this.#host.clock.now() > this.#replay.untilMs) this.#replay = undefined
-    if (this.#replay === undefined || this.#replay.topics.has(name)) return false
-    this.#replay.topics.add(name)
-    const own = ruleFor(this.#settings.out, name) && this.#broker.parts.retained.get(name)
-    return own !== undefined && !this.#mark.isOn(own) && Buffer.compare(own.payload(), payload) === 0
+  /** The remote broker has acknowledged the message to its publisher, and does not send it again. */
+  #keepAsLetter(message: Message, isCopy: boolean, why: string): MqttError {
+    const { name } = this.#settings
+    const { memory } = this.#parts
+    const error = new MqttError(Reason.implementationError, 'godwit', why)
+    const sum = incomingChecksum(message)
+    // A retained message comes again with each connection.
+    if (isCopy && memory.tooLarge.get(message.topic.name) === sum) return error
+    if (message.retain) memory.tooLarge.set(message.topic.name, sum)
+    message.sender = senderNote('', bridgeClientId(name), '')
+    this.#broker.parts.deadLetters.add('too-large', bufferAddress(name), message, 1, `an incoming message: ${why}`)
+    return error
   }
 
   #submit(message: Message): boolean {

@@ -1,30 +1,55 @@
-import type { Message } from '../../mqtt/message.ts'
+import { retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
+import { Message } from '../../mqtt/message.ts'
 import type { TopicFilter } from '../../mqtt/topic.ts'
 import type { BrokerServices } from '../../services/services.ts'
 import type { SinkContext } from '../definition.ts'
-import { type BridgeSettings, ruleFor } from './settings.ts'
-import { BridgeKey, type CopiedFilters } from './state.ts'
+import type { AcceptedLink } from './connector.ts'
+import { type LoopMark, withoutLoopMarks } from './loop-mark.ts'
+import { type BridgeSettings, isTwoWay, ruleFor } from './settings.ts'
+import { BridgeKey, type CopiedFilters, type CopyBasis } from './state.ts'
 
 const stepMessages = 1000
 
 /** Adds the retained messages that are older than an entry of `out` to the buffer, in steps. Later changes enter it when they are published. */
 export class RetainedCopy {
   readonly #settings: BridgeSettings
+  readonly #mark: LoopMark
   readonly #parts: Pick<BrokerServices, 'retained' | 'now'>
   readonly #buffer: NonNullable<SinkContext['buffer']>
   #searches: { readonly filter: string; readonly messages: Iterator<Message | undefined, void> }[] = []
   /** The topic for which the buffer had no room. */
   #pending: string | undefined = undefined
+  /** `RetainedSync` compares those with the remote broker. */
+  #skipsTwoWay = false
 
-  constructor(settings: BridgeSettings, { broker, buffer }: SinkContext) {
+  constructor(settings: BridgeSettings, mark: LoopMark, { broker, buffer }: SinkContext) {
     this.#settings = settings
+    this.#mark = mark
     this.#parts = broker!.parts
     this.#buffer = buffer!
     this.#begin(this.#copied)
   }
 
-  /** Copies all of them again, for a remote broker that may have lost its data. */
-  restart(): void {
+  /** Copies all of them again if the remote broker may have lost its data, or is another one. */
+  connected({ url, connack }: AcceptedLink): void {
+    const { state } = this.#buffer
+    const basis = state.get<CopyBasis>(BridgeKey.copyBasis)
+    if (basis?.url !== url) state.set(BridgeKey.copyBasis, { url, dropped: basis?.dropped ?? 0 })
+    const hasConnected = state.get(BridgeKey.subscribed) !== undefined
+    if (!hasConnected || (connack.sessionPresent && (basis?.url ?? url) === url)) return
+    if (this.#settings.in.length > 0) state.set(BridgeKey.restores, true)
+    this.#skipsTwoWay ||= this.#searches.length === 0
+    this.#begin([])
+  }
+
+  /** Call it when the backlog is sent. Copies all of them again if the buffer has dropped messages. */
+  caughtUp(): void {
+    const { state } = this.#buffer
+    const basis = state.get<CopyBasis>(BridgeKey.copyBasis)!
+    const { dropped } = this.#buffer.figures()
+    if (dropped === basis.dropped) return
+    state.set(BridgeKey.copyBasis, { ...basis, dropped })
+    this.#skipsTwoWay = false
     this.#begin([])
   }
 
@@ -38,10 +63,17 @@ export class RetainedCopy {
       if (next.done) {
         this.#copied = [...this.#copied, filter]
         this.#searches.shift()
-      } else if (next.value && ruleFor(this.#settings.out, next.value.topic.name)?.source === filter) {
-        if (!this.#buffer.add(next.value)) return void (this.#pending = next.value.topic.name)
+      } else if (next.value && this.#isWanted(next.value, filter)) {
+        if (!this.#buffer.add(retainedCopyOf(next.value))) return void (this.#pending = next.value.topic.name)
       }
     }
+  }
+
+  #isWanted(message: Message, filter: string): boolean {
+    const settings = this.#settings
+    const { name } = message.topic
+    if (ruleFor(settings.out, name)?.source !== filter || name === settings.localStateTopic) return false
+    return !this.#mark.wasEverOn(message) && !(this.#skipsTwoWay && isTwoWay(settings, name))
   }
 
   /** A new buffer, as after an eviction, has none of the messages that waited in the old one. */
@@ -63,4 +95,11 @@ export class RetainedCopy {
       .filter((filter) => !copied.includes(filter))
       .map((filter) => ({ filter, messages: retained.matching(filter as TopicFilter, now(), 100) }))
   }
+}
+
+/** A remote godwit drops it if it has the same message. It begins a new way, so the marks of an earlier one must not stop it. */
+export function retainedCopyOf(message: Message): Message {
+  const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
+  const properties = withoutLoopMarks(withBridgeId(message, retainedCopyId))
+  return new Message(topic, qos, true, source, payloadStart, payloadEnd, properties, expiresAtMs)
 }

@@ -65,6 +65,36 @@ export function mappedTopic({ target, sourcePrefix, targetPrefix }: BridgeRule, 
   return name !== '' && topicMatches(target, name) ? name : undefined
 }
 
+/** The remote topic whose retained message the bridge imports to a local one. */
+export function importedTopic(
+  settings: BridgeSettings,
+  local: string,
+): { readonly remote: string; readonly rule: BridgeRule } | undefined {
+  for (const rule of settings.in) {
+    // A shared subscription gets no retained messages.
+    if (rule.group !== undefined || !topicMatches(rule.target, local)) continue
+    const remote = mappedTopic(reversed(rule), local)
+    if (remote !== undefined && ruleFor(settings.in, remote) === rule) return { remote, rule }
+  }
+  return undefined
+}
+
+/** The remote topic to which the bridge sends a local one. */
+export function exportedTopic(settings: BridgeSettings, local: string): string | undefined {
+  const rule = ruleFor(settings.out, local)
+  return rule && mappedTopic(rule, local)
+}
+
+/** Whether the retained message of a local topic passes in both directions, to and from one remote topic. */
+export function isTwoWay(settings: BridgeSettings, local: string): boolean {
+  const remote = settings.retain ? exportedTopic(settings, local) : undefined
+  return remote !== undefined && remote === importedTopic(settings, local)?.remote
+}
+
+export function reversed({ source, target, sourcePrefix, targetPrefix, ...rest }: BridgeRule): BridgeRule {
+  return { ...rest, source: target, target: source, sourcePrefix: targetPrefix, targetPrefix: sourcePrefix }
+}
+
 /** Whether two filters can match the same topic. */
 export function mayOverlap(one: string, other: string): boolean {
   const levels = other.split('/')

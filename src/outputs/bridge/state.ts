@@ -13,6 +13,14 @@ export const BridgeKey = {
   subscribed: 'subscribed',
   /** `CopiedFilters` */
   retained: 'retained',
+  /** `CopyBasis` */
+  copyBasis: 'copy-basis',
+  /** True: the remote broker may have lost its data, so missing retained messages of `both` are sent to it, and not deleted here. */
+  restores: 'restores',
+  /** True: in spite of the bridge flag, a subscription gets the retained messages that the bridge has sent. */
+  showsOwn: 'shows-own',
+  /** `Rewind` */
+  rewind: 'rewind',
   /** With a packet id: the `incomingChecksum` of a QoS 2 message that waits for PUBREL. */
   incoming: 'in/',
   /** With a packet id: an outgoing QoS 2 message, see `RemotePacketIds`. */
@@ -25,6 +33,20 @@ export const BridgeKey = {
 export interface CopiedFilters {
   readonly stream: string
   readonly filters: readonly string[]
+}
+
+/** The remote broker has all retained messages of `out` while these stay the same. */
+export interface CopyBasis {
+  readonly url: string
+  /** As in `BufferFigures`. */
+  readonly dropped: number
+}
+
+/** The messages before `end` are sent again on purpose. */
+export interface Rewind {
+  readonly stream: string
+  readonly generation: number
+  readonly end: number
 }
 
 export function incomingChecksum({ topic, source, payloadStart, payloadEnd }: Message): number {

@@ -1,7 +1,6 @@
 import type { Log } from '../../host.ts'
-import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { reasonName } from '../../mqtt/reason.ts'
-import type { QoS } from '../../mqtt/topic.ts'
+import { type QoS, topicMatches } from '../../mqtt/topic.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
@@ -11,13 +10,43 @@ import { BridgeKey } from './state.ts'
 /** The id before it is that of the state message. */
 const packetId = maxMessageId + 2
 const retryMs = 30_000
+/** Most topics in one check. AWS allows 50 subscriptions. Each needs two packet ids. */
+const maxChecks = { godwit: 250, other: 32 }
+
+/** Told about the subscriptions that can cause retained messages. */
+export interface SubscriptionEvents {
+  subscribing(filter: string): void
+  subscribed(filter: string, isGranted: boolean, isCheck: boolean): void
+}
+
+interface CheckSubscription {
+  readonly topic: string
+  readonly qos: QoS
+  /** No Local. */
+  readonly nl: boolean
+}
+
+interface RunningCheck {
+  readonly topics: readonly CheckSubscription[]
+  /** By the index of the topic. */
+  readonly granted: boolean[]
+  /** SUBACK and UNSUBACK packets that have not come. */
+  awaited: number
+  isRemoved: boolean
+  isEnded: boolean
+}
 
 /**
  * Makes the subscriptions of the remote session those of the configuration, on one connection. It subscribes even if the session
- * is present, because the connection that created it may have ended before its SUBSCRIBE.
+ * is present: for the retained messages, and because the connection that created it may have ended before its SUBSCRIBE.
  */
 export class BridgeSubscriptions {
+  /** Set before the first `tick`. */
+  events!: SubscriptionEvents
+  readonly maxChecks: number
   readonly #link: BridgeLink
+  /** The remote broker may send a message once for each subscription that matches, as Mosquitto does with MQTT 5. */
+  readonly #mayDouble: boolean
   readonly #log: Log
   readonly #state: OutputState
   readonly #wanted = new Map<string, QoS>()
@@ -26,16 +55,17 @@ export class BridgeSubscriptions {
   #sentMs: number | undefined = undefined
   readonly #refused = new Map<string, number>()
   #retryAtMs = 0
+  #check: RunningCheck | undefined = undefined
 
-  constructor({ link, connack }: AcceptedLink, settings: BridgeSettings, state: OutputState, log: Log) {
+  constructor({ link, connack, isGodwit }: AcceptedLink, settings: BridgeSettings, state: OutputState, log: Log) {
     this.#link = link
+    this.maxChecks = isGodwit ? maxChecks.godwit : maxChecks.other
+    this.#mayDouble = link.version === 5 && !isGodwit
     this.#log = log
     this.#state = state
     for (const { source, group, qos } of settings.in.toReversed())
       this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
-    this.#removeCovered(
-      link.version === 5 && connack.properties?.userProperties?.[producerOffsetProperty] === undefined,
-    )
+    this.#removeCovered()
     const stored = state.get<string[]>(BridgeKey.subscribed)
     // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
     this.#todo = [...new Set([...this.#wanted.keys(), ...(connack.sessionPresent ? (stored ?? []) : [])])]
@@ -46,12 +76,44 @@ export class BridgeSubscriptions {
     return this.#todo.length === 0
   }
 
+  /** A step of a check is not answered. */
+  get isWaiting(): boolean {
+    return this.#check !== undefined && this.#check.awaited > 0
+  }
+
+  /** Whether a subscription that was granted gives the retained message of a topic. */
+  includes(topic: string): boolean {
+    return [...this.#wanted.keys()].some((filter) => !this.#refused.has(filter) && topicMatches(filter, topic))
+  }
+
+  /** Subscribes to topics that the filters include, to get their retained messages. Call `endCheck` when these have come. */
+  check(topics: readonly CheckSubscription[]): void {
+    const check = (this.#check = { topics, granted: [], awaited: topics.length, isRemoved: false, isEnded: false })
+    this.#state.set(BridgeKey.subscribed, [...new Set([...this.#wanted.keys(), ...topics.map(({ topic }) => topic)])])
+    for (const [at, { topic, qos, nl }] of topics.entries()) {
+      const wanted = this.#wanted.get(topic)
+      this.#subscribe(packetId + at, topic, wanted ?? qos, nl || (wanted !== undefined && this.#mayDouble))
+    }
+    // Others may end the retained messages with the subscription.
+    if (this.#mayDouble) this.#removeChecked(check)
+  }
+
+  /** @returns for each topic, whether its subscription was granted */
+  endCheck(): readonly boolean[] {
+    const check = this.#check!
+    check.isEnded = true
+    if (!check.isRemoved) this.#removeChecked(check)
+    this.#finishCheck(check)
+    return check.granted
+  }
+
   get warning(): string | undefined {
     const filters = [...this.#refused].map(([filter, reason]) => `${filter} (${reasonName(reason)})`)
     return filters.length === 0 ? undefined : `the remote broker refuses the subscription to ${filters.join(', ')}`
   }
 
   tick(nowMs: number, timeoutMs: number): void {
+    if (this.#check !== undefined) return
     if (this.#sentMs !== undefined) {
       if (nowMs - this.#sentMs > timeoutMs) this.#link.fail(`no answer to the subscription to ${this.#todo[0]}`)
       return
@@ -62,10 +124,12 @@ export class BridgeSubscriptions {
 
   /** SUBACK or UNSUBACK has arrived. */
   answered(reason: number, nowMs: number): void {
+    if (this.#check !== undefined) return this.#checkAnswered(this.#check, reason)
     if (this.#sentMs === undefined) return
     const filter = this.#todo.shift()!
     this.#sentMs = undefined
     this.#retryAtMs = nowMs + retryMs
+    if (this.#wanted.has(filter)) this.events.subscribed(filter, reason < 0x80, false)
     if (!this.#wanted.has(filter))
       this.#state.set(
         BridgeKey.subscribed,
@@ -80,8 +144,34 @@ export class BridgeSubscriptions {
     this.#sendNext(nowMs)
   }
 
-  /** A broker may send a message once for each subscription that matches, as Mosquitto does with MQTT 5. */
-  #removeCovered(warns: boolean): void {
+  #checkAnswered(check: RunningCheck, reason: number): void {
+    const { topic } = check.topics[check.granted.length] ?? {}
+    check.awaited--
+    if (topic === undefined) return this.#finishCheck(check)
+    check.granted.push(reason < 0x80)
+    this.events.subscribed(topic, reason < 0x80, true)
+  }
+
+  #removeChecked(check: RunningCheck): void {
+    check.isRemoved = true
+    check.awaited += check.topics.length
+    for (const [at, { topic }] of check.topics.entries()) {
+      const messageId = packetId + this.maxChecks + at
+      const qos = this.#wanted.get(topic)
+      // With MQTT 3.1.1, each subscription causes retained messages. So a filter stays as it is.
+      if (qos === undefined) this.#link.send({ cmd: 'unsubscribe', messageId, unsubscriptions: [topic] })
+      else if (this.#link.version === 4 || this.#mayDouble) check.awaited--
+      else this.#link.send({ cmd: 'subscribe', messageId, subscriptions: [{ topic, qos, nl: true, rap: true, rh: 2 }] })
+    }
+  }
+
+  #finishCheck({ awaited, isEnded }: RunningCheck): void {
+    if (awaited > 0 || !isEnded) return
+    this.#check = undefined
+    this.#state.set(BridgeKey.subscribed, [...this.#wanted.keys()])
+  }
+
+  #removeCovered(): void {
     const wanted = this.#wanted
     const plain = (): string[] => [...wanted.keys()].filter((filter) => !filter.startsWith('$share/'))
     for (const narrow of plain()) {
@@ -93,7 +183,7 @@ export class BridgeSubscriptions {
     const filters = plain().filter((one, _, all) =>
       all.some((other) => other !== one && one.startsWith('$') === other.startsWith('$') && mayOverlap(one, other)),
     )
-    if (warns && filters.length > 0)
+    if (this.#mayDouble && filters.length > 0)
       this.#log.warn({ filters }, 'entries of `in` overlap in part; the remote broker may send their messages twice')
   }
 
@@ -103,8 +193,12 @@ export class BridgeSubscriptions {
     const qos = this.#wanted.get(topic)
     this.#sentMs = nowMs
     if (qos === undefined) return this.#link.send({ cmd: 'unsubscribe', messageId: packetId, unsubscriptions: [topic] })
-    // No Local is an error for a shared subscription [MQTT-3.8.3-4]. Retained messages come only for a new subscription.
-    const options = { nl: !topic.startsWith('$share/'), rap: true, rh: 1 }
-    this.#link.send({ cmd: 'subscribe', messageId: packetId, subscriptions: [{ topic, qos, ...options }] })
+    // No Local is an error for a shared subscription [MQTT-3.8.3-4].
+    this.#subscribe(packetId, topic, qos, !topic.startsWith('$share/'))
+  }
+
+  #subscribe(messageId: number, topic: string, qos: QoS, nl: boolean): void {
+    this.events.subscribing(topic)
+    this.#link.send({ cmd: 'subscribe', messageId, subscriptions: [{ topic, qos, nl, rap: true, rh: 0 }] })
   }
 }

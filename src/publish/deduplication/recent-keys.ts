@@ -45,7 +45,11 @@ export class RecentKeys {
     this.#trim(stepsPerTick)
   })
 
-  constructor(table: 'message-ids' | 'transaction-outcomes', context: RecentKeysContext, maxKeys: () => number) {
+  constructor(
+    table: 'message-ids' | 'transaction-outcomes' | 'bridge-ids',
+    context: RecentKeysContext,
+    maxKeys: () => number,
+  ) {
     this.#context = context
     this.#rows = context.store.table(table, keyRowCodec())
     this.#maxKeys = maxKeys

@@ -62,6 +62,8 @@ export const tableNumbers = {
   presence: 57,
   /** How far the messages of each bridge from another broker were accepted. */
   'producer-marks': 58,
+  /** Recent messages that bridges may bring again on another path. */
+  'bridge-ids': 117,
   /** The sequence number of presence events, and the nodes that were reported as lost. */
   'presence-state': 67,
   /** What bridges have subscribed to and copied, and their incoming QoS 2 messages that wait for PUBREL. */

@@ -73,8 +73,7 @@ test.each(['out', 'in', 'both'])('a message does not circle between brokers that
     sites[0].publish('a/b', n)
     await eventually(() => got).toContain(`a/b ${n}`)
   }
-  // With `both` there are two ways from one broker to the other.
-  await eventually(() => got.filter((line) => line === 'a/b 0').length).toBe(key === 'both' ? 2 : 1)
+  expect(got).toEqual(numbers(10).map((n) => `a/b ${n}`))
 })
 
 test('a link that breaks again and again causes no loss, repeat or dead letter', async () => {

@@ -1,0 +1,67 @@
+import { checksum } from '../platform/files/checksum.ts'
+import { encodeMessageProperties, noPropertyLimits } from './message-properties.ts'
+import type { Message } from './message.ts'
+import type { Topic } from './topic.ts'
+import { endOfText, findUserProperty, userPropertyOf, withoutUserProperties } from './user-properties.ts'
+
+// The user property by which a broker recognises a message that reaches it through several bridges.
+//
+//   godwit-id: ID.CHECKSUM   CHECKSUM covers the topic and the payload, so the id does not apply to an answer with copied properties
+//   godwit-id: retained      a copy of a retained message, which the receiver may have already
+
+const property = 'godwit-id'
+const names = [Buffer.from(property)] as const
+const checksumDigits = 8
+/** The remaining expiry of a copy is rounded, and the copy was on its way for some time. */
+const expiryToleranceMs = 10_000
+
+export const retainedCopyId = 'retained'
+
+/** The id of a message. Undefined: it has none, or that of another message. */
+export function bridgeIdOf(message: Message): string | undefined {
+  const value = userPropertyOf(message.properties, names[0])
+  if (value === retainedCopyId) return message.retain ? value : undefined
+  return value?.endsWith(endingOf(message)) === true ? value.slice(0, -checksumDigits - 1) : undefined
+}
+
+/** The properties of a message with another id. @param id undefined: none */
+export function withBridgeId(message: Message, id: string | undefined): Uint8Array | undefined {
+  const others = message.properties && withoutUserProperties(message.properties, names)
+  if (id === undefined) return others
+  const value = id === retainedCopyId ? id : id + endingOf(message)
+  const added = encodeMessageProperties({ userProperties: [[property, value]] }, noPropertyLimits)!
+  return others === undefined ? added : Buffer.concat([others, added])
+}
+
+/** Whether a message may be a copy of a retained one. A later expiry shows that the payload was published again. */
+export function isCopyOf(retained: Message, other: Message): boolean {
+  const isRenewed = other.expiresAtMs !== Infinity && other.expiresAtMs > retained.expiresAtMs + expiryToleranceMs
+  return !isRenewed && Buffer.compare(retained.payload(), other.payload()) === 0
+}
+
+/** The argument of `changeBridgeId` that keeps an id valid when a bridge maps the topic. */
+export function topicChange(from: Uint8Array, to: Uint8Array): number {
+  return checksum(from, 0, from.length, 0) ^ checksum(to, 0, to.length, 0)
+}
+
+/** Changes the checksum in place. Any other `change` than that of the topic makes the id invalid. */
+export function changeBridgeId(properties: Buffer, change: number): void {
+  const at = findUserProperty(properties, names[0])
+  if (at < 0) return
+  const end = endOfText(properties, at)
+  const digits = /\.([\da-f]{8})$/.exec(properties.toString('latin1', at + 2, end))?.[1]
+  if (digits !== undefined) properties.write(hex(Number.parseInt(digits, 16) ^ change), end - checksumDigits, 'latin1')
+}
+
+/** @param topic the bytes of a `Topic`, with or without its tenant */
+export function contentChecksum({ source, payloadStart, payloadEnd }: Message, topic: Topic['bytes']): string {
+  return hex(checksum(source, payloadStart, payloadEnd, 0) ^ checksum(topic, 0, topic.length, 0))
+}
+
+function endingOf(message: Message): string {
+  return `.${contentChecksum(message, message.topic.wire)}`
+}
+
+function hex(number: number): string {
+  return (number >>> 0).toString(16).padStart(checksumDigits, '0')
+}

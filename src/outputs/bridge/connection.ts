@@ -1,0 +1,111 @@
+import type { SinkContext } from '../definition.ts'
+import type { BridgeBatch, OutgoingMessage } from './batch.ts'
+import type { AcceptedLink } from './connector.ts'
+import type { Echoes } from './echoes.ts'
+import { ImportedMessages } from './imported.ts'
+import { BridgeIncoming } from './incoming.ts'
+import type { BridgeLink } from './link.ts'
+import type { LoopMark } from './loop-mark.ts'
+import { Lull } from './lull.ts'
+import type { BridgeOutgoing } from './outgoing.ts'
+import type { RetainedMemory } from './retained-memory.ts'
+import { RetainedSync } from './retained-sync.ts'
+import { type BridgeSettings, mayOverlap, ruleFor } from './settings.ts'
+import { BridgeKey } from './state.ts'
+import { BridgeSubscriptions } from './subscriptions.ts'
+
+/** What outlasts a connection. */
+interface BridgeParts {
+  readonly settings: BridgeSettings
+  readonly context: SinkContext
+  readonly mark: LoopMark
+  readonly memory: RetainedMemory
+  readonly echoes: Echoes
+  readonly outgoing: BridgeOutgoing
+}
+
+/** Time in which both sides begin to send their backlog. */
+const startMs = 100
+/** Longest time for which each backlog delays the subscriptions. */
+const maxDelayMs = { outgoing: 10_000, incoming: 2000 }
+
+/** The incoming side of one connection: when to subscribe, and what it must know about the outgoing side. */
+export class BridgeConnection {
+  readonly link: BridgeLink
+  readonly lull: Lull
+  readonly incoming: BridgeIncoming
+  readonly subscriptions: BridgeSubscriptions
+  readonly #parts: BridgeParts
+  readonly #accepted: AcceptedLink
+  readonly #sync: RetainedSync
+  readonly #sinceMs: number
+  /** Messages that the bridge sends can match its subscriptions. */
+  readonly #overlaps: boolean
+  /** The remote session has subscriptions already, so messages may wait there. */
+  readonly #wasSubscribed: boolean
+  #maySubscribe = false
+
+  constructor(accepted: AcceptedLink, parts: BridgeParts) {
+    const { settings, context, mark, echoes } = parts
+    const { state } = context.buffer!
+    this.link = accepted.link
+    this.#parts = parts
+    this.#accepted = accepted
+    this.#sinceMs = context.host.clock.now()
+    this.#overlaps = settings.in.some((from) =>
+      settings.out.some((to) => mayOverlap(to.source, from.target) || mayOverlap(to.target, from.source)),
+    )
+    this.#wasSubscribed =
+      accepted.connack.sessionPresent && (state.get<string[]>(BridgeKey.subscribed)?.length ?? 0) > 0
+    echoes.connected(this.#wasSubscribed && accepted.isPlain, this.#sinceMs)
+    const lull = (this.lull = new Lull(this.link))
+    const imported = new ImportedMessages(settings.name, mark, context.broker!)
+    const subscriptions = (this.subscriptions = new BridgeSubscriptions(accepted, settings, state, context.host.log))
+    const sync = (this.#sync = new RetainedSync(accepted, { ...parts, lull, imported, subscriptions }))
+    subscriptions.events = sync
+    this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync })
+  }
+
+  tick(nowMs: number): void {
+    const { outgoing, echoes } = this.#parts
+    this.incoming.resume()
+    this.#maySubscribe ||= this.#beginSubscribing(nowMs)
+    if (this.#maySubscribe) this.subscriptions.tick(nowMs, outgoing.timeoutMs)
+    this.#sync.tick()
+    echoes.tick(nowMs, this.lull, !outgoing.isIdle)
+  }
+
+  /** A PUBLISH was given to the link. */
+  written({ batch, topic, localTopic, retain, payloadStart, end }: OutgoingMessage): void {
+    if (!this.#overlaps) return
+    const { settings, echoes, context } = this.#parts
+    const payload = batch.bytes.subarray(payloadStart, end)
+    if (retain) this.#sync.sent(localTopic, payload)
+    if (!this.#accepted.isPlain || !(this.#wasSubscribed || this.#maySubscribe)) return
+    const remote = Buffer.from(topic).toString()
+    if (ruleFor(settings.in, remote) !== undefined) echoes.expect(remote, payload, context.host.clock.now())
+  }
+
+  /** Call it before a batch is sent. Only a godwit tells reliably which messages it has accepted. */
+  watch(batch: BridgeBatch): void {
+    if (!this.#overlaps || !this.#accepted.isGodwit) return
+    const { done } = batch
+    const isRetained = this.#accepted.connack.properties?.retainAvailable !== false
+    batch.done = (result) => {
+      for (const { retain, qos, outcome, localTopic } of batch.messages)
+        if (retain) this.#sync.answered(localTopic, isRetained && qos > 0 && outcome === true)
+      done(result)
+    }
+  }
+
+  /** The backlogs go first. Then the retained messages of the remote broker include the changes of both sides. */
+  #beginSubscribing(nowMs: number): boolean {
+    const waitedMs = nowMs - this.#sinceMs
+    const isSent = !this.#overlaps || (waitedMs > startMs && this.#parts.outgoing.isIdle)
+    if (!isSent && waitedMs <= maxDelayMs.outgoing) return false
+    const isDrained = !this.#wasSubscribed || this.lull.reached(this.#sinceMs + startMs / 2, nowMs)
+    if (!isDrained && waitedMs <= maxDelayMs.incoming) return false
+    this.#sync.begin(isDrained)
+    return true
+  }
+}

@@ -1,0 +1,72 @@
+import { bridgeIdOf, retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
+import { Message } from '../../mqtt/message.ts'
+import { allOutputs, senderNote } from '../../mqtt/sender-note.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { bridgeClientId } from '../definition.ts'
+import type { LoopMark } from './loop-mark.ts'
+
+/**
+ * What an incoming message is to this broker.
+ *
+ *   live       a new message
+ *   copy       the retained message of the remote broker, which differs from the local one
+ *   outdated   the same, but a newer local one waits in the buffer. So it is not retained
+ *   repeated   the same, but it was published without its retain flag before. So outputs have it
+ */
+export type ImportKind = 'live' | 'copy' | 'outdated' | 'repeated'
+
+/** Gives the incoming messages of a connection the form in which they are published. */
+export class ImportedMessages {
+  /** Slow subscribers that have paused the bridge. */
+  holds = 0
+  onReleased = (): void => {}
+  readonly #broker: Broker
+  readonly #mark: LoopMark
+  /** Stands for a session. */
+  readonly #publisher: { readonly clientId: string; readonly connection: object }
+  /** Keeps the messages out of the buffer of this bridge. */
+  readonly #sender: string
+
+  constructor(name: string, mark: LoopMark, broker: Broker) {
+    const clientId = bridgeClientId(name)
+    const release = (): void => void (--this.holds === 0 && this.onReleased())
+    this.#broker = broker
+    this.#mark = mark
+    this.#publisher = { clientId, connection: { hold: () => this.holds++, release } }
+    this.#sender = senderNote(name, clientId, '')
+    broker.parts.mesh.addPublisher(this.#publisher)
+  }
+
+  formOf(received: Message, kind: ImportKind): Message {
+    const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = received
+    const retain = received.retain && kind !== 'outdated'
+    // Other brokers of a mesh copy the same message. With its own id, this broker would drop one that it has sent.
+    const isCopy = retain && kind !== 'live' && (bridgeIdOf(received) === undefined || this.#mark.isOn(received))
+    const own = isCopy ? withBridgeId(received, retainedCopyId) : received.properties
+    const properties = this.#mark.addedTo({ topic, properties: own, source, payloadStart, payloadEnd })
+    const publisher = retain && topic.hiddenBytes > 0 ? this.#publisherIn(topic.tenantPrefix) : this.#publisher
+    const message = new Message(
+      topic,
+      qos,
+      retain,
+      source,
+      payloadStart,
+      payloadEnd,
+      properties,
+      expiresAtMs,
+      publisher,
+    )
+    // Another bridge needs the retain flag.
+    const isForSubscribers = kind === 'repeated' && this.#broker.parts.mesh.bridgesWith(topic) < 2
+    message.sender = isForSubscribers ? senderNote(allOutputs, this.#publisher.clientId, '') : this.#sender
+    return message
+  }
+
+  /** The limit of a tenant for retained messages also holds for those of its bridge. */
+  #publisherIn(tenantPrefix: string): object {
+    const publisher = { ...this.#publisher, tenant: this.#broker.tenants.get(TenantTopicPrefix.tenantOf(tenantPrefix)) }
+    this.#broker.parts.mesh.addPublisher(publisher)
+    return publisher
+  }
+}

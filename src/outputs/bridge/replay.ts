@@ -1,0 +1,59 @@
+import { topicMatches } from '../../mqtt/topic.ts'
+
+/**
+ * Tells the retained messages that a subscription causes from those that are published at the same time. They look alike, but there is
+ * one for each topic and subscription, and it comes before newer messages of its topic.
+ */
+export class RetainedReplay {
+  /** When a subscription was last answered, or a topic has last had its first message. */
+  changedMs = 0
+  /** A message was equal to the local one, so the backlog before the retained messages has passed. */
+  hasBegun = false
+  /** No backlog waited in the remote session, so the first message of a topic after SUBACK is its retained one, if it has one. */
+  readonly #isDrained: boolean
+  /** True: it is answered. */
+  readonly #filters = new Map<string, boolean>()
+  /** By remote topic: how many of its retained messages have arrived. */
+  readonly #counts = new Map<string, number>()
+
+  constructor(isDrained: boolean) {
+    this.#isDrained = isDrained
+  }
+
+  subscribing(filter: string): void {
+    this.#filters.set(filter, false)
+  }
+
+  answered(filter: string, isGranted: boolean, nowMs: number): void {
+    if (isGranted) this.#filters.set(filter, true)
+    else this.#filters.delete(filter)
+    this.changedMs = nowMs
+  }
+
+  has(topic: string): boolean {
+    return this.#counts.has(topic)
+  }
+
+  /**
+   * Call it for each message with the retain flag.
+   * @param isKnown it repeats what this broker has, so it may stand for a retained message that follows
+   * @param isQueued it can be part of a backlog
+   * @returns whether it counts as the result of a subscription
+   */
+  take(topic: string, isKnown: boolean, isQueued: boolean, nowMs: number): boolean {
+    let sent = 0
+    let answered = 0
+    for (const [filter, isAnswered] of this.#filters) {
+      if (!topicMatches(filter, topic)) continue
+      sent++
+      if (isAnswered) answered++
+    }
+    if (sent === 0) return false
+    const count = this.#counts.get(topic)
+    const isResult = (count ?? 0) < (isKnown ? sent : this.#isDrained || !isQueued ? answered : 0)
+    if (count === undefined) this.changedMs = nowMs
+    this.hasBegun ||= isResult && isKnown
+    this.#counts.set(topic, (count ?? 0) + (isResult ? 1 : 0))
+    return isResult
+  }
+}

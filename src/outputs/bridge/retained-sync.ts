@@ -1,0 +1,294 @@
+import { isCopyOf } from '../../mqtt/bridge-id.ts'
+import { Message } from '../../mqtt/message.ts'
+import type { TopicFilter } from '../../mqtt/topic.ts'
+import type { SinkContext } from '../definition.ts'
+import type { AcceptedLink } from './connector.ts'
+import type { ImportedMessages, ImportKind } from './imported.ts'
+import type { LoopMark } from './loop-mark.ts'
+import type { Lull } from './lull.ts'
+import { RetainedReplay } from './replay.ts'
+import { retainedCopyOf } from './retained-copy.ts'
+import { payloadChecksum, type RetainedMemory } from './retained-memory.ts'
+import { type BridgeRule, type BridgeSettings, importedTopic, isTwoWay } from './settings.ts'
+import { BridgeKey } from './state.ts'
+import type { BridgeSubscriptions, SubscriptionEvents } from './subscriptions.ts'
+
+/** `known`: this broker has the message already. */
+type RetainedVerdict = ImportKind | 'known'
+
+interface SyncParts {
+  readonly settings: BridgeSettings
+  readonly context: SinkContext
+  readonly mark: LoopMark
+  readonly memory: RetainedMemory
+  readonly lull: Lull
+  readonly imported: ImportedMessages
+  readonly subscriptions: BridgeSubscriptions
+}
+
+interface CheckedTopic {
+  readonly local: string
+  readonly remote: string
+  readonly rule: BridgeRule
+}
+
+/** Brokers that look for retained messages in the background get this time for the next one. */
+const waitMs = { replay: 1000, check: 200 }
+/** Longest wait for the next one on a connection that has no lull: after the first one, and before it. */
+const busyWaitMs = { begun: 5000, notBegun: 60_000 }
+const stepTopics = 1000
+const maxUnansweredChecks = 3
+const nothing = new Uint8Array(0)
+
+/**
+ * Makes the retained messages of `in` equal on both brokers, at the start of a connection. Changes with QoS 0 or in a lost session have
+ * not waited for the bridge.
+ *
+ *   SUBSCRIBE ─▶ retained messages: those that differ are published ─▶ local ones that did not come ─▶ check ─▶ delete, or send again
+ *
+ * The check is a short subscription to the topic itself. Mosquitto drops the retained messages that exceed its queue, and AWS sends none
+ * for a wildcard.
+ */
+export class RetainedSync implements SubscriptionEvents {
+  readonly #parts: SyncParts
+  readonly #accepted: AcceptedLink
+  /** Undefined: no retained messages are expected. */
+  #replay: RetainedReplay | undefined = undefined
+  #steps: Iterator<void, void> | undefined = undefined
+  #isDrained = true
+  #phase: 'before' | 'running' | 'done' = 'before'
+  /** The buffer had unconfirmed messages up to this offset at the first SUBSCRIBE. */
+  #backlogEnd = 0
+  /** The checksum of the last retained message that this connection has sent before its first SUBSCRIBE, by local topic. */
+  readonly #sentBefore = new Map<string, number>()
+  readonly #sentSince = new Set<string>()
+  /** Local topics that an incoming message has changed, or was kept from changing. */
+  readonly #received = new Map<string, RetainedVerdict>()
+
+  constructor(accepted: AcceptedLink, parts: SyncParts) {
+    this.#accepted = accepted
+    this.#parts = parts
+  }
+
+  /** Call it before the first SUBSCRIBE. @param isDrained the remote session has no backlog */
+  begin(isDrained: boolean): void {
+    const { progress, end } = this.#parts.context.buffer!
+    this.#isDrained = isDrained
+    this.#backlogEnd = progress.offset < end ? end : 0
+    this.#phase = this.#parts.settings.in.length > 0 ? 'running' : 'done'
+    if (this.#phase === 'running') this.#steps = this.#run()
+  }
+
+  subscribing(filter: string): void {
+    ;(this.#replay ??= new RetainedReplay(this.#isDrained)).subscribing(filter)
+  }
+
+  subscribed(filter: string, isGranted: boolean, isCheck: boolean): void {
+    this.#replay?.answered(filter, isGranted, this.#nowMs)
+    // A subscription that was refused at first.
+    if (isGranted && !isCheck) this.#steps = this.#run()
+  }
+
+  /** The bridge has sent a retained message. */
+  sent(topic: string, payload: Uint8Array): void {
+    const { readable, delivered } = this.#parts.memory
+    if (this.#hidesOwn) readable.delete(topic)
+    delivered.delete(topic)
+    if (this.#phase === 'before') this.#sentBefore.set(topic, payloadChecksum(payload))
+    else if (this.#phase === 'running') this.#sentSince.add(topic)
+  }
+
+  /** A godwit has answered a retained message. It refuses the check of a topic that the bridge may not read. */
+  answered(topic: string, isAccepted: boolean): void {
+    const { settings, memory } = this.#parts
+    if (isAccepted && isTwoWay(settings, topic)) memory.readable.set(topic, true)
+    else memory.readable.delete(topic)
+  }
+
+  tick(): void {
+    if (this.#parts.subscriptions.isAnswered && this.#steps?.next().done === true) this.#steps = undefined
+  }
+
+  /** @param isMarked it has passed this bridge before */
+  judge(message: Message, remote: string, isMarked: boolean): RetainedVerdict {
+    const { delivered } = this.#parts.memory
+    const { name } = message.topic
+    if (!message.retain && this.#accepted.isPlain) delivered.set(name, payloadChecksum(message.payload()))
+    if (!message.retain || this.#replay === undefined) return isMarked ? 'known' : 'live'
+    let verdict = this.#compare(message, remote, isMarked, this.#replay)
+    if (verdict === 'known') return verdict
+    if (this.#replay.has(remote)) this.#received.set(name, verdict)
+    if (verdict !== 'outdated' && delivered.get(name) === payloadChecksum(message.payload())) verdict = 'repeated'
+    delivered.delete(name)
+    return verdict
+  }
+
+  #compare(message: Message, remote: string, isMarked: boolean, replay: RetainedReplay): RetainedVerdict {
+    const { name } = message.topic
+    const local = this.#retained(name)
+    const isOwn = local !== undefined && !this.#parts.mark.wasEverOn(local) && isTwoWay(this.#parts.settings, name)
+    const isEqual = local !== undefined && isCopyOf(local, message)
+    const isEarlierOwn = isOwn && this.#sentBefore.get(name) === payloadChecksum(message.payload())
+    const isResult = replay.take(remote, isEqual || isMarked, message.qos > 0, this.#nowMs)
+    if (!isResult) return isMarked ? 'known' : 'live'
+    if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
+    if (isEqual) return 'known'
+    const isWaiting = this.#parts.context.buffer!.progress.offset < this.#backlogEnd
+    if (!isMarked && !isEarlierOwn) return isOwn && isWaiting ? 'outdated' : 'copy'
+    if (!isOwn && !isWaiting && !this.#sentSince.has(name)) return 'copy'
+    this.#received.set(name, 'outdated')
+    return 'known'
+  }
+
+  #hasShownOwn(topic: string): void {
+    const { memory, context } = this.#parts
+    memory.readable.set(topic, true)
+    const { state } = context.buffer!
+    if (this.#hidesOwn && state.get(BridgeKey.showsOwn) !== true) state.set(BridgeKey.showsOwn, true)
+  }
+
+  *#run(): Generator<void, void> {
+    const { settings, context, subscriptions } = this.#parts
+    const { state } = context.buffer!
+    const { retained } = context.broker!.parts
+    this.#phase = 'running'
+    // They leave out what is set from now on.
+    const searches = settings.in
+      .filter(({ group }) => group === undefined)
+      .map((rule) => [rule, retained.matching(rule.target as TopicFilter, this.#nowMs, 100)] as const)
+    const replay = yield* this.#endOfReplay(waitMs.replay)
+    for (const { end } = context.buffer!; context.buffer!.progress.offset < end;) yield
+    const restores = state.get<boolean>(BridgeKey.restores) === true
+    const checked: CheckedTopic[] = []
+    const doubtful = new Set<string>()
+    for (const [topic, verdict] of this.#received)
+      if (verdict === 'outdated' || this.#sentSince.has(topic)) doubtful.add(topic)
+    for (const local of doubtful) checked.push(...this.#checkedTopic(local))
+    yield* this.#repeatDeletions(replay)
+    let count = 0
+    for (const [rule, messages] of searches)
+      for (const message of messages) {
+        if (++count % stepTopics === 0 || message === undefined) yield
+        const [topic] = message === undefined ? [] : this.#checkedTopic(message.topic.name)
+        if (topic?.rule !== rule || replay?.has(topic.remote) === true || doubtful.has(topic.local)) continue
+        if (!this.#isExpectedThere(topic.local, restores)) continue
+        if (restores && isTwoWay(settings, topic.local)) yield* this.#sendAgain(topic.local)
+        else if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), doubtful)
+      }
+    while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), doubtful)
+    state.set(BridgeKey.restores, undefined)
+    this.#phase = 'done'
+    for (const topics of [this.#sentBefore, this.#sentSince, this.#received]) topics.clear()
+  }
+
+  /** A deletion that has waited in the remote session may have crossed a message of the bridge, which No Local hides. */
+  *#repeatDeletions(replay: RetainedReplay | undefined): Generator<void, void> {
+    const { settings, context } = this.#parts
+    for (const [topic, sum] of this.#sentBefore) {
+      if (sum === payloadChecksum(nothing) || !isTwoWay(settings, topic)) continue
+      if (replay?.has(importedTopic(settings, topic)!.remote) === true) continue
+      const deletion = retainedCopyOf(new Message(context.broker!.parts.topics.named(topic), 1, true, nothing))
+      while (!this.#sentSince.has(topic) && !this.#retained(topic) && !context.buffer!.add(deletion)) yield
+    }
+  }
+
+  *#endOfReplay(leastMs: number): Generator<void, RetainedReplay | undefined> {
+    const replay = this.#replay
+    if (replay === undefined) return undefined
+    const { lull } = this.#parts
+    for (let isOver = false; !isOver;) {
+      yield
+      const busyMs = replay.hasBegun ? busyWaitMs.begun : busyWaitMs.notBegun
+      // Messages that wait for a full recipient have not been seen yet.
+      if (lull.isBlocked()) replay.changedMs = this.#nowMs
+      isOver = lull.reached(replay.changedMs + leastMs, this.#nowMs) || this.#nowMs > replay.changedMs + busyMs
+    }
+    this.#replay = undefined
+    return replay
+  }
+
+  #checkedTopic(local: string): CheckedTopic[] {
+    const imported =
+      local === this.#parts.settings.localStateTopic ? undefined : importedTopic(this.#parts.settings, local)
+    return imported === undefined ? [] : [{ local, ...imported }]
+  }
+
+  /** Whether it matters that the remote broker has not sent the retained message of a topic. */
+  #isExpectedThere(topic: string, restores: boolean): boolean {
+    const { settings, mark, context, memory } = this.#parts
+    const local = this.#retained(topic)
+    if (local === undefined || this.#sentSince.has(topic)) return false
+    if (mark.wasEverOn(local)) return true
+    if (!isTwoWay(settings, topic) || this.#sentBefore.has(topic)) return false
+    if (restores || memory.readable.has(topic) || this.#wasEmptied(topic)) return true
+    return !memory.repeated.has(topic) && (!this.#hidesOwn || context.buffer!.state.get(BridgeKey.showsOwn) === true)
+  }
+
+  *#check(topics: readonly CheckedTopic[], doubtful: ReadonlySet<string>): Generator<void, void> {
+    const { settings, subscriptions, memory, mark } = this.#parts
+    const readable = topics.filter(({ remote }) => subscriptions.includes(remote))
+    if (readable.length === 0 || memory.unansweredChecks >= maxUnansweredChecks) return
+    const before = readable.map(({ local }) => this.#retained(local))
+    for (const { local } of readable) this.#received.delete(local)
+    memory.unansweredChecks++
+    subscriptions.check(
+      readable.map(({ local, remote, rule }) => ({ topic: remote, qos: rule.qos, nl: !isTwoWay(settings, local) })),
+    )
+    while (subscriptions.isWaiting) yield
+    memory.unansweredChecks = 0
+    const replay = yield* this.#endOfReplay(waitMs.check)
+    const granted = subscriptions.endCheck()
+    while (subscriptions.isWaiting) yield
+    for (const [at, { local: topic, remote }] of readable.entries()) {
+      const local = this.#retained(topic)
+      if (local === undefined || before[at] === undefined || !isCopyOf(before[at], local) || !granted[at]) continue
+      const isSent = this.#sentBefore.has(topic) || this.#sentSince.has(topic)
+      if (replay!.has(remote)) {
+        // The remote broker still has an earlier message of the bridge, so the last one has not arrived.
+        if (this.#received.get(topic) === 'outdated' && !isSent) yield* this.#sendAgain(topic)
+      } else if (mark.wasEverOn(local)) yield* isSent ? this.#sendAgain(topic) : this.#delete(local)
+      else if (doubtful.has(topic) || isSent) continue
+      else yield* memory.readable.has(topic) || this.#wasEmptied(topic) ? this.#delete(local) : this.#sendAgain(topic)
+    }
+  }
+
+  *#sendAgain(topic: string): Generator<void, void> {
+    const { context, memory } = this.#parts
+    memory.repeated.set(topic, true)
+    for (let local; (local = this.#retained(topic)) !== undefined && !context.buffer!.add(retainedCopyOf(local));) yield
+  }
+
+  *#delete(local: Message): Generator<void, void> {
+    const { context, imported, memory } = this.#parts
+    const { topic } = local
+    const deletion = imported.formOf(
+      new Message(topic, 1, true, nothing),
+      this.#wasEmptied(topic.name) ? 'repeated' : 'copy',
+    )
+    memory.delivered.delete(topic.name)
+    while (!context.buffer!.mayRun() || context.broker!.admission.submit('bridge', deletion) !== undefined) {
+      yield
+      const now = this.#retained(topic.name)
+      if (now === undefined || !isCopyOf(local, now)) return
+    }
+  }
+
+  /** An empty message has come without its retain flag. */
+  #wasEmptied(topic: string): boolean {
+    return this.#parts.memory.delivered.get(topic) === payloadChecksum(nothing)
+  }
+
+  /** No Local may also apply to retained messages, and the bridge flag cannot turn it off. */
+  get #hidesOwn(): boolean {
+    return this.#accepted.link.version === 4 && !this.#accepted.isPlain
+  }
+
+  #retained(topic: string): Message | undefined {
+    const message = this.#parts.context.broker!.parts.retained.get(topic)
+    return message !== undefined && message.expiresAtMs > this.#nowMs ? message : undefined
+  }
+
+  get #nowMs(): number {
+    return this.#parts.context.host.clock.now()
+  }
+}

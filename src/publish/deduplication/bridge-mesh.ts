@@ -1,0 +1,140 @@
+import { bridgeIdOf, contentChecksum, isCopyOf, retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
+import { Message } from '../../mqtt/message.ts'
+import { type Topic, topicMatches } from '../../mqtt/topic.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { BrokerServices } from '../../services/services.ts'
+import { RecentKeys } from './recent-keys.ts'
+
+type MeshParts = Pick<BrokerServices, 'host' | 'store' | 'clock' | 'wheel' | 'tree' | 'retained'>
+
+const maxIds = 100_000
+const idSeconds = 7 * 86_400
+/** The owners of keys. The few origins are within their share, so ids do not displace them. */
+const owners = { id: '', origin: 'origin' } as const
+
+/**
+ * Publishes a message once, although bridges bring it on several paths.
+ *
+ *   A ──▶ B      The first broker with two links for the topic adds an id: ORIGIN.NUMBER.CHECKSUM. It drops the message if it
+ *   │     │      returns. The others remember the id, and drop later copies.
+ *   └▶ C ◀┘
+ *
+ * Only what this broker has published is dropped, so a missing id or row causes a repeat, but no loss.
+ */
+export class BridgeMesh {
+  /** The broker has a bridge, or one has connected to it. A field, because each PUBLISH reads it. */
+  isActive = false
+  /** Of the message that `admit` has returned. Undefined: it need not be remembered. */
+  key: string | undefined = undefined
+  readonly #parts: MeshParts
+  /** The local filters of each bridge of the configuration, in both directions. */
+  #bridges: readonly (readonly string[])[] = []
+  /** The sessions of bridges of other brokers, and what stands for a session in own bridges. */
+  readonly #publishers = new WeakSet<object>()
+  /** The client ids of the first two bridges of other brokers. */
+  readonly #clientIds = new Set<string>()
+  #last: { readonly topic: Topic; readonly bridges: number } | undefined = undefined
+  #known: RecentKeys | undefined = undefined
+  #origin: { readonly text: string; readonly renewMs: number; count: number } | undefined = undefined
+
+  constructor(parts: MeshParts) {
+    this.#parts = parts
+  }
+
+  configure(bridges: readonly (readonly string[])[]): void {
+    this.#bridges = bridges
+    this.#last = undefined
+    this.isActive ||= bridges.length > 0
+  }
+
+  /** @param clientId that of a bridge of another broker; undefined for an own bridge */
+  addPublisher(publisher: object, clientId?: string): void {
+    this.#publishers.add(publisher)
+    if (clientId !== undefined && this.#clientIds.size < 2) this.#clientIds.add(clientId)
+    this.isActive = true
+  }
+
+  /** The message to route, with an id if it needs one. Undefined: it was published before. */
+  admit(message: Message): Message | undefined {
+    const { properties, publisher, topic } = message
+    this.key = undefined
+    // What a client or an output publishes again is a new message, whatever its properties are.
+    const isBridged = properties !== undefined && publisher !== undefined && this.#publishers.has(publisher)
+    const id = isBridged ? bridgeIdOf(message) : undefined
+    if (id === undefined)
+      return withProperties(message, withBridgeId(message, this.#needsId(topic) ? this.#newId(message) : undefined))
+    if (id === retainedCopyId) return this.#isRetained(message) ? undefined : message
+    if (this.#isOwn(id, message)) return undefined
+    if (this.#bridges.length === 1 && this.#clientIds.size === 0) return message
+    const key = fingerprint(`${topic.name}\0${id}\0${message.retain}`)
+    if (this.#keys.includes(key)) return undefined
+    this.key = key
+    return message
+  }
+
+  /** Call it after the message is recorded, so that no crash leaves the key alone. */
+  remember(key: string): void {
+    this.#keys.add(key, this.#keys.nowSeconds + idSeconds, owners.id)
+  }
+
+  /** How many bridges of the configuration send or receive a topic. */
+  bridgesWith(topic: Topic): number {
+    if (this.#last?.topic !== topic) {
+      const matching = this.#bridges.filter((filters) => filters.some((filter) => topicMatches(filter, topic.name)))
+      this.#last = { topic, bridges: matching.length }
+    }
+    return this.#last.bridges
+  }
+
+  get #keys(): RecentKeys {
+    if (this.#known !== undefined) return this.#known
+    this.#known = new RecentKeys('bridge-ids', this.#parts, () => maxIds)
+    this.#known.restore()
+    return this.#known
+  }
+
+  /** One link carries the topic, and there is another one on which the message can leave or return. */
+  #needsId(topic: Topic): boolean {
+    const clients = this.#clientIds.size
+    if (this.#bridges.length + clients < 2) return false
+    const bridges = this.bridgesWith(topic)
+    if (bridges + clients < 2) return false
+    if (bridges > 0) return true
+    for (const { subscriber } of this.#parts.tree.match(topic).deliveries)
+      if (this.#publishers.has(subscriber)) return true
+    return false
+  }
+
+  /** The origin is new at each start, so brokers from one disk image use different ones. */
+  #newId(message: Message): string {
+    const { clock, host } = this.#parts
+    if (this.#origin === undefined || clock.now() >= this.#origin.renewMs) {
+      const text = Buffer.from(host.random.bytes(9)).toString('base64url')
+      this.#origin = { text, renewMs: clock.now() + idSeconds * 1000, count: 0 }
+      this.#keys.add(text, this.#keys.nowSeconds + 2 * idSeconds, owners.origin)
+    }
+    const { text } = this.#origin
+    return `${text}.${(this.#origin.count++).toString(36)}.${contentChecksum(message, message.topic.bytes)}`
+  }
+
+  /** A message that returns to another topic or tenant is published there. */
+  #isOwn(id: string, message: Message): boolean {
+    const origin = id.slice(0, id.indexOf('.'))
+    return this.#keys.includes(origin) && id.endsWith(contentChecksum(message, message.topic.bytes))
+  }
+
+  #isRetained(message: Message): boolean {
+    const kept = this.#parts.retained.get(message.topic.name)
+    if (kept === undefined || kept.expiresAtMs <= this.#parts.clock.now()) return message.payloadLength === 0
+    return isCopyOf(kept, message)
+  }
+}
+
+function withProperties(message: Message, properties: Uint8Array | undefined): Message {
+  if (properties === message.properties) return message
+  const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
+  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  copy.sender = message.sender
+  copy.owner = message.owner
+  return copy
+}
