@@ -82,7 +82,8 @@ export class Evidence {
   /** The suspect that begins this round in place of the first. */
   #leader: Suspect | undefined = undefined
   #needsTwoWitnesses = false
-  #keepsTopicsUntilMs = 0
+  #openedMs = 0
+  #hasTrustedHint = false
   /** During the back-off. A message from `end` on ends it at `untilMs`, because it may be a witness. */
   #pause: { readonly end: number; readonly untilMs: number; readonly endsRound: boolean } | undefined = undefined
   /** Requests for messages that were accepted in the end. */
@@ -128,7 +129,7 @@ export class Evidence {
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
     this.#needsTwoWitnesses = false
-    this.#keepsTopicsUntilMs = this.#wasBad ? 0 : this.#clock.now() + topicOrderMs
+    this.#openedMs = this.#clock.now()
     this.#pause = this.#leader = undefined
     this.#beginRound()
     Object.assign(this.#add(offset, failure), { failures, round: this.#round.number })
@@ -207,7 +208,7 @@ export class Evidence {
     Object.assign(suspect, { failure, failures: suspect.failures + 1, round: this.#round.number })
     if (suspect.isWitnessed && suspect.witnesses++ === 0) suspect.sinceMs = nowMs
     suspect.isWitnessed = false
-    if (suspect.witnesses === 0) return false
+    if (suspect.witnesses === 0) return this.#trustsHint(suspect, nowMs)
     // Slow failures leave the other messages half of the time.
     suspect.dueMs =
       nowMs + Math.max(elapsedMs, Math.min(strikes.maxDelayMs, strikes.firstDelayMs * 2 ** suspect.strikes++))
@@ -241,6 +242,14 @@ export class Evidence {
     const { failed, accepted } = this.#recent
     const needed = Math.log(risk) / Math.log((failed + 1) / (failed + accepted + 2))
     return Math.max(strikes.least, Math.min(strikes.most, needed))
+  }
+
+  /** The only message has no witness to wait for. If the next one fails too, the destination refuses all. */
+  #trustsHint({ offset, failure }: Suspect, nowMs: number): boolean {
+    const isOnly = offset + 1 >= this.#source.end
+    if (failure.isLikelyBad !== true || !isOnly || this.#hasTrustedHint || nowMs < this.#openedMs + trialMs.more)
+      return false
+    return (this.#hasTrustedHint = true)
   }
 
   /** One witness must do if no other can be had, and no later message suggests a new outage. */
@@ -283,7 +292,7 @@ export class Evidence {
 
   #nextProbe(nowMs: number): Probe | undefined {
     const from = this.#next
-    const mayOvertake = nowMs >= this.#keepsTopicsUntilMs || this.#suspects[0]!.witnesses > 0
+    const mayOvertake = this.#wasBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.witnesses > 0
     const record = mayOvertake ? undefined : this.#source.read(from, true)
     if (record === undefined) return { type: 'next', from, to: this.#source.end }
     const isHeld = this.#suspects.some(({ topic }) => topic === record.message.topic.shown)

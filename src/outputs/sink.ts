@@ -55,6 +55,8 @@ interface Failed extends FailureReason {
    * first, unless the batch has `test`. `refused`: the answer is an error. `unanswered`: there is none. `late`: there is none in time.
    */
   readonly symptom?: 'refused' | 'unanswered' | 'late' | undefined
+  /** The error names a fault of the content, and no other message was at hand to check that. */
+  readonly isLikelyBad?: boolean | undefined
 }
 
 /** A message that can never be sent. */

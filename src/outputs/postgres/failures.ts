@@ -6,17 +6,25 @@ import type { Blocked, Retry } from '../sink.ts'
 /** The database lacks something that only its administrator can add. */
 export class TableSetupError extends Error {}
 
-/** Connection, transaction state (read-only), conflict, resources (disk full), shutdown, I/O, lock, internal. */
-const passing = /^(08|25|40|53|57|58|72|55P03|55006|XX)/
+/** Connection, transaction state (read-only), conflict, resources (disk full), shutdown, I/O, lock. They pass, whatever the row is. */
+export const passingCodes = /^(08|25|40|53|57|58|72|55P03|55006)/
 /** Data, constraint, check option of a view, limit (size of an index entry), exception in a trigger. */
 const ofContent = /^(22|23|44|54|P0)/
-/** Some types, such as tsquery and those of extensions, report bad input as a syntax error or an internal one. */
-const whileReadingValue = /^(COPY .*, line \d+, column |unnamed portal parameter )/
 
-export function isCausedByContent(error: unknown): error is pg.DatabaseError {
-  if (!(error instanceof pg.DatabaseError)) return false
-  const { code = '', where = '' } = error
-  return ofContent.test(code) || (/^(42|0A|XX000)/.test(code) && code !== '42501' && whileReadingValue.test(where))
+export function isCausedByContent({ code = '' }: pg.DatabaseError): boolean {
+  return ofContent.test(code)
+}
+
+/** A policy reports a row as a missing right. A type or a trigger may use any code, but gives a context. */
+export function mayBeOfRow(error: unknown): error is pg.DatabaseError {
+  if (!(error instanceof pg.DatabaseError) || passingCodes.test(error.code ?? '')) return false
+  return isCausedByContent(error) || error.where !== undefined || error.routine === 'ExecWithCheckOptions'
+}
+
+/** Whether fewer rows may be in time. @param isAlone there is one message, so only a slow trigger can be its fault */
+export function isTooSlow(error: Error, isAlone: boolean): boolean {
+  if (!(error instanceof pg.DatabaseError)) return !isAlone && error.message.includes('no answer within')
+  return error.code === '57014' && (!isAlone || error.where?.includes('PL/pgSQL') === true)
 }
 
 /** For all errors that no message has caused. */
@@ -26,13 +34,14 @@ export function failureOf(error: Error): Retry | Blocked {
 }
 
 /** An error with a context has occurred in a row, a parameter or a function such as a trigger, and may quote a value. */
-function summaryOf(error: Error): string | undefined {
+export function summaryOf(error: Error): string | undefined {
   if (!(error instanceof pg.DatabaseError) || (error.where === undefined && !isCausedByContent(error))) return undefined
   return `the database has refused a row (SQLSTATE ${error.code})`
 }
 
 function needsOperator(error: unknown): boolean {
-  if (error instanceof pg.DatabaseError) return !passing.test(error.code ?? '')
+  if (error instanceof pg.DatabaseError)
+    return !passingCodes.test(error.code ?? '') && error.code?.startsWith('XX') !== true
   if (error instanceof AggregateError) return error.errors.some(needsOperator)
   if (!(error instanceof Error)) return false
   return error instanceof TableSetupError || error.message.startsWith('SASL') || needsOperator(error.cause)

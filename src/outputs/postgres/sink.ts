@@ -6,13 +6,22 @@ import type { Clock } from '../../host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
 import { convert, type Splitter } from '../each.ts'
 import type { Expression } from '../expression.ts'
-import { type Batch, type OpenResult, type OutputRecord, type Position, type SendResult, type Sink } from '../sink.ts'
+import {
+  type Batch,
+  type OpenResult,
+  type OutputRecord,
+  type Position,
+  type Rejection,
+  type SendResult,
+  type Sink,
+} from '../sink.ts'
 import { elementShape } from './default-table.ts'
-import { failureOf, isCausedByContent, reasonOf } from './failures.ts'
+import { failureOf, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { insertRows } from './insert.ts'
 import { movePosition, placeOf, positionsName, readPosition } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
+import { isOfContent, type MessageRows, type RowFault, RowTrial } from './trial.ts'
 import { inUpsertOrder, upsertRow } from './upsert.ts'
 import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
@@ -34,6 +43,8 @@ const silenceMs = 30_000
 const slowLinkCharactersPerMs = 32
 /** A dump can be restored without ending the connection. An idle output looks for that so often. */
 const checkMs = 10_000
+/** A larger message is not kept as a witness. */
+const witnessCharacters = 2 ** 16
 const anyType: ColumnType = { kind: 'other', isArray: false }
 
 /** The time from `open` to `close`. */
@@ -50,6 +61,15 @@ interface SinkSession {
   readonly stopChecks: () => void
 }
 
+/** The rows of a batch, and the offset and the number of rows of each message. */
+interface BatchRows {
+  readonly rows: CopyRows
+  readonly offsets: number[]
+  readonly counts: number[]
+  /** The last small message. */
+  sample: { readonly offset: number; readonly lines: readonly string[] } | undefined
+}
+
 export class PostgresSink implements Sink {
   /** The next batch is built while the database works. */
   readonly window = 2
@@ -57,6 +77,10 @@ export class PostgresSink implements Sink {
   readonly #clock: Clock
   readonly #shape: RowShape
   #session: SinkSession | undefined = undefined
+  /** The latest message that the table has taken. Trying it again shows whether the table still takes any. */
+  #witness: { readonly table: TargetTable; message(): MessageRows } | undefined = undefined
+  /** Failures in a row that a trial could not repeat. */
+  #unexplained = 0
 
   constructor(settings: PostgresSinkSettings, clock: Clock) {
     this.#settings = settings
@@ -100,6 +124,14 @@ export class PostgresSink implements Sink {
     const table = this.#session?.table
     const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
+    const batch: BatchRows = { rows, offsets: [], counts: [], sample: undefined }
+    const keep = (offset: number, lines: readonly string[]): void => {
+      const before = rows.characters
+      for (const line of lines) rows.add(line)
+      batch.offsets.push(offset)
+      batch.counts.push(lines.length)
+      if (rows.characters - before <= witnessCharacters) batch.sample = { offset, lines }
+    }
     const part = (record: OutputRecord): string => {
       const row = shape.row(record, types)
       return copyLine(table?.key ? upsertRow(row, record, table, table.key) : row)
@@ -113,9 +145,10 @@ export class PostgresSink implements Sink {
           each,
           part,
           sizeOf: (line) => line.length,
-          keep: (lines) => inUpsertOrder(lines, record, table?.key).forEach((line) => rows.add(line)),
+          keep: (lines) => keep(record.offset, inUpsertOrder(lines, record, table?.key)),
         }),
-      send: (end, done) => this.#send(rows, end, silenceMs + rows.characters / slowLinkCharactersPerMs, done),
+      send: (end, done) => this.#run(batch, (client, session) => this.#commit(client, session, batch, end), done),
+      test: (done) => this.#run(batch, (client, session) => this.#test(client, session.table!, batch), done),
       preview: () =>
         rows
           .cells()
@@ -140,50 +173,112 @@ export class PostgresSink implements Sink {
       .then((why) => why !== undefined && this.#session === session && lost(why))
   }
 
-  #send(rows: CopyRows, end: Position, limitMs: number, done: (result: SendResult) => void): void {
+  #run(
+    { rows, offsets }: BatchRows,
+    work: (client: pg.Client, session: SinkSession) => Promise<SendResult>,
+    done: (result: SendResult) => void,
+  ): void {
     const session = this.#session!
     const { failures, connection } = session
+    const limitMs = silenceMs + rows.characters / slowLinkCharactersPerMs
+    const failed = (error: Error): SendResult => ({
+      ...failureOf(error),
+      ...(isTooSlow(error, offsets.length === 1) && { symptom: 'late' }),
+    })
     session.unanswered++
     session.answered = session.answered.then(async () => {
       const isSkipped = session.failures !== failures
       const result: SendResult = isSkipped
         ? { type: 'retry', why: 'an earlier batch has failed' }
-        : await connection.run(({ client }) => this.#commit(client, session, rows, end), limitMs).catch(failureOf)
+        : await connection.run(({ client }) => work(client, session), limitMs).catch(failed)
       session.unanswered--
       if (!isSkipped && result.type !== 'confirmed') session.failures++
       if (this.#session === session) done(result)
     })
   }
 
-  async #commit(client: pg.Client, session: SinkSession, rows: CopyRows, end: Position): Promise<SendResult> {
+  async #commit(client: pg.Client, session: SinkSession, batch: BatchRows, end: Position): Promise<SendResult> {
     const { name, skipsConflicts } = this.#settings
     const table = session.table!
     const last = movePosition(table.positions, name, session.position, end)
     try {
-      await insertRows(client, { table, rows, skipsConflicts, last })
-      session.position = end
-      return { type: 'confirmed' }
+      await insertRows(client, { table, rows: batch.rows, skipsConflicts, last })
     } catch (error) {
-      if (!isCausedByContent(error)) throw error
+      if (!mayBeOfRow(error)) throw error
       await client.query('rollback')
+      const result = error.table === positionsName ? undefined : await this.#judge(client, table, batch, error)
       // Good rows also fail if they are there already, or if the table was altered.
       const now = await this.#inspect(client, session.stream)
-      if (error.table === positionsName || !isSamePosition(now.position, session.position))
+      if (result === undefined || !isSamePosition(now.position, session.position))
         return { type: 'retry', why: 'the position in the database has changed', isBroken: true }
-      if (JSON.stringify(now.table) !== JSON.stringify(table))
+      if (!isSameTable(now.table, table))
         return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
-      const why = reasonOf(error)
-      if (await this.#lacksPartition(client, table, error))
-        return { type: 'blocked', why, summary: `a partition is missing (SQLSTATE ${error.code})` }
-      return { type: 'rejected', why }
+      return result
     }
+    session.position = end
+    this.#unexplained = 0
+    const { sample } = batch
+    if (sample !== undefined) this.#witness = { table, message: () => messageOf(sample.offset, sample.lines) }
+    return { type: 'confirmed' }
   }
 
-  /** Whether a partition is missing that any message would need, such as that for a new month. */
-  async #lacksPartition(client: pg.Client, { columns }: TargetTable, error: pg.DatabaseError): Promise<boolean> {
-    if (error.routine !== 'ExecFindPartition') return false
-    const key = await partitionKey(client, error.schema ?? '', error.table ?? '')
-    return this.#shape.columns.every(({ isArrivalTime }, at) => isArrivalTime || !key.includes(columns[at]!))
+  async #test(client: pg.Client, table: TargetTable, batch: BatchRows): Promise<SendResult> {
+    const found = await new RowTrial(client, table, this.#settings.skipsConflicts).findGood(messagesOf(batch))
+    if ('error' in found) return { type: 'retry', ...rejectionOf(found), symptom: 'refused' }
+    this.#witness = { table, message: () => found }
+    return { type: 'confirmed' }
+  }
+
+  /** Finds out whether messages have caused an error, and which. */
+  async #judge(client: pg.Client, table: TargetTable, batch: BatchRows, error: pg.DatabaseError): Promise<SendResult> {
+    const known = this.#witness && isSameTable(this.#witness.table, table) ? this.#witness.message() : undefined
+    const trial = new RowTrial(client, table, this.#settings.skipsConflicts)
+    const { faults, bad, lacksWitness } = await trial.findBad(messagesOf(batch), known)
+    const unpartitioned = await this.#lackingPartition(client, table, faults)
+    const named = bad.filter(({ message }) => !unpartitioned.has(message)).map(rejectionOf)
+    if (named.length > 0) return { type: 'rejected', why: named[0]!.why, summary: named[0]!.summary, named }
+    const [first] = faults
+    if (first === undefined) {
+      // The cause has passed, or is in the commit, or needs several rows.
+      const reason = { why: reasonOf(error), summary: summaryOf(error) }
+      if (batch.offsets.length > 1) return { type: 'retry', ...reason, symptom: 'refused' }
+      if (++this.#unexplained < 5) return { type: 'retry', ...reason }
+      return { type: error.code?.startsWith('22') === true ? 'rejected' : 'blocked', ...reason }
+    }
+    const { why, summary } = rejectionOf(first)
+    if (unpartitioned.size > 0) {
+      const lacking = faults.find(({ message }) => unpartitioned.has(message))!
+      return {
+        type: 'blocked',
+        why: rejectionOf(lacking).why,
+        summary: `a partition is missing (SQLSTATE ${lacking.error.code})`,
+      }
+    }
+    const isLikelyBad = lacksWitness && isOfContent(first) && first.error.code?.startsWith('P0') !== true
+    return { type: 'retry', why, summary, symptom: 'refused', isLikelyBad }
+  }
+
+  /** The messages that lack a partition which any message would need, such as that for a new month. */
+  async #lackingPartition(
+    client: pg.Client,
+    { columns }: TargetTable,
+    faults: readonly RowFault[],
+  ): Promise<Set<MessageRows>> {
+    const lacking = new Set<MessageRows>()
+    const isForAll = new Map<string, boolean>()
+    for (const { error, message } of faults) {
+      const { code, schema = '', table = '', constraint } = error
+      // A check has a name.
+      if (code !== '23514' || constraint !== '' || table === '') continue
+      const name = `${schema}.${table}`
+      if (!isForAll.has(name)) {
+        const key = await partitionKey(client, schema, table)
+        const isOwn = this.#shape.columns.some(({ isArrivalTime }, at) => !isArrivalTime && key.includes(columns[at]!))
+        isForAll.set(name, key.length > 0 && !isOwn)
+      }
+      if (isForAll.get(name)!) lacking.add(message)
+    }
+    return lacking
   }
 
   async #inspect(client: pg.Client, stream: string): Promise<{ table: TargetTable; position: Position | undefined }> {
@@ -195,6 +290,27 @@ export class PostgresSink implements Sink {
     )
     return { table, position: await readPosition(client, table.positions, this.#settings.name, stream) }
   }
+}
+
+function messagesOf({ rows, offsets, counts }: BatchRows): MessageRows[] {
+  const cells = rows.cells()
+  let end = 0
+  return offsets.map((offset, at) => ({ offset, rows: cells.slice(end, (end += counts[at]!)) }))
+}
+
+function messageOf(offset: number, lines: readonly string[]): MessageRows {
+  const rows = new CopyRows()
+  for (const line of lines) rows.add(line)
+  return { offset, rows: rows.cells() }
+}
+
+function rejectionOf({ message, error, column }: RowFault): Rejection {
+  const why = `${column === undefined ? '' : `column ${column}: `}${reasonOf(error)}`
+  return { offset: message.offset, why, summary: summaryOf(error) }
+}
+
+function isSameTable(one: TargetTable, other: TargetTable): boolean {
+  return JSON.stringify(one) === JSON.stringify(other)
 }
 
 function isSamePosition(one: Position | undefined, other: Position | undefined): boolean {

@@ -67,23 +67,27 @@ export function inUpsertOrder(lines: string[], record: OutputRecord, key: RowKey
   return key?.age?.isArrivalTime && record.firstOffset !== undefined ? lines.toReversed() : lines
 }
 
-/** @param rows from `upsertRow` */
-export async function upsertRows(client: pg.Client, table: TargetTable, key: RowKey, rows: Cell[][]): Promise<void> {
-  const { name, columns } = table
-  const cell = (at: number): string => `godwit_row[${at + 1}]`
-  // Unlike a cast, an assignment refuses a text that is too long for its column.
-  const variables = columns.map((column, at) => `godwit_${at} ${name}.${column}%type := ${cell(at)};`)
+/** For an INSERT with the alias `stored`, in a block with the array `godwit_row` from `upsertRow`. */
+export function upsertClause({ columns }: TargetTable, key: RowKey): string {
   const changes = columns.flatMap((column, at) => (key.columns.includes(at) ? [] : `${column} = excluded.${column}`))
   // Other messages are not compared, because a clock may have been set back.
   const age = key.age && columns[key.age.column]!
   const isNewer = `stored.${age} is null or stored.${age} ${key.age?.isArrivalTime ? '<' : '<='} excluded.${age}`
-  const condition = age === undefined ? '' : `where ${cell(columns.length)} is null or ${isNewer}`
+  const condition = age === undefined ? '' : `where godwit_row[${columns.length + 1}] is null or ${isNewer}`
+  return `on conflict (${key.columns.map((at) => columns[at]).join()})
+    do ${changes.length === 0 ? 'nothing' : `update set ${changes.join()} ${condition}`}`
+}
+
+/** @param rows from `upsertRow` */
+export async function upsertRows(client: pg.Client, table: TargetTable, key: RowKey, rows: Cell[][]): Promise<void> {
+  const { name, columns } = table
+  // Unlike a cast, an assignment refuses a text that is too long for its column.
+  const variables = columns.map((column, at) => `godwit_${at} ${name}.${column}%type := godwit_row[${at + 1}];`)
   const block = `declare godwit_row text[]; begin
     foreach godwit_row slice 1 in array current_setting('godwit.rows')::text[] loop
       declare ${variables.join(' ')} begin
         insert into ${name} as stored (${columns.join()}) values (${columns.map((_, at) => `godwit_${at}`).join()})
-        on conflict (${key.columns.map((at) => columns[at]).join()})
-        do ${changes.length === 0 ? 'nothing' : `update set ${changes.join()} ${condition}`};
+        ${upsertClause(table, key)};
       end;
     end loop; end`
   // DO takes no parameters.
