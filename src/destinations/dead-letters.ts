@@ -10,9 +10,9 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
-import { anonymous, type Quota } from '../store/quotas.ts'
+import { anonymous, ownerOf, type Quota } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { isDestinationKey, outputOfAddress } from './address.ts'
+import { isDestinationKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
 import { internalQueues } from '../services/stored/stored-sessions.ts'
@@ -198,17 +198,34 @@ export class DeadLetters extends StoredMessages {
     this.onLetter?.(loss, destination, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
     const letter = this.#letter(loss, destination, message, failures, detail)
-    const sender = detail === undefined ? undefined : message.sender
-    this.#keep([letter, this.ownerOfDestination(destination), sender])
+    if (detail === undefined) this.#keep([letter, this.ownerOfDestination(destination)])
+    else this.#keep([letter, this.#ownerOfRejected(destination, message), message.sender])
     if (!isDeadLetter(message.topic)) this.publish(letter)
   }
 
-  /** Whether letters of a destination would be stored on disk without replacing others. */
-  hasRoom(destination: string, letters: number, bytes: number): boolean {
-    const owner = this.ownerOfDestination(destination)
+  /** Whether the letters of an output would be stored on disk without replacing others. */
+  hasRoom(destination: string, letters: readonly (readonly [message: Message, bytes: number])[]): boolean {
     this.#removeExpired()
-    const refusal = this.countQuota.refusal(owner, letters) ?? this.bytesQuota.refusal(owner, bytes)
-    return refusal === undefined && !this.context.store.full
+    const taken = letters.map(([message, bytes]) => [this.#ownerOfRejected(destination, message), bytes] as const)
+    let count = 0
+    for (const [owner, bytes] of taken) {
+      if ((this.countQuota.refusal(owner, 1) ?? this.bytesQuota.refusal(owner, bytes)) !== undefined) break
+      this.countQuota.take(owner, 1)
+      this.bytesQuota.take(owner, bytes)
+      count++
+    }
+    for (const [owner, bytes] of taken.slice(0, count)) {
+      this.countQuota.release(owner, 1)
+      this.bytesQuota.release(owner, bytes)
+    }
+    return count === letters.length && !this.context.store.full
+  }
+
+  /** A message that an output has rejected uses the share of its publisher, so that it replaces no letter of another user. */
+  #ownerOfRejected(destination: string, { sender, topic: { tenantPrefix } }: Message): string {
+    const { user } = parseSenderNote(sender)
+    if (user === '' || !this.#context.queues.quotas.verifiesUsers()) return this.ownerOfDestination(destination)
+    return ownerOf(tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix), user)
   }
 
   /** Stores a dead letter of another node, without making room for it or publishing it. */
@@ -308,7 +325,7 @@ export class DeadLetters extends StoredMessages {
     // The limit was lowered.
     while (this.size >= this.countQuota.limit) this.#drop(this.head)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
-    letter.persistent = store.hasDisk && (!store.full || outputOfAddress(owner) !== undefined)
+    letter.persistent = store.hasDisk && (!store.full || sender !== undefined)
     this.#append(letter, { owner, seconds, sender })
   }
 

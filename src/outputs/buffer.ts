@@ -133,12 +133,11 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   }
 
   displacesLetters(rejections: readonly Rejection[]): boolean {
-    let bytes = 0
-    for (const { offset, why } of rejections) {
-      const message = this.#messageAt(offset)
-      if (message !== undefined) bytes += message.bytes + message.topic.bytes.length + why.length + letterBytes
-    }
-    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.name), rejections.length, bytes)
+    const letters = rejections.flatMap(({ offset, why }) => {
+      const message = this.#letterAt(offset)
+      return message ? [[message, message.bytes + message.topic.bytes.length + why.length + letterBytes] as const] : []
+    })
+    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.name), letters)
   }
 
   whenDurable(then: () => void): void {
