@@ -1,0 +1,104 @@
+import { expect, onTestFinished, test } from 'vitest'
+import type { Host } from '../../src/host.ts'
+import type { SendResult } from '../../src/outputs/sink.ts'
+import { clock } from '../../src/platform/host.ts'
+import { load } from '../config/given.ts'
+import { batchOf, outputGiven, recordOf } from '../support/http-outputs.ts'
+import { startPostgres } from './server.ts'
+
+// Which rows are bad, and when the table refuses all.
+
+/** Its calls give `ok`, the values that are named as bad, or `wait`. */
+async function writerOf(to: string, table: string, settings: object = {}) {
+  const given = outputGiven({ to, table, columns: { n: 'payload' }, ...settings })
+  const sink = (await load(given).outputs![0]!.loadSink())({ host: { clock } as Host, broker: undefined })
+  onTestFinished(() => sink.close())
+  await new Promise((done) => sink.open(done, () => {}, table))
+  let end = 0
+  const run = async (isDry: boolean, first: number, values: unknown[]): Promise<unknown> => {
+    const records = values.map((value, at) => recordOf(JSON.stringify(value), { offset: first + at }))
+    const batch = batchOf(sink, records)
+    const position = { stream: table, generation: 0, offset: first + values.length, atMs: 0 }
+    const result = await new Promise<SendResult>((done) => (isDry ? batch.test!(done) : batch.send(position, done)))
+    if (result.type === 'rejected') return result.named!.map(({ offset }) => values[offset - first])
+    if (result.type !== 'confirmed') return 'wait'
+    if (!isDry) end = position.offset
+    return 'ok'
+  }
+  return {
+    send: (...values: unknown[]) => run(false, end, values),
+    testLater: (...values: unknown[]) => run(true, end + 100, values),
+  }
+}
+
+const trigger = (table: string, time: string, body: string): string => `
+  create function ${table}() returns trigger language plpgsql as $$ begin ${body}; return new; end $$;
+  create trigger t ${time} insert on ${table} for each row execute function ${table}()`
+
+test('a row is bad if the table takes others, whatever the code is; if it takes none, they wait', async () => {
+  const { url, query } = await startPostgres()
+  const refused = '(new.n < 0 or (select is_down from state))'
+  const setups = {
+    checked: 'alter table checked add check (allowed(n))',
+    keyed: 'alter table keyed add primary key (n), add check (allowed(n))',
+    counted:
+      'alter table counted alter n set not null, alter n add generated always as identity, add check (allowed(n))',
+    policy: 'alter table policy enable row level security; create policy p on policy with check (allowed(n))',
+    raised: trigger('raised', 'before', `if ${refused} then raise 'no'; end if`),
+    missing: trigger('missing', 'before', `if ${refused} then perform from nowhere; end if`),
+    late: `alter table late add primary key (n); ${trigger('late', 'after', `if ${refused} then raise 'no'; end if`)}`,
+    deferred: `create table known (n int primary key); insert into known values (1), (2), (3), (4);
+      alter table deferred add foreign key (n) references known initially deferred`,
+  }
+  await query(`create user app password 'secret'; grant create on schema public to app;
+    create table state as select false as is_down;
+    create function allowed(n int) returns boolean language sql as 'select n > 0 and not is_down from state'`)
+  for (const [table, setup] of Object.entries(setups)) await query(`create table ${table} (n int); ${setup}`)
+  await query('grant all on all tables in schema public to app')
+  for (const table of Object.keys(setups)) {
+    const { send, testLater } = await writerOf(url.replace('godwit@', 'app:secret@'), table)
+    const results = [await send(-1, -2), await send(-1, 1, -2, 'x', 2), await send(1, 2)]
+    if (table !== 'deferred') {
+      await query('update state set is_down = true')
+      expect([table, await send(3), await send(3, 4), await testLater(4)]).toEqual([table, 'wait', 'wait', 'wait'])
+      await query('update state set is_down = false')
+    }
+    results.push(await testLater(-4, 4), await send(-3))
+    expect([table, ...results]).toEqual([table, 'wait', [-1, -2, 'x'], 'ok', 'ok', [-3]])
+    expect(await query(`select n from ${table}`)).toEqual([{ n: 1 }, { n: 2 }])
+  }
+})
+
+test('an outage that begins or ends at any row of a batch makes no row bad', async () => {
+  const { url, query } = await startPostgres()
+  await query(`create table t (n int); create sequence calls; create table outage (first int, last int);
+    insert into outage values (0, 0);
+    ${trigger('t', 'before', `perform nextval('calls'); if (select currval('calls') between first and last from outage) then raise 'down'; end if`)}`)
+  const { send } = await writerOf(url, 't')
+  for (let at = 1; at <= 9; at++)
+    for (const [first, last] of [
+      [1, at],
+      [at, 1000],
+    ]) {
+      await query(`update outage set first = ${first}, last = ${last}; select setval('calls', 1, false)`)
+      expect(['ok', 'wait'], `calls ${first} to ${last}`).toContain(await send(1, 2, 3))
+    }
+})
+
+test('the last message is bad if the table still takes the one before it, and a duplicate needs no other', async () => {
+  const { url, query } = await startPostgres()
+  await query(`create table t (n int primary key check (n > 0)); insert into t values (1), (2);
+    create table restored (id serial primary key, n int); insert into restored select generate_series(1, 100)`)
+  const { send } = await writerOf(url, 't')
+  expect([await send(1, 2), await send(3), await send(-1), await send('\0')]).toEqual([[1, 2], 'ok', [-1], ['\0']])
+  // Its sequence is behind.
+  expect(await (await writerOf(url, 'restored')).send(1, 2)).toBe('wait')
+})
+
+test('a message with several rows is bad as a whole, also with onConflict: update', async () => {
+  const { url, query } = await startPostgres()
+  await query('create table t (k int primary key, n int check (n > 0))')
+  const { send } = await writerOf(url, 't', { each: 'payload', onConflict: 'update', columns: { k: 'key', n: 'item' } })
+  expect(await send([1, 2], [3, -4], [5])).toEqual([[3, -4]])
+  expect(await query('select * from t')).toEqual([])
+})
