@@ -125,6 +125,8 @@ export interface Batch {
 export interface Sink {
   /** Most batches that are sent and not answered. They are answered in order; after a failure, the later ones are sent again too. */
   readonly window: number
+  /** No message may be sent before an earlier one that fails, so none is found bad by that. */
+  readonly strictOrder?: boolean | undefined
   /** What does not work although messages are sent, such as a refused subscription. */
   readonly warning?: string | undefined
   /**

@@ -32,6 +32,12 @@ export const httpShape = {
   timeoutMs: wholeNumber(100, 600_000)
     .default(30_000)
     .describe('Time for an answer, after which the request is repeated.'),
+  strictOrder: z
+    .boolean('must be true or false')
+    .optional()
+    .describe(
+      'Later messages wait for one that fails, in place of being sent to find out whether it is bad. Default: false.',
+    ),
 }
 
 type HttpValues = z.output<z.ZodObject<typeof httpShape>>
@@ -89,6 +95,7 @@ export function targetOf(
     headers: { 'user-agent': `godwit/${version}`, ...Object.fromEntries(headers) },
     ca: authoritiesOf(url, values.ca, entry),
     timeoutMs: values.timeoutMs,
+    strictOrder: values.strictOrder,
     secrets: secrets.filter((secret) => secret.length >= minSecretLength),
   }
 }

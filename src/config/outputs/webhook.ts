@@ -1,3 +1,4 @@
+import { z } from 'zod'
 import { wholeNumber } from '../../api/fields.ts'
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
@@ -28,6 +29,10 @@ export const webhookKind = outputKind({
     urlFile: fileName
       .optional()
       .describe('File with the whole URL, if that is a secret. `to` then names only its server.'),
+    successCodes: z
+      .array(wholeNumber(300, 499), 'must be a list of HTTP statuses, like [302]')
+      .optional()
+      .describe('Statuses that confirm a message besides 2xx, like `[302]` for Google Apps Script.'),
     ...httpShape,
   },
   accepts: (to) => /^https?:/i.test(to),
@@ -37,7 +42,7 @@ export const webhookKind = outputKind({
     if (!url) return undefined
     const isPathSecret = url !== server || isSecretPath(url.pathname)
     const to = isPathSecret ? `${url.origin}/${hidden}` : url.origin + url.pathname + shownUrl(url.search)
-    const target = targetOf(url, to, 'Bearer', values, entry)
+    const target = { ...targetOf(url, to, 'Bearer', values, entry), successCodes: values.successCodes }
     const settings = {
       body: values.body === undefined ? undefined : entry.expression('body', values.body),
       each: entry.each,

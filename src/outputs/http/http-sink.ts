@@ -15,6 +15,7 @@ export interface HttpTarget extends Omit<AnswerRules, 'failure'> {
   readonly headers: Readonly<Record<string, string>>
   readonly ca: string | undefined
   readonly timeoutMs: number
+  readonly strictOrder?: boolean | undefined
 }
 
 export interface OutgoingRequest {
@@ -72,6 +73,10 @@ export class HttpSink<P extends Part> implements Sink {
   get window(): number {
     const { concurrency } = this.#format
     return concurrency === 1 || (this.#lanes?.bytes ?? 0) >= bytesAhead ? 1 : concurrency * batchesAhead
+  }
+
+  get strictOrder(): boolean {
+    return this.#target.strictOrder === true
   }
 
   open(done: (result: OpenResult) => void): void {
