@@ -29,7 +29,6 @@ export interface ReaderContext {
 
 /** The sink of an output, and the settings that belong to it. */
 export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
-  readonly strictOrder?: boolean | undefined
   readonly sink: Sink
 }
 
@@ -406,7 +405,7 @@ export class OutputReader {
       const isPatient = failure.type === 'retry' && draft.first >= this.#size.suspectEnd
       if (this.#failures++ < (isPatient ? evidence.patience : 0)) return this.#fail(failure)
       if (draft.count > 1) this.#size.split(draft)
-      else if (this.#target!.strictOrder === true && !isDry) return this.#fail(failure)
+      else if (this.#target!.sink.strictOrder === true) return this.#fail(failure)
       else evidence.open(draft.first, failure, this.#failures, isDry)
       this.#failures = 0
     }

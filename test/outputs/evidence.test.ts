@@ -128,6 +128,14 @@ test('with every second message bad, the good ones keep flowing', () => {
   expectDone(world.start().run(40_000))
 })
 
+test('the only message becomes a dead letter if the error names its content, but not a second one', () => {
+  const world = worldOf('database')
+  world.sink.failure = { type: 'retry', why: 'bad value', symptom: 'refused', isLikelyBad: true }
+  expectDone(world.publish('failing').start().run(15_000))
+  expect(world.publish('failing').run(600_000).source.letters).toEqual([0])
+  expect(world.start().publish('failing').run(600_000).source.letters).toEqual([0])
+})
+
 test('a few seconds of failures for one message keep the order of its topic', () => {
   const world = worldOf('webhook')
   world.sink.intercept = ([offset]) => (offset === 0 && world.sink.requests.length < 6 ? down : undefined)
@@ -141,7 +149,7 @@ test('a few seconds of failures for one message keep the order of its topic', ()
 
 test('with strictOrder, later messages wait', () => {
   const world = worldOf('batches')
-  world.strictOrder = true
+  world.sink.strictOrder = true
   world.publish('good', 'good', 'failing', 'good').start().run(600_000)
   expect([world.sink.rows, world.source.letters]).toEqual([[0, 1], []])
   expect(world.reader.attempts.failure).toMatchObject({ type: 'blocked', why: 'HTTP 500' })

@@ -43,7 +43,6 @@ export class World {
   /** The probability of each fault. */
   faults = 0
   batch = 100
-  strictOrder = false
   /** Of the next messages. */
   topic = 'a'
   reader!: OutputReader
@@ -55,7 +54,7 @@ export class World {
   }
 
   get target(): Target {
-    return { sink: this.sink, when, batch: this.batch, strictOrder: this.strictOrder }
+    return { sink: this.sink, when, batch: this.batch }
   }
 
   get fails(): boolean {
@@ -178,6 +177,7 @@ class ModelSource implements OutputSource {
 
 class ModelSink implements Sink {
   window = 1
+  strictOrder = false
   /** It stores the position with each batch, like a database. Otherwise it is like a webhook. */
   storesPosition = true
   /** It names the refused messages of a batch. Without a position, it takes the others. */

@@ -171,6 +171,7 @@ test('only the content of a message is rejected, and mistakes of the setup block
   expect(await writer.send('{"n":5}')).toEqual(confirmed)
 
   const skipping = await new Writer(url, 'checked', { columns, skipsConflicts: true }).opened()
+  expect(await skipping.send('{"n":1}')).toEqual(confirmed)
   for (const [payload, why] of bad.slice(1)) expect(await skipping.send(payload)).toEqual(failed('rejected', why))
   const many = Array.from({ length: 12_000 }, (_, at) => `{"n":${5 + (at % 2)}}`)
   expect(await skipping.send(...many, '{"n":7}')).toEqual(confirmed)
