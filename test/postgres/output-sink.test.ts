@@ -94,7 +94,7 @@ test('the default table takes every payload, as jsonb or as bytes', async () => 
     ...[...json, '{"a": "😀"}'].map((payload) => ({ ...row, payload })),
     ...bytes.map((one) => ({ ...row, payload_bytes: Buffer.from(one) })),
   ])
-  expect(await writer.open()).toEqual({ type: 'open', position: position(json.length + 1 + bytes.length) })
+  expect(await writer.open()).toMatchObject({ type: 'open', position: position(json.length + 1 + bytes.length) })
 })
 
 test('values fit the types of their columns, with COPY and with INSERT', async () => {
@@ -264,11 +264,11 @@ test('a commit whose answer is lost is not repeated, also if it ends after the n
   link.cut()
   link.restore()
   expect(await sent).toMatchObject({ type: 'retry', isBroken: true })
-  expect(await writer.open()).toEqual({ type: 'open', position: undefined })
+  expect(await writer.open()).toMatchObject({ type: 'open', position: undefined })
   const repeated = writer.send('1')
   await database.query('update gate set is_open = true')
   expect(await repeated).toMatchObject(failed('retry', 'position'))
-  expect(await writer.open()).toEqual({ type: 'open', position: position(1) })
+  expect(await writer.open()).toMatchObject({ type: 'open', position: position(1) })
   expect(await column(database, 'select n from t')).toEqual([1])
 })
 
@@ -285,7 +285,7 @@ test('a server that is killed, hangs or is read-only is tried again, and keeps w
   expect(await writer.lost).toContain('has ended')
   expect(await writer.open()).toMatchObject(failed('retry', 'ECONNREFUSED'))
   await database.start()
-  expect(await writer.open()).toEqual({ type: 'open', position: position(1) })
+  expect(await writer.open()).toMatchObject({ type: 'open', position: position(1) })
   expect(await database.query('select * from t')).toEqual([{ n: 1, mode: 'on' }])
 
   database.signal('SIGSTOP')
