@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import type { Busiest, SlowClient } from '../api/diagnostics.ts'
+import { alarmsOf } from '../api/alarm-kinds.ts'
 import { api } from '../api/index.ts'
 import type { ListPage } from '../api/pages.ts'
 import type { OfNodes } from '../api/route.ts'
@@ -10,9 +11,9 @@ import { decimal } from './flags.ts'
 import { follow } from './follow.ts'
 import { CliError, Exit, type Io } from './io.ts'
 import { screenOf } from './status.ts'
-import { bytesText } from './text.ts'
+import { bytesText, countText, plural, sum } from './text.ts'
 import { escapeControls } from './terminal.ts'
-import { widthOf } from './table.ts'
+import { table, widthOf } from './table.ts'
 
 interface TopFlags extends AdminFlags {
   readonly interval: number
@@ -27,6 +28,8 @@ const restOfScreen = '\x1b[J'
 
 /** Lines in each list, when the terminal does not tell its height. */
 const defaultRows = 10
+/** The status is shortened to leave each list so many. */
+const minRows = 3
 
 const help = `
 q or Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.
@@ -98,26 +101,63 @@ function readKeys({ stdin }: Io): { readonly ended: Promise<true>; stop(): void 
 
 /** Replaces the screen line by line, so that it does not flicker. */
 function drawn(text: string, { stdout }: Io): string {
-  const { rows = Infinity } = stdout as { rows?: number }
-  const lines = text.trimEnd().split('\n').slice(0, rows)
+  const lines = text.trimEnd().split('\n').slice(0, heightOf(stdout))
   // After a full line, the cursor is still on its last character, which would be erased.
   return `${home}${lines.map((line) => (line.length < widthOf(stdout) ? `${line}${restOfLine}` : line)).join('\r\n')}${restOfScreen}`
 }
 
-function textOf(status: BrokerStatus, { nodes }: OfNodes<Busiest>, { items }: ListPage<SlowClient>, io: Io): string {
-  const { rows } = io.stdout as { rows?: number }
-  const maxRows = rows === undefined ? defaultRows : Math.max(3, Math.floor((rows - 12 - 2 * status.nodes.length) / 3))
-  const clients = nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one })))
+/** A terminal without a size reports 0. */
+function heightOf(stdout: Io['stdout']): number | undefined {
+  return (stdout as { rows?: number }).rows || undefined
+}
+
+/** The status and the lists, as much of them as fits the terminal. */
+export function textOf(status: BrokerStatus, top: OfNodes<Busiest>, slow: ListPage<SlowClient>, io: Io): string {
   const flags = { headers: true }
-  const unreachable = (status.unreachable ?? [])
-    .map((node) => `node ${escapeControls(node)} does not answer\n`)
-    .join('')
-  return [
-    unreachable + screenOf(status, flags, io),
-    rowsText(busiest(clients).slice(0, maxRows), [...clientColumns, ...rates], flags, io),
-    rowsText(busiest(merged(nodes)).slice(0, maxRows), [...topicColumns, ...rates], flags, io),
-    items.length === 0 ? 'no slow subscribers\n' : rowsText(items.slice(0, maxRows), slowColumns, flags, io),
-  ].join('\n')
+  const clients = busiest(top.nodes.flatMap((node) => node.clients.map((one) => ({ node: node.node, ...one }))))
+  const topics = busiest(merged(top.nodes))
+  const lists = (rows: number): string =>
+    [
+      rowsText(clients.slice(0, rows), [...clientColumns, ...rates], flags, io),
+      rowsText(topics.slice(0, rows), [...topicColumns, ...rates], flags, io),
+      slow.items.length === 0 ? 'no slow subscribers\n' : rowsText(slow.items.slice(0, rows), slowColumns, flags, io),
+    ].join('\n')
+  const unreachable = (status.unreachable ?? []).map((node) => `node ${escapeControls(node)} does not answer\n`)
+  const whole = unreachable.join('') + screenOf(status, flags, io)
+  const height = heightOf(io.stdout)
+  if (height === undefined) return `${whole}\n${lists(defaultRows)}`
+
+  const room = height - 1 - lineCount(lists(minRows))
+  const head = lineCount(whole) <= room ? whole : summaryOf(status, room, widthOf(io.stdout))
+  const longest = Math.max(clients.length, topics.length, slow.items.length)
+  let rows = 1
+  while (rows < longest && lineCount(head) + 1 + lineCount(lists(rows + 1)) <= height) rows++
+  return `${head}\n${lists(rows)}`
+}
+
+function lineCount(text: string): number {
+  return text.split('\n').length - 1
+}
+
+/** Sums of all nodes and the number of alarms, then a line for each alarm as far as there is room. */
+function summaryOf(status: BrokerStatus, room: number, width: number): string {
+  const { nodes } = status
+  const total = (count: (node: (typeof nodes)[number]) => number): string => countText(Math.round(sum(nodes, count)))
+  const alarms = alarmsOf(status)
+  const sums = [
+    `nodes ${nodes.length}`,
+    `clients ${total(({ clients }) => clients)}`,
+    `in/s ${total(({ rates }) => rates.messagesIn)}`,
+    `out/s ${total(({ rates }) => rates.messagesOut)}`,
+    `dropped ${total(({ messages }) => sum(Object.values(messages.dropped), (count) => count))}`,
+  ]
+  const lines = [
+    sums.join(', '),
+    alarms.length === 0 ? 'no alarms' : `${plural(alarms.length, 'alarm')}; see godwit status`,
+    ...alarms.map(({ node, text }) => escapeControls(`alarm on ${node}: ${text}`)),
+  ]
+  const rows = lines.slice(0, Math.max(2, room)).map((line) => [line])
+  return table(rows, { width, cut: new Set([0]) })
 }
 
 interface Rated {

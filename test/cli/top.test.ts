@@ -1,4 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import type { BrokerStatus } from '../../src/api/status.ts'
+import type { Io } from '../../src/cli/io.ts'
+import { textOf } from '../../src/cli/top.ts'
 import { brokerWithQueue } from './administered.ts'
 
 describe('top', () => {
@@ -14,6 +17,39 @@ describe('top', () => {
       top: [{ node: 'alone' }],
       slow: [],
     })
+  })
+
+  test('shows the busiest client and topic, a slow subscriber and the alarms in a terminal of any size', async () => {
+    const { run } = await brokerWithQueue()
+    const [node] = (JSON.parse((await run(['status', '--json'])).out) as BrokerStatus).nodes
+    const many = <T>(length: number, item: (at: number) => T): T[] => Array.from({ length }, (_, at) => item(at))
+    const alarm = { alarm: 'dead-letters', text: 'long text '.repeat(20), remedy: 'long remedy '.repeat(20) }
+    const busy = {
+      node: 'a',
+      clients: many(40, (at) => ({ client: `client-${at}`, in: at, out: 0 })),
+      topics: many(40, (at) => ({ filter: `topic/${at}`, in: at, out: 0 })),
+    }
+    const figures = { unacknowledgedSeconds: 9, inFlight: 1, window: 1, queued: 5, unsentBytes: 0 }
+    const slow = { items: many(9, (at) => ({ client: `slow-${at}`, remote: '192.0.2.1:40000', ...figures })) }
+    for (const [columns, rows, nodes, alarms] of [
+      [80, 24, 1, 0],
+      [80, 24, 1, 2],
+      [80, 24, 9, 0],
+      [80, 24, 3, 30],
+      [80, 14, 1, 2],
+      [50, 20, 1, 2],
+      [200, 70, 1, 2],
+    ] as const) {
+      const status = { nodes: many(nodes, (at) => ({ ...node, node: `n${at}`, alarms: many(alarms, () => alarm) })) }
+      const io = { stdout: { isTTY: true, columns, rows } } as unknown as Io
+      const text = textOf(status as never, { nodes: [busy] } as never, slow as never, io)
+      const lines = text.trimEnd().split('\n')
+      expect(lines.length, text).toBeLessThanOrEqual(rows)
+      expect(lines.length, text).toBeGreaterThan(rows - 5)
+      expect(Math.max(...lines.map(({ length }) => length)), text).toBeLessThanOrEqual(columns)
+      expect(text).toMatch(/client-39 .*topic\/39 .*slow-0 /s)
+      expect(text).toMatch(alarms === 0 ? 'no alarms' : rows === 70 ? 'what to do' : `${nodes * alarms} alarms`)
+    }
   })
 
   test('on a terminal: refreshes until a signal, and restores the screen', async () => {
