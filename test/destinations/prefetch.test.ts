@@ -69,3 +69,49 @@ test.each<[string, number]>([
   const hand = DestinationBroker.queue({ filter: '$queue/#' })
   expect([hand.publish('', topic), hand.destination.messages]).toEqual([reason, 0])
 })
+
+/** The sizes of the batches of a consumer that acknowledges all its messages at once. */
+function batchesOf(hand: DestinationBroker, count: number, durationMs: (held: number) => number, options = {}) {
+  const consumer = hand.consumer('a', options)
+  return rounds(count, () => {
+    hand.advance(400)
+    consumer.take()
+    hand.advance(durationMs(consumer.open.length) - 400)
+    return consumer.ack()
+  })
+}
+
+test.each([
+  ['a queue', 1000, () => DestinationBroker.queue(), {}],
+  ['a queue', 10_000, () => DestinationBroker.queue(), {}],
+  ['a queue with keys', 3000, () => DestinationBroker.queue({ strategy: 'key' }), {}],
+  ['a group', 3000, () => DestinationBroker.stream(), group],
+])('%s gives more and more to a consumer that writes a batch every %i ms', (_name, periodMs, create, options) => {
+  const hand = create()
+  hand.fill(400, (n) => `t/${n}`)
+  expect(batchesOf(hand, 7, () => periodMs, options)).toEqual([1, 1, 3, 12, 48, 100, 100])
+})
+
+test.each([
+  ['a fixed prefetch', { prefetch: 1 }, 100, () => 3000, [1, 1, 1, 1, 1, 1]],
+  ['few waiting messages', {}, 8, () => 3000, [1, 1, 1, 1, 1, 1]],
+  ['a time that grows with the batch', {}, 100, (held: number) => held * 2000, [1, 1, 3, 3, 1, 1]],
+])('batches stay small with %s', (_name, definition, waiting, durationMs, expected) => {
+  const hand = DestinationBroker.queue(definition)
+  hand.fill(waiting)
+  expect(batchesOf(hand, 6, durationMs)).toEqual(expected)
+})
+
+test('a consumer that runs one slow job at a time rarely holds a second one', () => {
+  const hand = DestinationBroker.queue()
+  hand.fill(200)
+  const consumer = hand.consumer('a')
+  const held = rounds(100, () => {
+    hand.advance(2000)
+    consumer.take()
+    consumer.client.send({ cmd: 'puback', messageId: consumer.open[0]!.messageId! })
+    return consumer.open.splice(0, 1).length + consumer.open.length
+  })
+  expect(Math.max(...held)).toBe(3)
+  expect(held.filter((count) => count > 1).length).toBeLessThan(12)
+})

@@ -39,6 +39,8 @@ const stepShift = 10
 const setAsideSeconds = 10
 /** A member that was overdue gets messages again when it has not answered a stale one for this time. */
 const catchUpMs = 1000
+/** With so many waiting messages for each member, a member may get more than it has shown to take. */
+const backlogPerMember = 10
 
 /**
  * Gives the messages of logs to competing consumers.
@@ -366,12 +368,19 @@ export class Dispatcher {
     for (const open of member.messages()) open.dueMs = Math.max(open.dueMs, dueMs)
   }
 
-  #updateWindow({ window, request }: Member, nowMs: number): void {
+  #updateWindow({ window, request, inFlight }: Member, nowMs: number): void {
     const { redelivery } = this.#policy
     const before = window.size
     window.fixed = redelivery === undefined ? Math.max(1, request.prefetch) : redelivery.prefetch
     window.advance(nowMs)
+    window.batch.tick(nowMs, inFlight, inFlight > 0 && this.#hasBacklog())
     if (window.size > before) this.wake()
+  }
+
+  #hasBacklog(): boolean {
+    let waiting = this.#open - this.inFlight
+    for (const { log, cursor } of this.lanes) waiting += this.#policy.endOf(log) - cursor
+    return waiting >= backlogPerMember * this.#attached.size
   }
 
   // ── failures ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -389,6 +398,7 @@ export class Dispatcher {
     // A member that works on several messages at once keeps the others.
     const taken = isConcurrent ? [oldest] : member.messages()
     member.stale += taken.length
+    member.window.batch.reduce(1)
     this.#setOverdue(member, true)
     oldest.isSuspect ||= hasReachedOldest && !isConcurrent
     for (const open of taken)

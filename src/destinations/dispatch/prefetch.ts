@@ -1,3 +1,5 @@
+import { BatchSize } from './batch-size.ts'
+
 const slotMs = 100
 const slotCount = 10
 
@@ -8,6 +10,8 @@ const slotCount = 10
 export class PrefetchWindow {
   /** Undefined: the size adapts. */
   fixed: number | undefined = undefined
+  /** The least size that adapts. */
+  readonly batch = new BatchSize()
   /** A ring of the completions in each tenth of the last second. */
   readonly #slots = new Array<number>(slotCount).fill(0)
   #at = 0
@@ -16,10 +20,11 @@ export class PrefetchWindow {
   #now = 0
 
   get size(): number {
-    return this.fixed ?? (this.#sum || 1)
+    return this.fixed ?? Math.max(this.#sum, this.batch.size)
   }
 
   countCompletion(): void {
+    if (this.batch.countCompletion()) return
     this.#slots[this.#at]!++
     this.#sum++
   }
