@@ -13,6 +13,7 @@ import {
 import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
+import { joinedFilterWarning } from './joined-filters.ts'
 import type { Problem } from './problem.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
@@ -104,8 +105,8 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
 export function ruleWarnings({ permissions = [] }: Pick<Config, 'permissions'>): Problem[] {
   return permissions.flatMap(({ topics, place }, at) =>
     topics.flatMap((filter, index) => {
-      if (!filter.includes(',')) return []
-      const message = 'this is one topic filter that contains a comma; for several, write each as its own list item'
+      const message = joinedFilterWarning(filter, true)
+      if (message === undefined) return []
       return [{ source: 'permissions', ...place, key: `permissions.${at}.topics.${index}`, message }]
     }),
   )

@@ -8,6 +8,7 @@ import type { Access } from '../broker/connect/authentication.ts'
 import type { IdentityReview } from '../access/identity.ts'
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { AuditConfig, Config } from '../config/config.ts'
+import { filterWarnings } from '../config/joined-filters.ts'
 import { ruleWarnings } from '../config/permissions.ts'
 import { firstProblems } from '../config/problem.ts'
 import type { Bytes, Host, Log, PasswordHasher } from '../host.ts'
@@ -127,7 +128,10 @@ export class NodeAccess {
     }
   }
 
-  #prepare({ auth, listenerAuth, permissions }: Config): () => void {
+  #prepare({ auth, listenerAuth, permissions, file }: Config): () => void {
+    const filters = filterWarnings(file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
+    if (filters.length > 0)
+      this.#host.log.warn({ warnings: firstProblems(filters) }, 'topic filters are valid, but probably not meant')
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [...auths.flatMap((one) => one?.warnings ?? []), ...ruleWarnings({ permissions })]
     if (warnings.length > 0)

@@ -139,6 +139,34 @@ test('the check and the start warn about a comma in the topics of a rule', async
   await broker.err.until(warning)
 })
 
+test('the check and the start warn about each filter that joins several', { tags: ['slow'] }, async () => {
+  await initialized()
+  const added = `
+outputs: { o: { filter: [ok/+, 'a/+/x, b/+'], to: topic, topic: "'c,d'" } }
+queues: { q: { filter: 'a;b' }, fine: { filter: 'a b/#' } }
+streams: { s: { filter: 'a,b' } }
+deadLetters: { filters: ['a, b'] }
+durabilityByTopic: [{ filter: 'a, b', durability: os }]
+`
+  const keys = ['outputs.o.filter.1', 'queues.q.filter', 'streams.s.filter']
+  keys.push('deadLetters.filters.0', 'durabilityByTopic.0.filter')
+  const warned = (text: string) => [...text.matchAll(/([\w.]+): this is one topic filter/g)].map(([, key]) => key)
+  edit('godwit.yaml', /\n$/, added)
+  const { broker } = await start()
+  await broker.err.until('durabilityByTopic.0.filter')
+  expect(warned(broker.err.text)).toEqual(keys)
+  expect((await run('streams add t --filter a,b')).err).toContain('contains a comma; only one filter is possible')
+  // The start would dial a bridge, and the check does not.
+  edit(
+    'godwit.yaml',
+    /\n$/,
+    "\nbridges: { b: { url: 'mqtt://127.0.0.1:9', in: 'a, b', out: [c, { filter: 'd, e' }] } }\n",
+  )
+  expect(warned((await run('config check')).err).sort()).toEqual(
+    [...keys, 'bridges.b.in', 'bridges.b.out.1.filter'].sort(),
+  )
+})
+
 test('the documented setup for systemd gives the file the data directory of the unit', async () => {
   const read = (name: string): string => readFileSync(new URL(`../../${name}`, import.meta.url), 'utf8')
   const data = /^ExecStart=.* --data (\S+)/m.exec(read('deploy/systemd/godwit.service'))![1]!

@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { loadConfig, type Config } from '../../config/config.ts'
 import { parseFile, type ProblemPlace } from '../../config/file.ts'
 import { faultText, type ReadFile } from '../../config/files.ts'
+import { filterWarnings } from '../../config/joined-filters.ts'
 import { Conversion, importedUsersFile } from '../../config/mosquitto/conversion.ts'
 import { type ConfLine, results } from '../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../config/outputs.ts'
@@ -63,7 +64,8 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
     return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
   }
-  for (const [path, message] of outputWarnings(config)) warnings.push({ ...placeOf(path), message })
+  for (const [path, message] of [...outputWarnings(config), ...filterWarnings(file?.written)])
+    warnings.push({ ...placeOf(path), message })
   const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
     try {
       await read()
