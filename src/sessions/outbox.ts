@@ -149,7 +149,8 @@ export class Outbox extends DeliveryQueue {
     this.cursor = 0
     this.unackedCount = 0
     // PUBREL is sent at once: only PUBLISH counts against the receive maximum [MQTT-3.3.4-10].
-    for (let offset = 0; offset < this.length && offset < maxSpan; offset++) {
+    // A merge can place a message at any packet id, also beyond `maxSpan`.
+    for (let offset = 0; offset < this.length && offset < packetIdCount; offset++) {
       const state = this.state(offset)
       if (state === waiting && this.head + offset >= this.maybeSentTo) break
       if (state !== released) continue

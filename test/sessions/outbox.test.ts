@@ -7,6 +7,7 @@ import { Ledger, type MessageLoss, losses } from '../../src/sessions/ledger.ts'
 import { Outbox } from '../../src/sessions/outbox.ts'
 import type { OutboxSender, DeliveryOptions } from '../../src/sessions/outbox-context.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
+import { Entry as Bits } from '../../src/store/port.ts'
 import { SeededRandom } from '../support/random.ts'
 import { outboxContext } from './outbox-context.ts'
 
@@ -449,3 +450,13 @@ function useIds(outbox: Outbox, count: number): void {
   }
   outbox.resume(0, sender)
 }
+
+test.each([1, 65_533, 65_534])('a new connection gets PUBREL for a merged message %i entries after the first', (at) => {
+  const outbox = new Outbox({ clientId: 'c', number: 0 }, outboxContext({}))
+  const sender = new FakeSender()
+  outbox.push(message(1), 1, false, terms, false, undefined)
+  outbox.importMessage(outbox.head + at, Bits.qos2 | Bits.released, message(2), terms, false, 0)
+  outbox.resume(10, sender)
+  expect(sender.sent).toMatchObject([{ message: undefined }])
+  expect(outbox.pubcomp(sender.sent[0]!.packetId)).toBe(true)
+})
