@@ -67,6 +67,12 @@ test.each<[string, object, allowed: string[], denied: string[]]>([
     ['ann/c1/+'],
     ['ann/c2'],
   ],
+  [
+    'a denial of /# also denies #',
+    { acls: [acl('subscribePattern', '/#', false, 1), acl('subscribePattern', '#', true)] },
+    ['a/#'],
+    ['#', '/a'],
+  ],
   ['no placeholders in 2.0', { acls: [acl('subscribePattern', '%u/#', true)] }, [], ['ann/a']],
 ])('subscriptions: %s', (_, role, allowed, denied) => {
   const { subscribes } = rightsOf(withRole(role))

@@ -16,7 +16,7 @@ const wildcards = ['#', '+', 'a/#', 'b/#', 'a/+', '+/a', '+/+', 'a/b/#', 'a/+/a'
 const filters = [...topics, ...wildcards, '$SYS/none', '$share/g/a/a', '$share/g/#', '$share/h/b/+']
 const types = ['publishClientSend', 'publishClientReceive', 'subscribeLiteral', 'subscribePattern']
 /** Those for which the import reports differences. */
-const difficult = ['a/%u', '$share/g/#', '$share/+/a/#', '$share/#', '+/b/#', '+/+/a', '$SYS/#']
+const difficult = ['a/%u', '/#', '$share/g/#', '$share/+/a/#', '$share/#', '+/b/#', '+/+/a', '$SYS/#']
 
 function fileOf(random: SeededRandom, patterns: readonly string[]) {
   const some = <T>(list: readonly T[], oneIn: number): T[] => list.filter(() => random.once(oneIn))
@@ -96,7 +96,11 @@ const seeds = Array.from({ length: caseCount(2, 2, 60) }, (_, at) => (givenSeed 
 
 test.each(seeds)('seed %i', async (seed) => {
   const isDifficult = seed % 2 === 0
-  const patterns = [...topics.filter((topic) => topic !== 'a/%u'), ...wildcards, ...(isDifficult ? difficult : [])]
+  const patterns = [
+    ...topics.filter((topic) => topic !== 'a/%u'),
+    ...wildcards.filter((one) => one !== '/#'),
+    ...(isDifficult ? difficult : []),
+  ]
   const [files, port] = [new AuthFiles(), await freePort()]
   const lines = `user root\nlistener ${port} 127.0.0.1\nallow_anonymous true`
   const conf = pluginConf(files, fileOf(new SeededRandom(seed), patterns), lines, plugin())

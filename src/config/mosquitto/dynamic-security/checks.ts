@@ -111,6 +111,8 @@ export class RoleChecks {
     const widened = (filter: string): string[] =>
       isExact && topic === acl.topic ? [filter] : this.#covered(filter, allow)
     const plain = levelsOf(topic)[0] === '$share' ? [] : widened(topic)
+    if (topic === '/#' && !isExact && allow)
+      note('it does not allow the filter #, as it does by mistake in Mosquitto 2.0')
     const shared = sharedPart(topic, isExact, allow, note)
     return [
       ...checks('subscribe', plain),
