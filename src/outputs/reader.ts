@@ -146,7 +146,6 @@ export class OutputReader {
     this.#grace.stop()
     this.#linger.stop()
     this.#target = change.target
-    if (change.target !== undefined) this.outcomes.reset()
     this.#forget()
     this.attempts.failure = undefined
     this.retry()
