@@ -102,7 +102,9 @@ test('each recipe stores the rows that the page shows, without a dead letter or 
       return { title, state, lagMessages, deadLetters, rows: lines.sort() }
     }
     const shown = rows.map((row) => row.join(' | ')).sort()
-    await expect.poll(stored, patience).toEqual({ title, state: 'running', lagMessages: 0, deadLetters: 0, rows: shown })
+    await expect
+      .poll(stored, patience)
+      .toEqual({ title, state: 'running', lagMessages: 0, deadLetters: 0, rows: shown })
   }
   const { nodes } = await get<{ nodes: { alarms: { alarm: string }[] }[] }>('status')
   expect(nodes[0]!.alarms.filter(({ alarm }) => /output|letter/.test(alarm))).toEqual([])
