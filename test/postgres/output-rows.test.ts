@@ -129,3 +129,18 @@ test('a table without one suitable key blocks the output', async () => {
     else expect([await send({}, {}), await query(`select * from t${at}`)]).toEqual([confirmed, [{ k: 1, v: 2 }]])
   }
 })
+
+test('the rows of a long list need several statements, and keep their order', async () => {
+  const { url: to, query } = await startPostgres()
+  await query('create table out (k int primary key, v int, filler text)')
+  const columns = { k: 'key % 1500', v: 'item', filler: `'${'é'.repeat(50)}'` }
+  const list = Array.from({ length: 2000 }, (_, at) => at)
+  for (const [onConflict, min, max] of [
+    ['skip', 0, 1499],
+    ['update', 500, 1999],
+  ] as const) {
+    const { send } = await writerOf({ to, onConflict, each: 'payload', columns })
+    expect(await send(list)).toEqual(confirmed)
+    expect(await query('select count(*)::int, min(v), max(v) from out')).toEqual([{ count: 1500, min, max }])
+  }
+})

@@ -28,8 +28,9 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
   if (table.takesCopy && !skipsConflicts && !table.key)
     return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, rows.bytes())
   await client.query(begin)
-  if (table.key) await upsertRows(client, table, table.key, rows.cells())
-  else await insertCells(client, target, rows.cells(), skipsConflicts)
+  for (const cells of rows.groups())
+    if (table.key) await upsertRows(client, table, table.key, cells)
+    else await insertCells(client, target, cells, skipsConflicts)
   await client.query(`${last}; commit`)
 }
 

@@ -5,6 +5,7 @@ import type { Cell } from './values.ts'
 
 /** Text is moved out of the heap at this size. Keeping a whole batch there makes garbage collection a third of the work. */
 const pieceCharacters = 8192
+const groupBytes = 65_536
 /** With its escapes, a row must fit into a string of V8. */
 const rowCharacters = 250 * 2 ** 20
 
@@ -45,28 +46,41 @@ export class CopyRows {
     return Buffer.concat([...this.#pieces, Buffer.from(this.#text)])
   }
 
-  /** Removes the escapes in a copy of the bytes, because a pattern is slow for a text that has millions of them. */
   cells(): Cell[][] {
-    const bytes = this.bytes()
-    const rows: Cell[][] = []
-    let row: Cell[] = []
-    let isNull = false
-    for (let at = 0, start = 0, end = 0; at < bytes.length; at++) {
-      const byte = bytes[at]!
-      if (byte === 0x5c) {
-        const letter = bytes[++at]!
-        isNull = letter === 0x4e
-        bytes[end++] = letter === 0x6e ? 0x0a : letter === 0x72 ? 0x0d : letter === 0x74 ? 0x09 : letter
-      } else if (byte !== 0x09 && byte !== 0x0a) bytes[end++] = byte
-      else {
-        row.push(isNull ? null : bytes.toString('utf8', start, end))
-        start = end
-        isNull = false
-        if (byte === 0x09) continue
-        rows.push(row)
-        row = []
-      }
-    }
-    return rows
+    return takeCells(this.bytes())
   }
+
+  /** The same in groups of rows, each of which takes a short time to convert. */
+  *groups(): Generator<Cell[][]> {
+    const pieces = this.#text === '' ? this.#pieces : [...this.#pieces, Buffer.from(this.#text)]
+    for (let at = 0; at < pieces.length;) {
+      const start = at
+      for (let bytes = 0; at < pieces.length && bytes < groupBytes; at++) bytes += pieces[at]!.length
+      yield takeCells(Buffer.concat(pieces.slice(start, at)))
+    }
+  }
+}
+
+/** Removes the escapes in place, because a pattern is slow for a text that has millions of them. */
+function takeCells(bytes: Buffer): Cell[][] {
+  const rows: Cell[][] = []
+  let row: Cell[] = []
+  let isNull = false
+  for (let at = 0, start = 0, end = 0; at < bytes.length; at++) {
+    const byte = bytes[at]!
+    if (byte === 0x5c) {
+      const letter = bytes[++at]!
+      isNull = letter === 0x4e
+      bytes[end++] = letter === 0x6e ? 0x0a : letter === 0x72 ? 0x0d : letter === 0x74 ? 0x09 : letter
+    } else if (byte !== 0x09 && byte !== 0x0a) bytes[end++] = byte
+    else {
+      row.push(isNull ? null : bytes.toString('utf8', start, end))
+      start = end
+      isNull = false
+      if (byte === 0x09) continue
+      rows.push(row)
+      row = []
+    }
+  }
+  return rows
 }
