@@ -21,7 +21,10 @@ async function outputOf(settings: object) {
 async function tried(settings: object, ...payloads: string[]) {
   const { output, sink } = await outputOf(settings)
   const preview = new Preview(output, sink)
-  const outcomes = payloads.map((payload, offset) => preview.add(recordOf(payload, { offset })))
+  const outcomes = payloads.map((payload, offset) => {
+    const { result, why } = preview.add(recordOf(payload, { offset }))
+    return { result, why }
+  })
   return { outcomes, shown: preview.read().preview.flatMap((text) => text.split('\n\n').at(-1)!.trim().split('\n')) }
 }
 

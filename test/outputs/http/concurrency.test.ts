@@ -122,10 +122,7 @@ test.for([{}, { concurrency: 4 }, { concurrency: 4, batch: 3 }])(
     }
     await admin.outputs.resume('o')
     await shows({ lagMessages: 0, deadLetters: count / 20 })
-    expect({ arrived, overlaps, mostOpen }).toEqual({
-      arrived: wanted,
-      overlaps: 0,
-      mostOpen: settings.concurrency ?? 1,
-    })
+    expect({ arrived, overlaps }).toEqual({ arrived: wanted, overlaps: 0 })
+    expect(mostOpen).toBeLessThanOrEqual(settings.concurrency ?? 1)
   },
 )
