@@ -4,6 +4,7 @@ import { expect, test } from 'vitest'
 import { eventually, numbers } from '../outputs/bridge/kit.ts'
 import { bridgedTo, expectEqualAfterReconnect, variants } from '../outputs/bridge/reconnects.ts'
 import { freePort, Program, temporary } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 
 // Retained messages on a bridge to Debian's mosquitto.
 
@@ -22,7 +23,7 @@ async function startMosquitto(...more: string[]): Promise<number> {
   return port
 }
 
-test.each(Object.entries(variants))(
+test.each(Object.entries(variants).slice(0, bySize(1, 1, Infinity)))(
   '%s: a reconnect makes retained messages equal, and repeats none',
   async (_, settings) => expectEqualAfterReconnect(await startMosquitto(), settings),
 )

@@ -1,7 +1,8 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { type InProcessClient, InProcessBroker } from '../support/in-process-broker.ts'
-import { payloads, send } from './producer.ts'
+import { offlineSubscriber, payloads, Producer, send } from './producer.ts'
 
 const asBridge = { properties: { userProperties: { 'producer-offset': '1' } } }
 
@@ -78,4 +79,17 @@ test('a copy of a retained message is dropped if it changes nothing', () => {
   const copy = { retain: true, properties: { userProperties: { 'godwit-id': 'retained' } } }
   for (const payload of ['', 'x', 'x', 'y', '', '']) send(links[0]!, 'a', payload, copy)
   expect(payloads(subscriber)).toEqual(['x', 'y', ''])
+})
+
+test('a copy that arrives on another node is dropped', { tags: ['slow'] }, () => {
+  const [first, second] = fromOrigin(['t/a', '1'], ['t/a', '2'])
+  const cluster = new TestCluster(['a', 'b'])
+  const texts = offlineSubscriber(cluster, 'a')
+  for (const node of ['a', 'b']) {
+    const bridge = new Producer(cluster, node, undefined, asBridge)
+    bridge.send('t/a', '1', first)
+    if (node === 'b') bridge.send('t/a', '2', second)
+    cluster.run(500)
+  }
+  expect(texts()).toEqual(['1', '2'])
 })

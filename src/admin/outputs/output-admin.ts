@@ -3,12 +3,15 @@ import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import { resolvedStart } from '../../destinations/stream/start.ts'
+import type { Message } from '../../mqtt/message.ts'
 import { replayNote, senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
+import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../outputs/fields.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing } from '../problem.ts'
+import { untilDurable } from '../publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 
@@ -77,10 +80,20 @@ export class OutputAdmin {
     }
     if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
     const message = new RequestMessageReader(this.#broker).added(topic, tenant, content)
+    if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
     message.sender = arrival ? replayNote(client, user, arrival) : senderNote('', client, user)
     await this.#durably(name, () => {
       if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
     })
+  }
+
+  /** The dead letter of an incoming message is for this broker, not for the remote one. */
+  async #publishIncoming(name: string, message: Message): Promise<void> {
+    const { admission, parts } = this.#broker
+    message.sender = senderNote(name, bridgeClientId(name), '')
+    const refusal = admission.submit('bridge', message)
+    if (refusal !== undefined) throw new AdminProblem(409, 'full', refusal.message)
+    await untilDurable(parts.store, parts.store.sync())
   }
 
   /** Any node that has the output in its configuration can answer. */

@@ -9,8 +9,9 @@ type MeshParts = Pick<BrokerServices, 'host' | 'store' | 'clock' | 'wheel' | 'tr
 
 const maxIds = 100_000
 const idSeconds = 7 * 86_400
-/** The owners of keys. The few origins are within their share, so ids do not displace them. */
-const owners = { id: '', origin: 'origin' } as const
+
+/** The kind is also the owner of the row. The few origins are within their share, so ids do not displace them. */
+export type MeshKey = readonly [key: string, kind: 'id' | 'origin']
 
 /**
  * Publishes a message once, although bridges bring it on several paths.
@@ -26,7 +27,10 @@ export class BridgeMesh {
   isActive = false
   /** Of the message that `admit` has returned. Undefined: it need not be remembered. */
   key: string | undefined = undefined
+  /** Sends keys to the other nodes of a cluster, which pass them to `learn`. */
+  share: ((keys: readonly MeshKey[]) => void) | undefined = undefined
   readonly #parts: MeshParts
+  #unshared: MeshKey[] = []
   /** The local filters of each bridge of the configuration, in both directions. */
   #bridges: readonly (readonly string[])[] = []
   /** The sessions of bridges of other brokers, and what stands for a session in own bridges. */
@@ -65,7 +69,8 @@ export class BridgeMesh {
       return withProperties(message, withBridgeId(message, this.#needsId(topic) ? this.#newId(message) : undefined))
     if (id === retainedCopyId) return this.#isRetained(message) ? undefined : message
     if (this.#isOwn(id, message)) return undefined
-    if (this.#bridges.length === 1 && this.#clientIds.size === 0) return message
+    // With one link there is no second path. Other nodes may have more.
+    if (this.#bridges.length === 1 && this.#clientIds.size === 0 && this.share === undefined) return message
     const key = fingerprint(`${topic.name}\0${id}\0${message.retain}`)
     if (this.#keys.includes(key)) return undefined
     this.key = key
@@ -73,8 +78,24 @@ export class BridgeMesh {
   }
 
   /** Call it after the message is recorded, so that no crash leaves the key alone. */
-  remember(key: string): void {
-    this.#keys.add(key, this.#keys.nowSeconds + idSeconds, owners.id)
+  remember(key: string, kind: MeshKey[1] = 'id'): void {
+    this.learn([[key, kind]])
+    if (this.share !== undefined && this.#unshared.push([key, kind]) === 1)
+      this.#parts.clock.endOfTurn(() => this.#shareWhenDurable())
+  }
+
+  learn(keys: readonly MeshKey[]): void {
+    const known = this.#keys
+    // An origin is in use for as long as an id is kept.
+    for (const [key, kind] of keys) known.add(key, known.nowSeconds + idSeconds * (kind === 'id' ? 1 : 2), kind)
+  }
+
+  /** Another node must not drop the copy of a message that a crash can still remove. */
+  #shareWhenDurable(): void {
+    const { store } = this.#parts
+    const keys = this.#unshared
+    this.#unshared = []
+    store.whenDurable(store.sync(), () => this.share!(keys))
   }
 
   /** How many bridges of the configuration send or receive a topic. */
@@ -111,7 +132,7 @@ export class BridgeMesh {
     if (this.#origin === undefined || clock.now() >= this.#origin.renewMs) {
       const text = Buffer.from(host.random.bytes(9)).toString('base64url')
       this.#origin = { text, renewMs: clock.now() + idSeconds * 1000, count: 0 }
-      this.#keys.add(text, this.#keys.nowSeconds + 2 * idSeconds, owners.origin)
+      this.remember(text, 'origin')
     }
     const { text } = this.#origin
     return `${text}.${(this.#origin.count++).toString(36)}.${contentChecksum(message, message.topic.bytes)}`

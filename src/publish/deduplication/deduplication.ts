@@ -8,10 +8,12 @@ import type { StoredContext } from '../../services/stored/stored-messages.ts'
 import { convertMessageIds } from '../format-4.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
+import type { BridgeMesh, MeshKey } from './bridge-mesh.ts'
 import { ProducerMarks } from './producer-marks.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext, StoredContext {
+  readonly mesh: BridgeMesh
   readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
 }
 
@@ -34,7 +36,8 @@ const idsPerCall = 1000
  *
  *   message and row of its id ─ synced ─▶ other nodes: ( key (text) · seconds left (f64) )…
  *
- * With -Infinity seconds, the text is the scope (tenant and user) of the following keys. With NaN, it is for `ProducerMarks`.
+ * With -Infinity seconds, the text is the scope (tenant and user) of the following keys. With NaN, it is for `ProducerMarks`, or
+ * a list for `BridgeMesh`. Earlier releases take that for a request without a key.
  */
 export class Deduplication {
   readonly movable: MovableKeys
@@ -54,6 +57,7 @@ export class Deduplication {
       linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
     })
     this.marks = new ProducerMarks(context.store, this.#calls, context.limits)
+    if (this.#calls.channel.self !== '') context.mesh.share = (keys) => this.#shareMeshKeys(keys)
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
       convertMessageIds(sessions, context, this.#known)
@@ -116,6 +120,12 @@ export class Deduplication {
     this.#calls.callAll(reachable, confirmMs, write, () => waiting.forEach((shared) => shared()))
   }
 
+  #shareMeshKeys(keys: readonly MeshKey[]): void {
+    const text = JSON.stringify(keys)
+    const write = (writer: RecordWriter): void => (writer.text(text), writer.f64(Number.NaN))
+    for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
+  }
+
   /** Sends the ids that a node may have missed, each part after its answer to the one before. */
   #sendAll(node: string, all: Iterator<RecentKey, unknown>, left: number): void {
     const ids: RecentKey[] = []
@@ -150,8 +160,9 @@ export class Deduplication {
     for (let scope = ''; reader.left > 0;) {
       const key = reader.text()
       const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
-      if (Number.isNaN(seconds)) return this.marks.called(key, answer)
-      if (seconds === -Infinity) scope = key
+      if (Number.isNaN(seconds) && !key.startsWith('[')) return this.marks.called(key, answer)
+      if (Number.isNaN(seconds)) this.#context.mesh.learn(JSON.parse(key) as MeshKey[])
+      else if (seconds === -Infinity) scope = key
       else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
     answer()

@@ -1,4 +1,5 @@
 import type { Message } from '../../mqtt/message.ts'
+import type { BridgeMesh } from './bridge-mesh.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull } from '../../store/port.ts'
@@ -12,7 +13,7 @@ import type { BrokerServices } from '../../services/services.ts'
 export type PublishOnceParts = Pick<
   BrokerServices,
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
->
+> & { readonly mesh: BridgeMesh }
 
 const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
 

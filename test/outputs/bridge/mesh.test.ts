@@ -2,39 +2,53 @@
 import { cpSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { temporaryFolder } from '../../support/broker.ts'
+import { bySize } from '../../support/size.ts'
 import { eventually, numbers, partsOf, scriptedRemote, startSite, watch } from './kit.ts'
 
 const pairs = ['01', '02', '10', '12', '20', '21']
 
-test.each([
+const topologies: [key: string, links: string[]][] = [
+  ['both', ['01', '02', '12']],
   ['out', pairs],
   ['in', pairs],
   ['both', pairs],
-  ['both', ['01', '02', '12']],
   ['out', ['01', '12', '20']],
   ['in', ['01', '12', '20']],
-])('a message arrives once at three brokers with `%s` between %j', async (key, links) => {
-  const sites = [await startSite(), await startSite(), await startSite()]
-  // Each broker has the topics under a prefix of its own.
-  const own = (at: number) => links.filter((link) => Number(link[0]) === at).map((link) => Number(link[1]))
-  for (const [at, site] of sites.entries()) {
-    const bridge = (to: number) => ({ url: sites[to]!.url, [key]: '#', localPrefix: `${at}/`, remotePrefix: `${to}/` })
-    await site.reload(undefined, partsOf({ bridges: Object.fromEntries(own(at).map((to) => [`b${to}`, bridge(to)])) }))
-  }
-  for (const [at, { retained }] of sites.entries())
-    for (const to of own(at)) await eventually(() => retained(`$SYS/broker/connection/b${to}/state`)).toBe('1')
-  const watchers = await Promise.all(sites.map(({ port }) => watch(port)))
-  const counts = () => watchers.map(({ got }) => got.length)
-  // Copies on longer paths arrive during the later rounds.
-  for (let round = 1; round <= 4; round++) {
+]
+
+test.each(topologies.slice(0, bySize(3, 3, Infinity)))(
+  'a message arrives once at three brokers with `%s` between %j',
+  async (key, links) => {
+    const sites = [await startSite(), await startSite(), await startSite()]
+    // Each broker has the topics under a prefix of its own.
+    const own = (at: number) => links.filter((link) => Number(link[0]) === at).map((link) => Number(link[1]))
+    for (const [at, site] of sites.entries()) {
+      const bridge = (to: number) => ({
+        url: sites[to]!.url,
+        [key]: '#',
+        localPrefix: `${at}/`,
+        remotePrefix: `${to}/`,
+      })
+      await site.reload(
+        undefined,
+        partsOf({ bridges: Object.fromEntries(own(at).map((to) => [`b${to}`, bridge(to)])) }),
+      )
+    }
+    for (const [at, { retained }] of sites.entries())
+      for (const to of own(at)) await eventually(() => retained(`$SYS/broker/connection/b${to}/state`)).toBe('1')
+    const watchers = await Promise.all(sites.map(({ port }) => watch(port)))
+    const counts = () => watchers.map(({ got }) => got.length)
+    // Copies on longer paths arrive during the later rounds.
+    for (let round = 1; round <= 4; round++) {
+      for (const [at, site] of sites.entries())
+        for (const qos of [0, 1, 2] as const) site.publish(`${at}/from/${at}`, 'x', { qos, retain: round === 2 })
+      await eventually(() => Math.min(...counts())).toBeGreaterThanOrEqual(9 * round)
+    }
     for (const [at, site] of sites.entries())
-      for (const qos of [0, 1, 2] as const) site.publish(`${at}/from/${at}`, 'x', { qos, retain: round === 2 })
-    await eventually(() => Math.min(...counts())).toBeGreaterThanOrEqual(9 * round)
-  }
-  for (const [at, site] of sites.entries())
-    for (const to of own(at)) await eventually(() => site.outputs.get(`b${to}`)).toMatchObject({ lagMessages: 0 })
-  expect(counts()).toEqual([36, 36, 36])
-})
+      for (const to of own(at)) await eventually(() => site.outputs.get(`b${to}`)).toMatchObject({ lagMessages: 0 })
+    expect(counts()).toEqual([36, 36, 36])
+  },
+)
 
 test('after a rewind, the remote broker gets messages with an id again', async () => {
   const [remote, other, local] = [await startSite(), await scriptedRemote(), await startSite()]

@@ -1,5 +1,5 @@
 // @run slow
-import { expect, test } from 'vitest'
+import { test } from 'vitest'
 import { eventually, numbers, startSite, watch } from './kit.ts'
 import { bridgedTo, expectEqualAfterReconnect, variants } from './reconnects.ts'
 
