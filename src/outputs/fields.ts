@@ -1,5 +1,6 @@
 import { closest } from '../services/spelling.ts'
-import { isMap } from './cel/operators.ts'
+import { isMap } from './cel/types.ts'
+import { keysIn } from './json-reader.ts'
 import type { OutputRecord } from './sink.ts'
 
 /** A place where an expression reads a field or an element. All texts are parts of the expression. */
@@ -186,7 +187,7 @@ function nestedAccess(container: unknown, key: string): string | undefined {
 
 function namesOf(container: unknown): string[] {
   if (!isMap(container)) return []
-  const names = Object.keys(container).slice(0, searched.names)
+  const names = keysIn(container).slice(0, searched.names)
   return names.filter((name) => name.length <= searched.length && !/\p{Cc}/u.test(name))
 }
 

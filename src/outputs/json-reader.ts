@@ -8,8 +8,8 @@ const maxDigits = 100
 /** Far below the limits of PostgreSQL for levels and digits, which depend on its settings. */
 const jsonbLimit = 1000
 const tokensPerStep = 1024
-/** From this size on, listing the keys of an object is slow. */
-const manyKeys = 1000
+/** An object of V8 that is much larger takes up to 100 ms to grow, or to list its keys. A `Map` does not. */
+const manyKeys = 2000
 
 const numberToken = /-?(?:0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?/y
 /** As C, Python, JavaScript and Arduino print them. */
@@ -27,6 +27,19 @@ export function keysIn(map: object): readonly string[] {
   return listedKeys.get(map) ?? Object.keys(map)
 }
 
+/** A read-only object whose members are in a map. */
+function objectOver(members: ReadonlyMap<string | symbol, Value>, keys: readonly string[]): Value {
+  const object = new Proxy(Object.create(null) as Record<string, Value>, {
+    get: (_, key) => members.get(key),
+    has: (_, key) => members.has(key),
+    ownKeys: () => keys,
+    getOwnPropertyDescriptor: (_, key) =>
+      members.has(key) ? { value: members.get(key), enumerable: true, configurable: true } : undefined,
+  })
+  listedKeys.set(object, keys)
+  return object
+}
+
 export class JsonSyntaxError extends Error {}
 
 export class JsonDepthError extends Error {}
@@ -37,7 +50,7 @@ export type JsonGoal = 'value' | 'json' | 'jsonb'
 interface OpenContainer {
   /** The code of `]` or `}`. */
   readonly closer: number
-  readonly value: Value[] | Record<string, Value> | undefined
+  value: Value[] | Record<string, Value> | Map<string, Value> | undefined
   readonly keys: string[] | undefined
   key: string
 }
@@ -134,8 +147,8 @@ export class JsonReader {
 
   #close(): void {
     const { value, keys } = this.#open.pop()!
-    if (keys !== undefined && keys.length >= manyKeys) listedKeys.set(value!, keys)
     this.#at++
+    if (value instanceof Map) return this.#add(objectOver(value, keys!))
     // A list that has grown by `push` has room for 16 more elements.
     this.#add(Array.isArray(value) && value.length > 0 && value.length < 16 ? value.slice() : (value ?? null))
   }
@@ -147,9 +160,14 @@ export class JsonReader {
     const { value, keys, key } = open
     if (value === undefined) return
     if (Array.isArray(value)) return void value.push(member)
+    if (value instanceof Map) {
+      if (value.set(key, member).size > keys!.length) keys!.push(key)
+      return
+    }
     if (!Object.hasOwn(value, key)) keys!.push(key)
     if (key !== '__proto__') value[key] = member
     else Object.defineProperty(value, key, { value: member, enumerable: true, writable: true, configurable: true })
+    if (keys!.length === manyKeys) open.value = new Map(Object.entries(value))
   }
 
   #scalar(code: number): Value {

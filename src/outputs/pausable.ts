@@ -65,6 +65,8 @@ export function inSteps<T>(start: () => NextStep<T>): T {
       const value = next()
       if (value !== more) return value
     }
+  // The way back to the place of the pause is no progress. Counting it could leave one step for each turn.
+  if (position < calls.length) work = 0
   const call = (calls[position++] ??= { inner: [] })
   while (call.outcome === undefined) {
     try {

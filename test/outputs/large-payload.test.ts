@@ -1,8 +1,11 @@
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { compilePattern } from '../../src/outputs/cel/library.ts'
+import { longMatch } from '../../src/outputs/cel/long-match.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { pointOf } from '../../src/outputs/http/points.ts'
 import { toJson } from '../../src/outputs/json.ts'
-import { inTurns, mapText } from '../../src/outputs/pausable.ts'
+import { inSteps, inTurns, mapText } from '../../src/outputs/pausable.ts'
 import { CopyRows, copyLine } from '../../src/outputs/postgres/rows.ts'
 import { type ColumnType, defaultShape, shapeOf } from '../../src/outputs/postgres/values.ts'
 import { type OutputRecord, RecordError } from '../../src/outputs/sink.ts'
@@ -63,6 +66,7 @@ test.for([
   'cel.bind(l, payload.list.map(x, x * 2), [l == payload.copy, payload.list == payload.copy, 7999 in l, math.least(l)])',
   "payload.text.split(',').join('-').replace('😀', '').reverse().upperAscii() + strings.quote(payload.text)",
   'raw.json().list',
+  "[text.matches('^[^!]*$'), payload.text.matches('^[^!]*!'), payload.text.matches(r'\\n,$')]",
   'payload.list.map(x, x < 7999 ? x : x / payload.text)',
 ])('%s pauses', (source) => {
   const expression = compileExpression(source)
@@ -113,6 +117,55 @@ test('points pause', { tags: ['slow'] }, () => {
   expect(
     pausesOf((record) => pointOf(record, { ...settings, fields: undefined, tags: undefined }), payload),
   ).toBeGreaterThan(3)
+})
+
+test('a turn has more than one step, also if the way back to the pause is expensive', () => {
+  const expression = compileExpression('[payload.map]')
+  expect(pausesOf((record) => expression.evaluate(record))).toBeLessThan(100)
+})
+
+test('an object with many keys is like any other', () => {
+  const text = `{"__proto__":1,${numbers.map((at) => `"k${at % 5000}":${at}`).join()},"get":[2]}`
+  const expression = compileExpression(
+    "[payload, size(payload), payload.k1, payload.get, has(payload.size), 'k2' in payload]",
+  )
+  expect(toJson(expression.evaluate(recordOf(text))!)).toBe(
+    JSON.stringify([JSON.parse(text), 5002, 5001, [2], false, true]),
+  )
+})
+
+test('a match in steps agrees with the library', () => {
+  const atoms = [
+    'a',
+    'b',
+    '😀',
+    '.',
+    '(?s:.)',
+    '[^a]',
+    '\\w',
+    '(?i:K)',
+    '(a|b+)',
+    '(|a)',
+    '^',
+    '$',
+    '(?m:^)',
+    '(?m:$)',
+    '\\b',
+    '\\B',
+  ]
+  const part = fc.tuple(fc.constantFrom(...atoms), fc.constantFrom('', '', '*', '?', '{2}', '|'))
+  const text = fc.string({ unit: fc.constantFrom(...'ab😀 \nk_'), maxLength: 6 })
+  fc.assert(
+    fc.property(fc.array(part, { maxLength: 4 }), fc.array(text, { minLength: 5 }), (parts, texts) => {
+      const pattern = compilePattern(parts.flat().join(''))
+      for (const one of texts)
+        expect(
+          inSteps(() => longMatch(pattern, one)),
+          one,
+        ).toBe(pattern.test(one))
+    }),
+    { numRuns: 300, seed: 42 },
+  )
 })
 
 test('a piece of a text has whole characters', () => {

@@ -1,17 +1,19 @@
 import type { RE2JS } from 're2js'
 import { isList } from '../json.ts'
-import { kept } from '../pausable.ts'
+import { canPause, kept } from '../pausable.ts'
 import { Payload } from '../payload.ts'
 import { RecordError } from '../sink.ts'
 import type { CostBudget } from './cost.ts'
 import { overloads } from './extensions.ts'
 import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
+import { longMatch } from './long-match.ts'
 import { listFunctions } from './math.ts'
 import { keysOf } from './operators.ts'
 import { codePoints } from './strings.ts'
 import { checkedInt, Duration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
 
 const maxPatternLength = 256
+const longMatchSteps = 20_000
 
 /** @param constant the pattern, if the expression has it as a literal */
 function matcher(budget: CostBudget, constant: unknown): CelFunction {
@@ -25,8 +27,10 @@ function matcher(budget: CostBudget, constant: unknown): CelFunction {
       if (compiled?.pattern() !== pattern) compiled = compilePattern(pattern)
       budget.spend(compiled.programSize() * 10)
     }
-    budget.spend((compiled!.programSize() * (text.length + 1)) / 4)
-    return compiled!.test(text)
+    const program = compiled!
+    const steps = (program.programSize() * (text.length + 1)) / 4
+    budget.spend(steps)
+    return steps > longMatchSteps && canPause() ? budget.inSteps(() => longMatch(program, text)) : program.test(text)
   }
 }
 

@@ -1,5 +1,5 @@
+import { kept, someOf } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
-import type { CostBudget } from './cost.ts'
 import { type Overload, overload } from './overload.ts'
 import { type CelNumber, checkedInt, isInt, isNumber, Uint, withoutUint, wrongTypes } from './types.ts'
 
@@ -21,16 +21,16 @@ function shiftOf(count: number): bigint {
 }
 
 function extreme(name: string, sign: 1 | -1): Overload {
-  return overload(name, ['list'], 'dyn', ([list], budget: CostBudget) => {
+  return overload(name, ['list'], 'dyn', ([list], budget) => {
     if (list.length === 0) throw new RecordError(`${name}() is not defined for an empty list`)
     budget.spend(list.length)
-    let best = list[0]
-    for (const item of list) {
-      const [number, other] = [withoutUint(item), withoutUint(best) as CelNumber]
+    const found = kept(() => ({ best: list[0] }))
+    someOf(list, (item) => {
+      const [number, best] = [withoutUint(item), withoutUint(found.best) as CelNumber]
       if (!isNumber(number)) throw wrongTypes(`${name}()`, item)
-      if (Number.isNaN(number) || (sign > 0 ? number > other : number < other)) best = item
-    }
-    return best
+      if (Number.isNaN(number) || (sign > 0 ? number > best : number < best)) found.best = item
+    })
+    return found.best
   })
 }
 

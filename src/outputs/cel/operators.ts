@@ -21,8 +21,6 @@ import {
 
 // A JSON number is a double, and a literal such as `1` is an int. Unlike in strict CEL, arithmetic may mix the types of numbers.
 
-export { isMap }
-
 type CelOperator = (left: unknown, right: unknown) => unknown
 
 /** Undefined: there is no such field or element. */

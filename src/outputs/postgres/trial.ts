@@ -3,8 +3,8 @@
 //
 //   each message alone ─▶ a witness: a message that the table takes ─▶ the failed ones again ─▶ those that fail again are bad
 
-import { Buffer } from 'node:buffer'
 import pg from 'pg'
+import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'
 import type { TargetTable } from './table.ts'
@@ -175,8 +175,4 @@ export function isOfContent({ error, column }: RowFault): boolean {
   return column !== undefined || isCausedByContent(error)
 }
 
-/** As an array of two dimensions. */
-function encoded({ rows }: MessageRows): string {
-  const element = (cell: Cell): string => (cell === null ? 'NULL' : `"${cell.replace(/["\\]/g, '\\$&')}"`)
-  return Buffer.from(`{${rows.map((row) => `{${row.map(element).join()}}`).join()}}`).toString('base64')
-}
+const encoded = ({ rows }: MessageRows): string => arrayLiteral(rows).toString('base64')

@@ -3,6 +3,7 @@
 
 import pg from 'pg'
 import { type OutputRecord, RecordError } from '../sink.ts'
+import { arrayLiteral } from './array-literal.ts'
 import { TableSetupError } from './failures.ts'
 import type { TargetTable } from './table.ts'
 import type { Cell, RowShape } from './values.ts'
@@ -91,6 +92,6 @@ export async function upsertRows(client: pg.Client, table: TargetTable, key: Row
       end;
     end loop; end`
   // DO takes no parameters.
-  await client.query(`select set_config('godwit.rows', $1, true) is null`, [rows])
+  await client.query(`select set_config('godwit.rows', $1, true) is null`, [arrayLiteral(rows)])
   await client.query(`do ${pg.escapeLiteral(`#variable_conflict use_column\n${block}`)}`)
 }
