@@ -299,7 +299,7 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'disabled') {
     if (typeof value !== 'boolean') return '.disabled: must be true or false'
     found.disabled = value
-  } else return ': unknown key: password, scram, tenant and groups are known, and clientId and disabled'
+  } else return ': unknown key: password, scram, tenant, groups, clientId and disabled are known'
   return undefined
 }
 
