@@ -1,6 +1,7 @@
 import { checksum } from '../platform/files/checksum.ts'
+import { sameBytes } from './bytes.ts'
 import { encodeMessageProperties, noPropertyLimits } from './message-properties.ts'
-import type { Message } from './message.ts'
+import { Message } from './message.ts'
 import type { Topic } from './topic.ts'
 import { endOfText, findUserProperty, userPropertyOf, withoutUserProperties } from './user-properties.ts'
 
@@ -8,6 +9,9 @@ import { endOfText, findUserProperty, userPropertyOf, withoutUserProperties } fr
 //
 //   godwit-id: ID.CHECKSUM   CHECKSUM covers the topic and the payload, so the id does not apply to an answer with copied properties
 //   godwit-id: retained      a copy of a retained message, which the receiver may have already
+//
+// A subscription of a bridge gets each retained message with `godwit-id: retained` as its last property, also behind an id. CONNACK
+// announces that with `retained-copies: 1`.
 
 const property = 'godwit-id'
 const names = [Buffer.from(property)] as const
@@ -16,6 +20,8 @@ const checksumDigits = 8
 const expiryToleranceMs = 10_000
 
 export const retainedCopyId = 'retained'
+export const retainedCopiesProperty = 'retained-copies'
+const copyMark = encodeMessageProperties({ userProperties: [[property, retainedCopyId]] }, noPropertyLimits)!
 
 /** The id of a message. Undefined: it has none, or that of another message. */
 export function bridgeIdOf(message: Message): string | undefined {
@@ -31,6 +37,19 @@ export function withBridgeId(message: Message, id: string | undefined): Uint8Arr
   const value = id === retainedCopyId ? id : id + endingOf(message)
   const added = encodeMessageProperties({ userProperties: [[property, value]] }, noPropertyLimits)!
   return others === undefined ? added : Buffer.concat([others, added])
+}
+
+/** A retained message as the subscription of a bridge gets it. */
+export function withCopyMark(message: Message): Message {
+  const { properties } = message
+  return hasCopyMark(message)
+    ? message
+    : withProperties(message, properties ? Buffer.concat([properties, copyMark]) : copyMark)
+}
+
+export function hasCopyMark({ properties }: Message): boolean {
+  if (properties === undefined || properties.length < copyMark.length) return false
+  return sameBytes(copyMark, properties, properties.length - copyMark.length, properties.length)
 }
 
 /** Whether a message may be a copy of a retained one. A later expiry shows that the payload was published again. */
@@ -56,6 +75,15 @@ export function changeBridgeId(properties: Buffer, change: number): void {
 /** @param topic the bytes of a `Topic`, with or without its tenant */
 export function contentChecksum({ source, payloadStart, payloadEnd }: Message, topic: Topic['bytes']): string {
   return hex(checksum(source, payloadStart, payloadEnd, 0) ^ checksum(topic, 0, topic.length, 0))
+}
+
+export function withProperties(message: Message, properties: Uint8Array | undefined): Message {
+  if (properties === message.properties) return message
+  const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
+  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  copy.sender = message.sender
+  copy.owner = message.owner
+  return copy
 }
 
 function endingOf(message: Message): string {

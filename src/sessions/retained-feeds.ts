@@ -1,3 +1,4 @@
+import { withCopyMark } from '../mqtt/bridge-id.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Output } from '../mqtt/output.ts'
@@ -267,8 +268,10 @@ export class RetainedFeeds {
       connection.sender.send(message, 0, false, false, 0, subscriptionIds)
   }
 
-  #deliver(message: Message, delivery: Delivery<LocalSubscriber>): void {
+  #deliver(retained: Message, delivery: Delivery<LocalSubscriber>): void {
     const { store, ledger, effects } = this.#context
+    // A bridge of another godwit must tell it from a live message with the retain flag.
+    const message = this.#session.connection?.producer === undefined ? retained : withCopyMark(retained)
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
     this.#current = message

@@ -3,6 +3,7 @@ import type { Clock, Log } from '../../host.ts'
 import { unsupportedBy } from '../../mqtt/listener-rules.ts'
 import { LogThrottle } from '../../mqtt/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
+import { retainedCopiesProperty } from '../../mqtt/bridge-id.ts'
 import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../mqtt/producer-offset.ts'
 import { MqttError, Reason, reasonName } from '../../mqtt/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../mqtt/retained-end.ts'
@@ -361,7 +362,7 @@ function connackProperties(
 ): ConnackProperties {
   const { authenticationMethod } = packet
   const userProperties = {
-    ...(packet.numbersMessages && { [producerOffsetProperty]: producerOffsetVersion }),
+    ...(packet.numbersMessages && { [producerOffsetProperty]: producerOffsetVersion, [retainedCopiesProperty]: '1' }),
     ...(packet.asksForRetainedEnd && { [retainedEndProperty]: retainedEndVersion }),
   }
   return {

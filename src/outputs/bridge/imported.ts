@@ -42,8 +42,9 @@ export class ImportedMessages {
     const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = received
     const retain = received.retain && kind !== 'outdated'
     // Other brokers of a mesh copy the same message. With its own id, this broker would drop one that it has sent.
-    const isCopy = retain && kind !== 'live' && (bridgeIdOf(received) === undefined || this.#mark.isOn(received))
-    const own = isCopy ? withBridgeId(received, retainedCopyId) : received.properties
+    const id = kind === 'live' ? undefined : bridgeIdOf(received)
+    const keepsId = !retain || (id !== undefined && !this.#mark.isOn(received))
+    const own = kind === 'live' ? received.properties : withBridgeId(received, keepsId ? id : retainedCopyId)
     const properties = this.#mark.addedTo({ topic, properties: own, source, payloadStart, payloadEnd })
     const publisher = retain && topic.hiddenBytes > 0 ? this.#publisherIn(topic.tenantPrefix) : this.#publisher
     const message = new Message(

@@ -156,7 +156,7 @@ export class BridgeIncoming {
     let reason = 0
     try {
       const message =
-        this.#refusedMessage ?? this.#message(first, this.#mapped(chunk, topicStart, topicEnd), end - start)
+        this.#refusedMessage ?? this.#message(first, packetId, this.#mapped(chunk, topicStart, topicEnd), end - start)
       const isTaken = !message || (qos === 2 ? this.#submitOnce(message, first, packetId) : this.#submit(message))
       this.#refusedMessage = isTaken ? undefined : message
       if (!isTaken) return false
@@ -184,7 +184,12 @@ export class BridgeIncoming {
   }
 
   /** Reads the rest of a PUBLISH. Undefined: this broker has the message already. */
-  #message(first: number, { remote, local, change }: MappedTopic, packetBytes: number): Message | undefined {
+  #message(
+    first: number,
+    packetId: number,
+    { remote, local, change }: MappedTopic,
+    packetBytes: number,
+  ): Message | undefined {
     const { mark, echoes, sync, imported } = this.#parts
     const { limits } = this.#broker.parts
     const reader = this.#reader
@@ -205,7 +210,7 @@ export class BridgeIncoming {
     // The remote broker may have the state from `out`, or as the will.
     if (local.name === this.#settings.localStateTopic) return undefined
     if (!retain && echoes.take(remote.name, payload)) return undefined
-    const kind = sync.judge(message, remote.name, mark.isOn(message))
+    const kind = sync.judge(message, { remoteTopic: remote.name, packetId, isRepeated: (first & 8) !== 0 })
     if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
     if (mark.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
     const limit =

@@ -15,6 +15,8 @@ export class RetainedReplay {
   readonly #filters = new Map<string, boolean>()
   /** By remote topic: how many of its retained messages have arrived. */
   readonly #counts = new Map<string, number>()
+  /** The packet id of the last one of each topic. */
+  readonly packetIds = new Map<string, number>()
 
   constructor(isDrained: boolean) {
     this.#isDrained = isDrained

@@ -1,4 +1,5 @@
 import { checksum } from '../../platform/files/checksum.ts'
+import type { RetainedReplay } from './replay.ts'
 
 const maxTopics = 200_000
 
@@ -12,6 +13,8 @@ export class RetainedMemory {
   readonly delivered = new BoundedMap<number>()
   /** The `incomingChecksum` of retained messages that have become dead letters. */
   readonly tooLarge = new BoundedMap<number>()
+  /** Its retained messages may not all have arrived. If the connection ends, the rest waits in the remote session. */
+  openReplay: RetainedReplay | undefined = undefined
   /** Series of checks that were not answered. A broker may end the connection at a subscription that it does not allow. */
   unansweredChecks = 0
 }

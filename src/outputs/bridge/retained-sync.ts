@@ -1,4 +1,4 @@
-import { isCopyOf } from '../../mqtt/bridge-id.ts'
+import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../../mqtt/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import type { TopicFilter } from '../../mqtt/topic.ts'
 import type { SinkContext } from '../definition.ts'
@@ -24,6 +24,14 @@ interface SyncParts {
   readonly lull: Lull
   readonly imported: ImportedMessages
   readonly subscriptions: BridgeSubscriptions
+}
+
+/** How a message has arrived. */
+export interface IncomingPacket {
+  readonly remoteTopic: string
+  /** 0 with QoS 0. */
+  readonly packetId: number
+  readonly isRepeated: boolean
 }
 
 interface CheckedTopic {
@@ -52,6 +60,10 @@ const nothing = new Uint8Array(0)
 export class RetainedSync implements SubscriptionEvents {
   readonly #parts: SyncParts
   readonly #accepted: AcceptedLink
+  /** The remote broker marks the retained messages that a subscription causes, so they need not be counted. */
+  readonly #marksCopies: boolean
+  /** Of the connection before, while its rest can arrive. */
+  #interrupted: RetainedReplay | undefined
   /** Undefined: no retained messages are expected. */
   #replay: RetainedReplay | undefined = undefined
   #steps: Iterator<void, void> | undefined = undefined
@@ -68,11 +80,14 @@ export class RetainedSync implements SubscriptionEvents {
   constructor(accepted: AcceptedLink, parts: SyncParts) {
     this.#accepted = accepted
     this.#parts = parts
+    this.#marksCopies = accepted.connack.properties?.userProperties?.[retainedCopiesProperty] !== undefined
+    this.#interrupted = accepted.connack.sessionPresent ? parts.memory.openReplay : undefined
   }
 
   /** Call it before the first SUBSCRIBE. @param isDrained the remote session has no backlog */
   begin(isDrained: boolean): void {
     const { progress, end } = this.#parts.context.buffer!
+    this.#interrupted = undefined
     this.#isDrained = isDrained
     this.#backlogEnd = progress.offset < end ? end : 0
     this.#phase = this.#parts.settings.in.length > 0 ? 'running' : 'done'
@@ -80,7 +95,8 @@ export class RetainedSync implements SubscriptionEvents {
   }
 
   subscribing(filter: string): void {
-    ;(this.#replay ??= new RetainedReplay(this.#isDrained)).subscribing(filter)
+    this.#parts.memory.openReplay = this.#replay ??= new RetainedReplay(this.#isDrained)
+    this.#replay.subscribing(filter)
   }
 
   subscribed(filter: string, isGranted: boolean, isCheck: boolean): void {
@@ -109,28 +125,45 @@ export class RetainedSync implements SubscriptionEvents {
     if (this.#parts.subscriptions.isAnswered && this.#steps?.next().done === true) this.#steps = undefined
   }
 
-  /** @param isMarked it has passed this bridge before */
-  judge(message: Message, remote: string, isMarked: boolean): RetainedVerdict {
+  judge(message: Message, packet: IncomingPacket): RetainedVerdict {
+    const isMarked = this.#parts.mark.isOn(message)
     const { delivered } = this.#parts.memory
     const { name } = message.topic
     if (!message.retain && this.#accepted.isPlain) delivered.set(name, payloadChecksum(message.payload()))
-    if (!message.retain || this.#replay === undefined) return isMarked ? 'known' : 'live'
-    let verdict = this.#compare(message, remote, isMarked, this.#replay)
+    if (!message.retain) return isMarked ? 'known' : 'live'
+    if (this.#replay === undefined) return isMarked || this.#isLeftOver(message, packet) ? 'known' : 'live'
+    let verdict = this.#compare(message, packet, isMarked, this.#replay)
     if (verdict === 'known') return verdict
-    if (this.#replay.has(remote)) this.#received.set(name, verdict)
+    if (this.#replay.has(packet.remoteTopic)) this.#received.set(name, verdict)
     if (verdict !== 'outdated' && delivered.get(name) === payloadChecksum(message.payload())) verdict = 'repeated'
     delivered.delete(name)
     return verdict
   }
 
-  #compare(message: Message, remote: string, isMarked: boolean, replay: RetainedReplay): RetainedVerdict {
+  /** Whether a subscription of the connection before has caused the message, and it changes nothing. */
+  #isLeftOver(message: Message, { remoteTopic, packetId, isRepeated }: IncomingPacket): boolean {
+    const replay = this.#interrupted
+    if (this.#marksCopies ? !hasCopyMark(message) : replay === undefined || packetId === 0) return false
+    const local = this.#retained(message.topic.name)
+    const isEqual = local !== undefined && isCopyOf(local, message)
+    if (this.#marksCopies || (isRepeated && replay!.packetIds.get(remoteTopic) === packetId)) return isEqual
+    return replay!.take(remoteTopic, isEqual, true, this.#nowMs) && isEqual
+  }
+
+  #compare(
+    message: Message,
+    { remoteTopic, packetId }: IncomingPacket,
+    isMarked: boolean,
+    replay: RetainedReplay,
+  ): RetainedVerdict {
     const { name } = message.topic
     const local = this.#retained(name)
     const isOwn = local !== undefined && !this.#parts.mark.wasEverOn(local) && isTwoWay(this.#parts.settings, name)
     const isEqual = local !== undefined && isCopyOf(local, message)
     const isEarlierOwn = isOwn && this.#sentBefore.get(name) === payloadChecksum(message.payload())
-    const isResult = replay.take(remote, isEqual || isMarked, message.qos > 0, this.#nowMs)
-    if (!isResult) return isMarked ? 'known' : 'live'
+    const isCounted = replay.take(remoteTopic, isEqual || isMarked, message.qos > 0, this.#nowMs)
+    if (!(this.#marksCopies ? hasCopyMark(message) : isCounted)) return isMarked ? 'known' : 'live'
+    replay.packetIds.set(remoteTopic, packetId)
     if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
     if (isEqual) return 'known'
     const isWaiting = this.#parts.context.buffer!.progress.offset < this.#backlogEnd
@@ -203,7 +236,7 @@ export class RetainedSync implements SubscriptionEvents {
       if (lull.isBlocked()) replay.changedMs = this.#nowMs
       isOver = lull.reached(replay.changedMs + leastMs, this.#nowMs) || this.#nowMs > replay.changedMs + busyMs
     }
-    this.#replay = undefined
+    this.#parts.memory.openReplay = this.#replay = undefined
     return replay
   }
 

@@ -1,5 +1,12 @@
-import { bridgeIdOf, contentChecksum, isCopyOf, retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
-import { Message } from '../../mqtt/message.ts'
+import {
+  bridgeIdOf,
+  contentChecksum,
+  isCopyOf,
+  retainedCopyId,
+  withBridgeId,
+  withProperties,
+} from '../../mqtt/bridge-id.ts'
+import type { Message } from '../../mqtt/message.ts'
 import { type Topic, topicMatches } from '../../mqtt/topic.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { BrokerServices } from '../../services/services.ts'
@@ -149,13 +156,4 @@ export class BridgeMesh {
     if (kept === undefined || kept.expiresAtMs <= this.#parts.clock.now()) return message.payloadLength === 0
     return isCopyOf(kept, message)
   }
-}
-
-function withProperties(message: Message, properties: Uint8Array | undefined): Message {
-  if (properties === message.properties) return message
-  const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
-  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
-  copy.sender = message.sender
-  copy.owner = message.owner
-  return copy
 }

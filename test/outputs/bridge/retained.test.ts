@@ -1,6 +1,6 @@
 // @run slow
 import { test } from 'vitest'
-import { eventually, numbers, startSite, watch } from './kit.ts'
+import { eventually, numbers, scriptedRemote, startSite, watch } from './kit.ts'
 import { bridgedTo, expectEqualAfterReconnect, variants } from './reconnects.ts'
 
 test.each(Object.entries(variants))(
@@ -46,4 +46,34 @@ test('`out` forwards the state 1, and the state of the remote broker does not co
   await site.local.configure({ url: remote.url, both: 't/#', remotePrefix: 'site/', stateTopic: 't/state' })
   await there.has(['site/t/state stale', 'site/t/state 1'])
   await site.here.has(['t/state 0', 't/state 1'])
+})
+
+const retained = (topic: string, messageId: number, more = {}) =>
+  ({ cmd: 'publish', topic, payload: 'x', qos: 1, retain: true, dup: false, messageId, ...more }) as const
+
+test('retained messages that an interrupted subscription has left in the session are not repeated', async () => {
+  const remote = await scriptedRemote()
+  const local = await startSite()
+  for (const topic of ['t/a', 't/b']) local.publish(topic, 'x', { retain: true })
+  const here = await watch(local.port)
+  await local.configure({ url: remote.url, in: 't/#', protocol: '3.1.1' })
+  await local.connected()
+  remote.send(retained('t/a', 1))
+  const backlog = [retained('t/a', 1, { dup: true }), retained('t/b', 2), retained('t/b', 3), retained('t/end', 4)]
+  remote.connack = () => (queueMicrotask(() => backlog.forEach(remote.send)), {})
+  await eventually(() => remote.of('puback').length).toBe(1)
+  remote.cut()
+  await here.has(['t/a x', 't/b x', 't/b x', 't/end x'])
+})
+
+test('a live message of a godwit passes, also if it comes in place of an equal retained one', async () => {
+  const remote = await scriptedRemote()
+  remote.connack = () => ({ properties: { userProperties: { 'producer-offset': '1', 'retained-copies': '1' } } })
+  const local = await startSite()
+  for (const topic of ['t/a', 't/b']) local.publish(topic, 'x', { retain: true })
+  const here = await watch(local.port)
+  const copy = { properties: { userProperties: { 'godwit-id': 'retained' } } }
+  remote.granted = () => (queueMicrotask(() => [retained('t/a', 1, copy), retained('t/b', 2)].forEach(remote.send)), 1)
+  await local.configure({ url: remote.url, in: 't/#' })
+  await here.has(['t/a x', 't/b x', 't/b x'])
 })
