@@ -8,6 +8,8 @@ import { type Point, pointOf, type PointSettings } from './points.ts'
 
 /** An answer names only one conflict of types, so a request may be repeated for each field. */
 const maxRepeats = 100
+/** A request is written in one turn. */
+const maxPoints = 5000
 
 export function influxdbSink(
   target: HttpTarget,
@@ -17,7 +19,7 @@ export function influxdbSink(
   const types = new FieldTypes()
   return new HttpSink<Point>(target, buffer, {
     each: settings.each,
-    partsPerRequest: Infinity,
+    partsPerRequest: maxPoints,
     concurrency: 1,
     part: (record) => pointOf(record, settings),
     request: (points) => ({
