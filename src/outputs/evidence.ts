@@ -18,6 +18,8 @@ const strikes = { least: 3, most: 60, firstDelayMs: 50, maxDelayMs: 500 }
 const reach = { first: 4, inOutage: 64, most: 1024 }
 /** For this time, no message overtakes one of its own topic, unless bad messages are to be expected. */
 const topicOrderMs = 5000
+/** So long after a bad message, the next failing one is probably bad too. */
+const expectsBadMs = 60_000
 /** A round begins no further attempts after this time. */
 const roundMs = 2000
 /** Bounds `OutputProgress.rejected`, which is stored with each message. */
@@ -88,8 +90,8 @@ export class Evidence {
   #pause: { readonly end: number; readonly untilMs: number; readonly endsRound: boolean } | undefined = undefined
   /** Requests for messages that were accepted in the end. */
   #recent = { failed: 0, accepted: 0 }
-  /** The last failing message was bad, so the next one probably is. */
-  #wasBad = false
+  /** When the last failing message was found bad. */
+  #badMs = -Infinity
 
   constructor(clock: Clock, source: OutputSource) {
     this.#clock = clock
@@ -106,7 +108,7 @@ export class Evidence {
   /** How often a request is repeated unchanged. A short outage or a limit of the rate should not change the order. */
   get patience(): number {
     const { failed, accepted } = this.#recent
-    return this.#wasBad ? 1 : 2 + Math.floor((8 * failed) / (failed + accepted + 8))
+    return this.#expectsBad ? 1 : 2 + Math.floor((8 * failed) / (failed + accepted + 8))
   }
 
   /** Whether `step` may be called during the back-off. */
@@ -124,7 +126,7 @@ export class Evidence {
   /** The first message has failed so often alone that it becomes a suspect. */
   open(offset: number, failure: Retry | Blocked, failures: number, isDry: boolean): void {
     this.#isDry = isDry
-    if (!this.#wasBad) this.#reach = reach.first
+    if (!this.#expectsBad) this.#reach = reach.first
     this.#next = this.#far = offset + 1
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
@@ -166,7 +168,7 @@ export class Evidence {
     const scale = Math.min(1, recentRequests / (recent.failed + recent.accepted || 1))
     // A long outage is one event.
     this.#recent = { failed: recent.failed * scale + Math.min(failures, 4), accepted: recent.accepted * scale + 1 }
-    if (failures > 0) this.#wasBad = false
+    if (failures > 0) this.#badMs = -Infinity
   }
 
   accepted(probe: Probe, offset: number): void {
@@ -215,7 +217,7 @@ export class Evidence {
     const leastMs = suspect.witnesses > 1 ? trialMs.more : trialMs.oneWitness
     suspect.isOnTrial = suspect.strikes < this.#neededStrikes() || nowMs < suspect.sinceMs + leastMs
     if (suspect.isOnTrial || (suspect.witnesses < 2 && !this.#hasHeardAll())) return false
-    this.#wasBad = true
+    this.#badMs = nowMs
     return true
   }
 
@@ -223,6 +225,10 @@ export class Evidence {
   interrupted(offset: number | undefined): void {
     this.#pause = { end: Infinity, untilMs: 0, endsRound: offset === undefined || offset === this.first }
     this.#round.probes = 0
+  }
+
+  get #expectsBad(): boolean {
+    return this.#clock.now() < this.#badMs + expectsBadMs
   }
 
   #add(offset: number, failure: Retry | Blocked): Suspect {
@@ -292,7 +298,7 @@ export class Evidence {
 
   #nextProbe(nowMs: number): Probe | undefined {
     const from = this.#next
-    const mayOvertake = this.#wasBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.witnesses > 0
+    const mayOvertake = this.#expectsBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.witnesses > 0
     const record = mayOvertake ? undefined : this.#source.read(from, true)
     if (record === undefined) return { type: 'next', from, to: this.#source.end }
     const isHeld = this.#suspects.some(({ topic }) => topic === record.message.topic.shown)
