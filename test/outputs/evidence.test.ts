@@ -5,6 +5,7 @@ import { type Content, World } from './reader-kit.ts'
 
 const many = (count: number, content: Content = 'good'): Content[] => Array.from({ length: count }, () => content)
 const sorted = (numbers: Iterable<number>): number[] => [...numbers].sort((a, b) => a - b)
+const slow = { tags: ['slow'] }
 const down: SendResult = { type: 'retry', why: 'disk full', symptom: 'refused' }
 const failures: readonly SendResult[] = [
   { type: 'retry', why: 'HTTP 500', symptom: 'refused' },
@@ -65,7 +66,7 @@ describe.each(['webhook', 'batches', 'database'] as const)('%s', (kind) => {
     expectDone(world)
   })
 
-  test('an outage may end after any request, also for one request only', () => {
+  test('an outage may end after any request, also for one request only', slow, () => {
     for (let length = 1; length < 30; length++)
       for (const againMs of [0, 180_000]) {
         const world = worldOf(kind)
@@ -111,7 +112,7 @@ describe.each(['webhook', 'batches', 'database'] as const)('%s', (kind) => {
   })
 })
 
-test('another topic passes a long run of bad messages', () => {
+test('another topic passes a long run of bad messages', slow, () => {
   const world = worldOf('webhook').publish(...many(3000, 'failing'))
   world.topic = 'b'
   world.publish('good', 'good').topic = 'a'
@@ -122,7 +123,7 @@ test('another topic passes a long run of bad messages', () => {
   expect(world.sink.rows).toEqual([3000, 3001])
 })
 
-test('with every second message bad, the good ones keep flowing', () => {
+test('with every second message bad, the good ones keep flowing', slow, () => {
   const world = worldOf('webhook')
   for (let pair = 0; pair < 300; pair++) world.publish('failing', 'good')
   expectDone(world.start().run(40_000))
@@ -155,7 +156,7 @@ test('with strictOrder, later messages wait', () => {
   expect(world.reader.attempts.failure).toMatchObject({ type: 'blocked', why: 'HTTP 500' })
 })
 
-test.each([0.2, 0.7])('failures by chance (%d) make no dead letter', (share) => {
+test.each([0.2, 0.7])('failures by chance (%d) make no dead letter', slow, (share) => {
   const world = worldOf('webhook')
   world.sink.intercept = () => (world.random.chance(share) ? down : undefined)
   expectDone(
@@ -166,7 +167,7 @@ test.each([0.2, 0.7])('failures by chance (%d) make no dead letter', (share) => 
   )
 })
 
-test.each([1000, 10_000])('a limit of one request in %d ms that answers 503 makes no dead letter', (gapMs) => {
+test.each([1000, 10_000])('a limit of one request in %d ms that answers 503 makes no dead letter', slow, (gapMs) => {
   const world = worldOf('webhook')
   let nextMs = 0
   world.sink.intercept = () => {

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'

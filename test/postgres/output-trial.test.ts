@@ -4,6 +4,7 @@ import type { SendResult } from '../../src/outputs/sink.ts'
 import { clock } from '../../src/platform/host.ts'
 import { load } from '../config/given.ts'
 import { batchOf, outputGiven, recordOf } from '../support/http-outputs.ts'
+import { brokerWithOutput } from '../support/output-broker.ts'
 import { startPostgres } from './server.ts'
 
 // Which rows are bad, and when the table refuses all.
@@ -101,4 +102,15 @@ test('a message with several rows is bad as a whole, also with onConflict: updat
   const { send } = await writerOf(url, 't', { each: 'payload', onConflict: 'update', columns: { k: 'key', n: 'item' } })
   expect(await send([1, 2], [3, -4], [5])).toEqual([[3, -4]])
   expect(await query('select * from t')).toEqual([])
+})
+
+test('with every second row bad, the others arrive in order and in large batches', async () => {
+  const { url: to, query } = await startPostgres()
+  await query('create table out (id serial, n int check (n % 2 = 1), batch bigint default txid_current())')
+  const { publish, shows } = await brokerWithOutput({ to, columns: { n: 'payload' } })
+  for (let n = 0; n < 4000; n++) publish('t', String(n))
+  await shows({ lagMessages: 0, sent: 2000, deadLetters: 2000 })
+  const rows = await query('select n, batch from out order by id')
+  expect(rows.map(({ n }) => n)).toEqual(Array.from({ length: 2000 }, (_, at) => 2 * at + 1))
+  expect(new Set(rows.map(({ batch }) => batch)).size).toBeLessThan(20)
 })
