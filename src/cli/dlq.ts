@@ -14,7 +14,7 @@ import { CliError, Exit, type Io, note } from './io.ts'
 import { plural } from './text.ts'
 import { escapeControls, escapeControlsInLines } from './terminal.ts'
 
-interface FilterFlags {
+interface LetterFilterFlags {
   readonly queue?: string
   readonly stream?: string
   readonly output?: string
@@ -28,7 +28,7 @@ interface FilterFlags {
   readonly newerThan?: number
 }
 
-interface LetterFlags extends BulkFlags, FilterFlags {
+interface LetterFlags extends BulkFlags, LetterFilterFlags {
   readonly toClient?: string
 }
 
@@ -78,7 +78,7 @@ export function dlqCommand(io: Io): Command {
     .addCommand(
       listFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first')))
         .addHelpText('after', listHelp)
-        .action(async (flags: ListFlags & FilterFlags) => {
+        .action(async (flags: ListFlags & LetterFilterFlags) => {
           await showList(
             api.deadLetters.list,
             filtersOf(flags),
@@ -152,7 +152,7 @@ function filterFlags(command: Command): Command {
     .option('--newer-than <time>', 'only letters of at most this age', duration())
 }
 
-function filtersOf(flags: FilterFlags) {
+function filtersOf(flags: LetterFilterFlags) {
   const { queue, stream, output, topic: filter, reason, client, tenant, since, until } = flags
   const times = { since, until, olderSeconds: flags.olderThan, newerSeconds: flags.newerThan }
   return { queue, stream, output, filter, reason, client, tenant, ...times }

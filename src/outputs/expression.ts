@@ -49,7 +49,9 @@ export function compileExpression(source: string, timezone?: TimeZone): Expressi
         const result = canPause() ? budget.inSteps(() => () => run(record)) : run(record)
         return isVariable || typeof result !== 'object' ? (result as Value | undefined) : checkedValue(result, budget)
       } catch (error) {
-        throw error instanceof RecordError ? new RecordError(`${source}: ${error.message}`) : error
+        if (!(error instanceof RecordError)) throw error
+        record.fields?.failed(source)
+        throw new RecordError(`${source}: ${error.message}`)
       }
     },
   }

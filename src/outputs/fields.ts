@@ -17,6 +17,8 @@ export interface FieldAccess {
 
 export interface FieldObserver {
   read(field: FieldAccess, container: unknown, key: unknown, isFound: boolean): void
+  /** An expression has an error with this message. */
+  failed(source: string): void
 }
 
 export interface MissingField {
@@ -55,6 +57,8 @@ const searched = { names: 256, length: 64, depth: 3 }
 
 /** Counts the messages that lack a field which an expression reads. */
 export class FieldCounts implements FieldObserver {
+  /** The last expression that has failed for the current message. */
+  failedSource: string | undefined = undefined
   /** A required field that the current message lacks; if possible one that no message has. */
   #lacking: FieldCount | undefined = undefined
   #message = 0
@@ -83,7 +87,11 @@ export class FieldCounts implements FieldObserver {
     record.fields = this
     this.#message++
     this.#nowMs = nowMs
-    this.#lacking = undefined
+    this.#lacking = this.failedSource = undefined
+  }
+
+  failed(source: string): void {
+    this.failedSource = source
   }
 
   /** Undefined: no message has lacked it. */

@@ -24,6 +24,7 @@ const recent = { most: 100, least: 5, halfLifeMs: 60_000 }
 const leastFaults = 2.5
 /** The gap keeps the state steady while every second message is bad. */
 const degradedShare = { from: 0.55, until: 0.52 }
+const nothing = 'they give nothing to send'
 const logIntervalMs = 60_000
 
 class OutcomeStage {
@@ -125,19 +126,28 @@ export class RecentOutcomes {
       this.#skipped = new OutcomeStage()
     }
     const absent = this.fields.neededAbsent
-    if (outcome === 'failed') this.#skip('when fails for them', why, undefined)
+    if (outcome === 'failed')
+      this.#skip({ why: `when fails: ${why}`, summary: this.#failure(record) ?? 'when is neither true nor false' })
     else if (outcome === 'unmet') {
-      if (absent !== undefined) this.#skip(`when reads a field that no message has: ${absent}`, undefined, absent)
+      if (absent !== undefined) {
+        const summary = `when reads a field that no message has: ${absent}`
+        this.#skip({ why: summary, summary }, absent)
+      }
       // `when` works, so earlier errors count less. Messages that it leaves out do not hide those of later stages.
       else this.#skipped.add(1, 0, this.#nowMs)
     } else if (outcome === 'empty') {
       // The deletion of a retained message has nothing to send.
-      if (record.message.payloadLength > 0) this.#skip('they give nothing to send', why, undefined)
+      if (record.message.payloadLength > 0)
+        this.#skip({ why: `${nothing}: ${why}`, summary: absent ? `${nothing}, as none has ${absent}` : nothing })
     } else {
       const isRejected = outcome === 'rejected'
       this.#skipped.add(1, 0, this.#nowMs)
       this.#unconverted.add(Number(!isRejected), Number(isRejected), this.#nowMs)
-      if (isRejected) this.#unconverted.reason = { why: why ?? '', summary: absent && `no message has ${absent}` }
+      if (isRejected)
+        this.#unconverted.reason = {
+          why: why ?? '',
+          summary: this.#failure(record) ?? (absent && `no message has ${absent}`),
+        }
     }
     this.#update()
   }
@@ -151,14 +161,27 @@ export class RecentOutcomes {
     this.#update()
   }
 
-  #skip(summary: string, detail: string | undefined, absent: string | undefined): void {
+  /** Names the expression that has failed for a message, and quotes nothing of its payload. */
+  #failure({ message }: OutputRecord): string | undefined {
+    const source = this.fields.failedSource
+    if (source === undefined) return undefined
+    const first = message
+      .payload()
+      .subarray(0, 64)
+      .find((byte) => byte > 0x20 && byte < 0x80)
+    const isContainer = first === 0x7b || first === 0x5b
+    return `${source} fails${isContainer ? '' : ', and the payload is no JSON object'}`
+  }
+
+  /** @param absent the field for which it is skipped */
+  #skip(reason: FailureReason, absent?: string): void {
     // The earlier messages without the field have passed as left out on purpose.
     const isFirst = absent !== undefined && this.#absent === undefined
     const earlier = isFirst ? Math.min(this.#skipped.passed, absentMessages - 1) : 0
     this.#skipped.add(0, 1, this.#nowMs)
     this.#skipped.passed = Math.max(0, this.#skipped.passed - earlier)
     this.#skipped.faults += earlier
-    this.#skipped.reason = { why: detail === undefined ? summary : `${summary}: ${detail}`, summary }
+    this.#skipped.reason = reason
     this.#absent = absent ?? this.#absent
   }
 
