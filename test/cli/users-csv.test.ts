@@ -19,6 +19,7 @@ describe('the rows of a CSV file', () => {
     'sep=:\nname:password:groups\nlamp:a,;"b:x|y',
     '"sep=;";;\nname;password;groups\nlamp;"a,;""b";x,y',
     'Device\n\nNote,Group,MQTT Password,Device ID\n"two\nlines","x\ny","a,;""b", lamp\u00a0',
+    '```csv\nname,password,groups\nlamp,"a,;""b",x;y\n```\n',
     'name, password, groups\nlamp, "a,;""b", x;y;x',
     'name,user name,password,groups\nHall,="lamp","a,;""b",x;y\nname,user name,password,groups',
   ])('are read from %j', (text) => {
@@ -48,6 +49,7 @@ describe('the rows of a CSV file', () => {
     ['name;password\na;1E+20', 2, 'the password of "a" is a number'],
     ['name,password\na,#NAME?', 2, 'error value'],
     ['name\nK\ufffdche', 2, 'lost in a conversion'],
+    ['name,password\na;planted', 2, 'does not separate its cells by ","'],
     ['name,password\n,planted', 2, 'the name is empty'],
     ['name,password,\na,planted,more', 2, 'more cells than the header'],
     ['name,password\na,planted ', 2, 'ends with a space'],

@@ -57,6 +57,7 @@ type CsvColumns = Record<'name' | keyof typeof otherHeadings, number>
 
 const delimiters = [',', ';', '\t', '|']
 const separatorLine = /^"?sep=(.)"?[,;\t]*$/im
+const markdownFences = /^```\w*$/gm
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
@@ -117,7 +118,7 @@ function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineErro
     return null
   }
   try {
-    parse(text.replace(separatorLine, ''), {
+    parse(text.replace(separatorLine, '').replace(markdownFences, ''), {
       ...{ delimiter, trim, record_delimiter: '\n', relax_column_count: true, relax_quotes: true },
       cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
       on_record: add,
@@ -169,6 +170,9 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
 function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns): CsvUser | string {
   if (cells.length > header.cells.length)
     return `has more cells than the header: put a value that contains ${JSON.stringify(header.delimiter)} in quotes`
+  // The whole line, with its password, would become the name.
+  if (cells.length === 1 && header.cells.length > 1 && !cells[0]!.isQuoted && /[,;\t]/.test(cells[0]!.text))
+    return `does not separate its cells by ${JSON.stringify(header.delimiter)}, as the header does`
   const [name, tenant, groupList] = [columns.name, columns.tenant, columns.groups].map((at) => nameIn(cells[at]))
   const groups = groupList?.split(/[,;|\n]/).flatMap((group) => group.trim() || [])
   if (name === undefined) return 'the name is empty'
