@@ -44,7 +44,11 @@ const userPage = pageSchema(
     source: z.enum([...userSources, 'stored']),
     readOnly,
   }),
-).extend({ methods: texts.describe('Log-in methods in order.'), unused })
+).extend({
+  methods: texts.describe('Log-in methods in order.'),
+  scram: z.boolean().optional().describe('Log-ins by SCRAM are enabled.'),
+  unused,
+})
 export type UserPage = z.input<typeof userPage>
 
 const groupPage = pageSchema(

@@ -163,6 +163,7 @@ export function accessInUse(
   const numbered = permissions?.length ?? 0
   return {
     methods: auth ? logInMethodsOf(auth) : [],
+    scram: auth?.scram ?? false,
     users: auth?.users?.users,
     mosquitto: auth?.mosquitto,
     policies,

@@ -145,12 +145,12 @@ test('the check and the start warn about each filter that joins several', { tags
 outputs: { o: { filter: [ok/+, 'a/+/x, b/+'], to: topic, topic: "'c,d'" } }
 queues: { q: { filter: 'a;b' }, fine: { filter: 'a b/#' } }
 streams: { s: { filter: 'a,b' } }
-deadLetters: { filters: ['a, b'] }
 durabilityByTopic: [{ filter: 'a, b', durability: os }]
 `
   const keys = ['outputs.o.filter.1', 'queues.q.filter', 'streams.s.filter']
   keys.push('deadLetters.filters.0', 'durabilityByTopic.0.filter')
   const warned = (text: string) => [...text.matchAll(/([\w.]+): this is one topic filter/g)].map(([, key]) => key)
+  edit('godwit.yaml', 'deadLetters: {}', "deadLetters: { filters: ['a, b'] }")
   edit('godwit.yaml', /\n$/, added)
   const { broker } = await start()
   await broker.err.until('durabilityByTopic.0.filter')

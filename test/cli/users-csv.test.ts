@@ -5,8 +5,10 @@ import { parseUsers } from '../../src/access/users-file.ts'
 import { parseCsvUsers } from '../../src/cli/users/csv.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { checkOf } from '../access/kit.ts'
+import { AuthFiles } from '../support/auth.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
+import { startAdministered } from './administered.ts'
 import { godwit } from './godwit.ts'
 
 const containing = (text: string): unknown => expect.stringContaining(text)
@@ -153,6 +155,14 @@ describe('users import of a CSV file', () => {
     expect((await run(...next, '--replace')).code).toBe(0)
     expect(users().get('a')).toMatchObject({ tenant: 'north', groups: ['y'], scram: { iterations: 4096 } })
     expect(users().get('a')!.scram).not.toEqual(before.scram)
+  })
+
+  test('gives stored users a SCRAM verifier if the broker has auth.scram', { tags: ['slow'] }, async () => {
+    const files = new AuthFiles()
+    const { auth } = files.config('auth: { stored: true, scram: true }')
+    const { run } = await startAdministered({ hasher: blockingHasher, config: { auth, durability: 'os' } })
+    await run(['users', 'import', files.write('devices.csv', 'name,password\nlamp,secret')])
+    expect((await run(['users', 'ls', '--no-headers'])).out).toMatch(/^lamp\targon2id\ttrue/)
   })
 
   test('stores users in a broker, and asks before it disconnects one', { tags: ['slow'] }, async () => {

@@ -70,7 +70,7 @@ export class AccessLists {
       names: () => selected(users.keys(), whereIn(users)),
       item: (name) => storedUserItem(name, users.get(name)),
     })
-    return { ...page, methods: access.methods, unused: access.stored.unused('users') }
+    return { ...page, methods: access.methods, scram: access.scram, unused: access.stored.unused('users') }
   }
 
   usersWithHashes(range: AccessRange): Promise<ListPage<{ name: string; user: StoredUser }>> {

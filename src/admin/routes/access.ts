@@ -15,6 +15,7 @@ import { bind, type Route } from '../route.ts'
 /** The users and rules that a node has loaded. */
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {
   readonly methods: readonly string[]
+  readonly scram: boolean
   readonly policies: readonly Policy[]
   /** Rules of the configuration file. Those of an acl_file follow. */
   readonly numbered: number

@@ -51,18 +51,18 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
     )
     return changeStored(call, changes, dryRun, new Progress(io))
   }
-  let methods: readonly string[] = []
+  let hasScram = flags.scram === true
   // The users of files come first in this list.
   const listed = await allOf(async (page) => {
     const answer = await call(api.access.users, page)
-    methods = answer.methods
+    hasScram ||= answer.scram === true
     return answer.items.at(-1)?.readOnly ? answer : { items: answer.items }
   })
   const inFile = listed.find(({ name, readOnly }) => readOnly && names.has(name))
   if (inFile) throw new CliError(Exit.refused, `the user "${inFile.name}" is in a file: change it there`)
   const before = await read()
   return {
-    ...{ name: 'the store', hasScram: flags.scram === true || methods.includes('scram'), users: before },
+    ...{ name: 'the store', hasScram, users: before },
     async check(users) {
       const preview = await change(users, true)
       if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
