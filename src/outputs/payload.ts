@@ -17,6 +17,10 @@ const meantAsJsonInBytes = /^[\s[]*\{\s*"[^\0-\x1f"]+"\s*:/
 /** What `JSON.parse` would round, or what needs a check for `jsonb`. */
 const needsReader = /\d{16}|\\u|\de[+-]?\d{4}/i
 
+/** A sensor without a reading sends this as its whole payload. It stays a text for expressions, which may compare it. */
+export const isNanText = (value: unknown): boolean =>
+  typeof value === 'string' && value.length < 100 && /^\s*[+-]?nan\s*$/i.test(value)
+
 /** A payload that is JSON, as valid JSON in which numbers keep their digits. */
 export interface PayloadJson {
   readonly json: string

@@ -32,7 +32,7 @@ test.each([
   })
 })
 
-test.each(['', '-1', 'soon', '2030-13-01', '2030-01-01T14:00'])('stream-offset "%s" is refused', (start) => {
+test.each(['', '-1', 'soon', '2030-13-01', '2030-02-30T14:00Z'])('stream-offset "%s" is refused', (start) => {
   const { suback } = DestinationBroker.stream().consumer('a', { with: { 'stream-offset': start } })
   expect(suback.granted).toEqual([0x8f])
   expect(suback.properties!.reasonString).toContain('stream-offset must be')

@@ -74,6 +74,8 @@ test.for<[ColumnType['kind'], string, string | Buffer, string | null]>([
   ['text', 'payload', latin1('{"u":"°"}'), '{"u":"°"}'],
   ['other', 'payload', '1.50\0', '1.50'],
   ['integer', 'payload', '23.0', '23'],
+  ['other', 'payload', 'nan', null],
+  ['text', 'payload', 'nan', 'nan'],
   ['integer', 'payload.a', '{"a":nan}', null],
   ['other', 'payload.a * 2', '{"a":nan}', null],
   ['json', 'payload', '\uFEFF["\\u00b0"]', '["\\u00b0"]'],

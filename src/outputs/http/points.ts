@@ -4,6 +4,7 @@ import { compileExpression, type Expression, type Value } from '../expression.ts
 import { keysIn } from '../json-reader.ts'
 import { isList } from '../json.ts'
 import { kept, mapList, someOf } from '../pausable.ts'
+import { isNanText } from '../payload.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import {
@@ -160,6 +161,7 @@ function valuesOf(
   }
   if (record.message.payloadLength === 0 && !record.element) return fields
   const payload = contentOf(record)
+  if (isNanText(payload)) return fields
   if (payload === null || isScalar(payload) || isList(payload)) {
     // The text stays too, because it may be a serial number.
     if (typeof payload === 'string' && payload.length < 100 && paddedNumber.test(payload)) add('value', Number(payload))

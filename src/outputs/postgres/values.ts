@@ -5,7 +5,7 @@ import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
 import { asBuffer, isList, toJson } from '../json.ts'
 import { addWork, joinList, mapList, mapText, once } from '../pausable.ts'
-import { type Payload, type PayloadJson, payloadOf } from '../payload.ts'
+import { isNanText, type Payload, type PayloadJson, payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 
@@ -80,6 +80,7 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
           const cell = isPayload && payloadCell(record, type)
           if (cell) return cell
           const value = expression.evaluate(record)
+          if (isPayload && isNanText(value)) return null
           return cellOf(
             type.kind === 'time' ? timesOf(value, type.isArray, expression.timezone, record.atMs) : value,
             type,

@@ -59,6 +59,7 @@ test.each<[string, object, string]>([
   ['#a', { measurement: 'payload' }, 'comment'],
   ['{"a":1}', { fields: { v: 'payload.b' } }, 'gives no field'],
   ['{"a":1}', { measurement: 'payload.none' }, 'the measurement is empty'],
+  ['{"a":1,', {}, 'the payload is broken JSON'],
   ['13.09.2020 14:26', { timestamp: 'payload' }, '"13.09.2020 14:26" is no time'],
   ['9999999999999', { timestamp: 'payload' }, 'the timestamp is no time'],
 ])('dead letter %#', async (payload, settings, why) => {
@@ -74,6 +75,8 @@ test.each<[string, object]>([
   ['{"a":[null,{"b":null}]}', {}],
   ['{"v":null,"id":7}', { fields: { v: 'payload.v', w: 'payload.w' } }],
   ['{"a":null}', { fields: { v: 'payload.a.v' } }],
+  ['NaN', {}],
+  ['{"a":nan}', {}],
   ['# comment\n\nair t=nan', { lines: 'text' }],
 ])('%j with %j is skipped', async (payload, settings) => {
   await expect(lineOf(settings, recordOf(payload))).rejects.toThrow(NothingToSend)

@@ -38,11 +38,18 @@ test.each([
   ['text', 'ON ü', 'text', '"ON ü"'],
   ['nothing', '', 'text', '""'],
   ['the end of an object', '1,"id":"other"', 'text', '"1,\\"id\\":\\"other\\""'],
+  ['JSON with nan in Latin-1', Buffer.from('[nan,"°",1.0]\0', 'latin1'), 'json', '[null,"°",1.0]'],
   ['deep JSON', deep, 'text', `"${deep}"`],
   ['bytes', Buffer.of(0xff, 0), 'base64', '"/wA="'],
 ])('a payload of %s in the default body', async (_, payload, encoding, json) => {
   const { body } = await requestFor({}, recordOf(payload))
   expect(body.toString()).toContain(`"encoding":"${encoding}","properties":{},"payload":${json}}`)
+})
+
+test('the default body says that JSON is broken', async () => {
+  const { body } = await requestFor({}, recordOf('{"a":'))
+  const error = 'the payload is broken JSON: it ends too early'
+  expect(JSON.parse(body.toString())).toMatchObject({ error, encoding: 'text', payload: '{"a":' })
 })
 
 test.each([
