@@ -8,6 +8,7 @@ const maxDigits = 100
 /** Far below the limits of PostgreSQL for levels and digits, which depend on its settings. */
 const jsonbLimit = 1000
 const tokensPerStep = 1024
+const charactersPerPiece = 32_768
 /** An object of V8 that is much larger takes up to 100 ms to grow, or to list its keys. A `Map` does not. */
 const manyKeys = 2000
 
@@ -79,6 +80,9 @@ export class JsonReader {
   readonly #pieces: string[] = []
   readonly #replaced: string[] = []
   #copied = 0
+  /** The beginning of a long string, whose quote is at `start`. */
+  #partial: { readonly start: number; readonly value: string; readonly hasUnicodeEscapes: boolean } | undefined =
+    undefined
 
   constructor(text: string, goal: JsonGoal, maxDepth = Infinity) {
     this.#text = text
@@ -96,7 +100,7 @@ export class JsonReader {
     while (this.#expects !== 'nothing') {
       const start = this.#at
       let tokens = 0
-      while (tokens++ < tokensPerStep && this.#token());
+      while (tokens++ < tokensPerStep && this.#at - start < charactersPerPiece && this.#token());
       if (this.#replaced.length > 0) this.#pieces.push(this.#replaced.splice(0).join(''))
       addWork(tokens * 2 + (this.#at - start) / 8)
       pauseIfDue()
@@ -105,7 +109,7 @@ export class JsonReader {
 
   /** False: the text is complete. */
   #token(): boolean {
-    const code = this.#skipSpace()
+    const code = this.#partial === undefined ? this.#skipSpace() : 0x22
     const open = this.#open[this.#open.length - 1]
     if (this.#expects === 'value') this.#readValue(code)
     else if (open === undefined) {
@@ -114,7 +118,9 @@ export class JsonReader {
       return false
     } else if (this.#expects === 'key') {
       if (code !== 0x22) throw this.#unexpected()
-      open.key = this.#string()
+      const key = this.#string()
+      if (key === undefined) return true
+      open.key = key
       if (this.#skipSpace() !== 0x3a) throw this.#unexpected()
       this.#at++
       this.#expects = 'value'
@@ -127,7 +133,10 @@ export class JsonReader {
   }
 
   #readValue(code: number): void {
-    if (code === 0x22) return this.#add(this.#string())
+    if (code === 0x22) {
+      const text = this.#string()
+      return text === undefined ? undefined : this.#add(text)
+    }
     if (code !== 0x5b && code !== 0x7b) return this.#add(this.#scalar(code))
     const isMap = code === 0x7b
     const depth = this.#open.push(
@@ -193,27 +202,39 @@ export class JsonReader {
     return /inf/i.test(token) ? (code === 0x2d ? -Infinity : Infinity) : NaN
   }
 
-  #string(): string {
+  /** Undefined: it has read one piece of a long string. */
+  #string(): string | undefined {
     const text = this.#text
-    const start = this.#at
+    const partial = this.#partial
+    const start = partial?.start ?? this.#at++
+    const from = this.#at
     let hasEscapes = false
-    let at = start + 1
-    for (let code = text.charCodeAt(at); code !== 0x22; code = text.charCodeAt(++at)) {
+    let hasUnicodeEscapes = partial?.hasUnicodeEscapes ?? false
+    let at = from
+    for (
+      let code = text.charCodeAt(at);
+      code !== 0x22 && at - from < charactersPerPiece;
+      code = text.charCodeAt(++at)
+    ) {
       if (!(code >= 0x20)) throw this.#unexpected(at)
       if (code !== 0x5c) continue
       hasEscapes = true
-      at++
+      if (text.charCodeAt(++at) !== 0x75) continue
+      hasUnicodeEscapes = true
+      at += 4
     }
-    this.#at = at + 1
-    if (!hasEscapes) return this.#goal === 'value' ? text.slice(start + 1, at) : ''
-    const token = text.slice(start, at + 1)
-    let value: string
+    let value = text.slice(from, at)
     try {
-      value = JSON.parse(token) as string
+      if (hasEscapes) value = JSON.parse(`"${value}"`) as string
     } catch {
       throw new JsonSyntaxError(`the text at character ${start + 1} has an invalid escape`)
     }
-    if (this.#goal !== 'jsonb' || !token.includes('\\u')) return value
+    if (partial !== undefined) value = partial.value + value
+    const isComplete = text.charCodeAt(at) === 0x22
+    this.#partial = isComplete ? undefined : { start, value, hasUnicodeEscapes }
+    this.#at = isComplete ? at + 1 : at
+    if (!isComplete) return undefined
+    if (this.#goal !== 'jsonb' || !hasUnicodeEscapes) return value
     if (/[\0\p{Cs}]/u.test(value)) this.fitsJsonb = false
     else if (/[^\0-\x7f]/.test(value)) this.#replace(start, JSON.stringify(value))
     return value

@@ -85,6 +85,16 @@ test.for<[ColumnType['kind'], string, string | Buffer, string | null]>([
   expect(shape.row(recordOf(given), [{ kind, isArray: false }])).toEqual([cell])
 })
 
+test('a long key or text may be divided at any place of an escape', () => {
+  for (let padding = 0; padding < 14; padding++) {
+    const text = `"${'a'.repeat(32_755 + padding)}\\ud83d\\ude00\\\\\\""`
+    const json = `{${text}:${text}}`
+    const payload = new Payload(Buffer.from(json))
+    expect(payload.value()).toEqual(JSON.parse(json))
+    expect(payload.json('jsonb')).toEqual({ json: JSON.stringify(JSON.parse(json)), isRepaired: false, fits: true })
+  }
+})
+
 test('the reader agrees with JSON.parse, also on damaged texts', () => {
   const attempt = (read: () => unknown): unknown => {
     try {

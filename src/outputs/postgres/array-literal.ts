@@ -3,20 +3,31 @@ import type { Cell } from './values.ts'
 
 /** The rows as the text of an array of two dimensions, in UTF-8. */
 export function arrayLiteral(rows: readonly (readonly Cell[])[]): Buffer {
-  return Buffer.from(`{${rows.map((row) => `{${row.map(elementOf).join()}}`).join()}}`)
+  const pieces: Uint8Array[] = []
+  let text = '{'
+  for (const [number, row] of rows.entries()) {
+    text += number === 0 ? '{' : ',{'
+    for (const [at, cell] of row.entries()) {
+      if (at > 0) text += ','
+      if (cell === null || !/["\\]/.test(cell)) text += cell === null ? 'NULL' : `"${cell}"`
+      else {
+        pieces.push(Buffer.from(`${text}"`), escaped(Buffer.from(cell)))
+        text = '"'
+      }
+    }
+    text += '}'
+  }
+  return Buffer.concat([...pieces, Buffer.from(`${text}}`)])
 }
 
-function elementOf(cell: Cell): string {
-  if (cell === null) return 'NULL'
-  if (!/["\\]/.test(cell)) return `"${cell}"`
-  // A pattern would be slow for a text with millions of escapes.
-  const bytes = Buffer.from(cell)
-  const escaped = Buffer.allocUnsafe(2 * bytes.length)
+/** A pattern would be slow for a text with millions of escapes. */
+function escaped(bytes: Buffer): Buffer {
+  const result = Buffer.allocUnsafe(2 * bytes.length)
   let end = 0
   for (let at = 0; at < bytes.length; at++) {
     const byte = bytes[at]!
-    if (byte === 0x22 || byte === 0x5c) escaped[end++] = 0x5c
-    escaped[end++] = byte
+    if (byte === 0x22 || byte === 0x5c) result[end++] = 0x5c
+    result[end++] = byte
   }
-  return `"${escaped.toString('utf8', 0, end)}"`
+  return result.subarray(0, end)
 }
