@@ -27,17 +27,18 @@ async function brokerWith(settings: object) {
 
 const numbers = Array.from({ length: 40 }, (_, n) => n)
 
-test('messages wait for a missing database, and only those of a wrong type become dead letters', async () => {
+test('messages wait for a missing database, and a text among numbers gets a field of its own', async () => {
   const server = await Influxd.create()
   await server.query('drop database iot')
   const broker = await brokerWith({ to: server.to })
-  const isBad = (n: number): boolean => n % 10 === 7
-  await broker.publish(numbers.map((n) => JSON.stringify({ v: isBad(n) ? 'text' : n })))
+  const isText = (n: number): boolean => n % 10 === 7
+  await broker.publish(numbers.map((n) => JSON.stringify({ v: isText(n) ? 'text' : n })))
   await broker.reaches({ state: 'blocked', lagMessages: 40 })
   await server.query('create database iot')
   await broker.resume()
-  await broker.reaches({ state: 'running', lagMessages: 0, sent: 36, deadLetters: 4 })
-  expect((await server.query('select v from "out"')).map(({ v }) => v)).toEqual(numbers.filter((n) => !isBad(n)))
+  await broker.reaches({ state: 'running', lagMessages: 0, sent: 40, deadLetters: 0 })
+  expect((await server.query('select v from "out"')).map(({ v }) => v)).toEqual(numbers.filter((n) => !isText(n)))
+  expect(await server.query('select v_text from "out"')).toHaveLength(4)
 })
 
 test('messages wait at 401, and 413 splits a batch until only a message that is too large is left', async () => {
