@@ -78,9 +78,22 @@ export class RowTrial {
       const isDuplicate = refusal !== undefined && (await this.#isDuplicate(refusal))
       const isTaken = witness !== undefined && refusal === undefined
       const isLater = witness !== undefined && witness.offset > messages.at(-1)!.offset
+      const firstGood = messages.find((message) => !failed.has(message))
+      const certain: RowFault[] = []
       const accused: MessageRows[] = []
       for (const fault of faults) {
         const { code = '' } = fault.error
+        const { offset } = fault.message
+        // A type or a constraint has refused it between two rows that it has taken, so a second attempt would only cost time.
+        if (
+          good &&
+          firstGood!.offset < offset &&
+          offset < good.offset &&
+          (fault.column !== undefined || beforeDuplicate.test(code))
+        ) {
+          certain.push(fault)
+          continue
+        }
         // An earlier message shows less: a trigger may lack the table for a new month.
         const isProved =
           good !== undefined
@@ -89,7 +102,8 @@ export class RowTrial {
               (isDuplicate && (fault.column !== undefined || beforeDuplicate.test(code)))
         if (isProved || (await this.#isDuplicate(fault))) accused.push(fault.message)
       }
-      const bad = accused.length === 0 ? [] : await this.#insert(accused, false)
+      const again = accused.length === 0 ? [] : await this.#insert(accused, false)
+      const bad = [...certain, ...again].sort((one, other) => one.message.offset - other.message.offset)
       return { faults, bad, lacksWitness: witness === undefined }
     })
   }
@@ -121,8 +135,8 @@ export class RowTrial {
     const client = this.#client
     // DO takes no parameters. With Base64, a character that the database lacks fails only its own message.
     await client.query(`select set_config('godwit.rows', $1, true) is null`, [messages.map(encoded).join()])
-    await client.query(`do ${pg.escapeLiteral(this.#block(stopsAtGood))}`)
-    const { rows } = await client.query<{ faults: string }>(`select current_setting('godwit.faults') as faults`)
+    const statements = `do ${pg.escapeLiteral(this.#block(stopsAtGood))}; select current_setting('godwit.faults') as faults`
+    const [, { rows }] = (await client.query(statements)) as unknown as [unknown, pg.QueryResult<{ faults: string }>]
     return (JSON.parse(rows[0]!.faults) as ReportedFault[]).map(
       ([at, column, code, text, schema, table, constraint]) => ({
         message: messages[at]!,
