@@ -12,6 +12,7 @@ test('defaults', () => {
   expect(defaultLimits).toEqual({
     packetBytes: 2_000_000,
     packetBytesBeforeConnect: 64 * 1024,
+    payloadBytes: 268_435_455,
     bytesBeforeConnectTotal: 64 * mebibyte,
     connectSeconds: 10,
     hookSeconds: 5,
