@@ -24,7 +24,7 @@ import { type ImportedFile, reportLines } from './import.ts'
 export type UsersByName = ReadonlyMap<string, StoredUser>
 
 /** The users file, or the store of a broker. */
-export interface ImportTarget {
+export interface UsersTarget {
   /** For messages. */
   readonly name: string
   /** All new passwords get a SCRAM verifier. */
@@ -49,7 +49,7 @@ interface PlannedUser {
 /** `godwit users import` for a CSV file. Nothing is changed unless all rows can be imported. */
 export async function importCsv(
   { path, text }: ImportedFile,
-  open: (names: ReadonlySet<string>) => ImportTarget | Promise<ImportTarget>,
+  open: (names: ReadonlySet<string>) => UsersTarget | Promise<UsersTarget>,
   flags: ImportUsersFlags,
   io: Io,
 ): Promise<void> {
@@ -89,7 +89,7 @@ export async function importCsv(
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
 }
 
-async function plan(row: CsvUser, { users }: ImportTarget): Promise<PlannedUser> {
+async function plan(row: CsvUser, { users }: UsersTarget): Promise<PlannedUser> {
   const old = users.get(row.name)
   const keepsPassword = row.password !== undefined && (await isPasswordOf(row.password, old?.password))
   return { row, old, password: row.password ?? passwordForCell(), keepsPassword }
@@ -115,7 +115,7 @@ function isChange({ row: { tenant, groups }, old, keepsPassword }: PlannedUser):
   )
 }
 
-function refuseExisting(planned: readonly PlannedUser[], path: string, target: ImportTarget): void {
+function refuseExisting(planned: readonly PlannedUser[], path: string, target: UsersTarget): void {
   const existing = planned.filter(({ old }) => old).map(({ row }) => `${row.name} (line ${row.line})`)
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
@@ -130,7 +130,7 @@ function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser):
   return [row.name, definedOnly({ password, scram, tenant, groups })]
 }
 
-async function secretsOf(user: PlannedUser, { hasScram }: ImportTarget): Promise<StoredUser> {
+async function secretsOf(user: PlannedUser, { hasScram }: UsersTarget): Promise<StoredUser> {
   const { row, old, password, keepsPassword } = user
   if (keepsPassword) return {}
   if (typeof parseHash(password) !== 'string') return { password }

@@ -14,9 +14,9 @@ import { Progress } from '../progress.ts'
 import { plural } from '../text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers } from './file.ts'
-import type { ImportTarget, UsersByName } from './import-csv.ts'
+import type { UsersTarget, UsersByName } from './import-csv.ts'
 
-export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): ImportTarget {
+export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): UsersTarget {
   const file = fileOf(flags, io)
   if (flags.generate !== undefined && resolve(flags.generate) === resolve(file))
     throw usageError('--generate names the users file: name a new file for the passwords')
@@ -39,7 +39,7 @@ function withTexts({ password, scram, tenant, groups }: FileUser): StoredUser {
   return definedOnly({ password: password?.text, scram: scram && verifierText(scram), tenant, groups })
 }
 
-export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<ImportTarget> {
+export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
   const call = await storeCalls(flags, io)
   const read = async (): Promise<UsersByName> => {
     const all = await allOf((page) => call(api.access.exportUsers, page))
