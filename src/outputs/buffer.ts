@@ -10,7 +10,7 @@ import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
-import { endIn, isGivenByOther, type OutputIntake } from './intakes.ts'
+import { isGivenByOther, type OutputIntake } from './intakes.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
@@ -45,6 +45,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   isBusy = (): boolean => false
   mayRun = (): boolean => false
   interrupt = (): void => {}
+  /** From this offset on, nothing is read: the output has changed to another source there. */
+  limit = Infinity
   /** Set when the output starts. */
   state!: OutputState
   /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
@@ -84,8 +86,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   /** Only durable messages are read, so an offset never names two messages. */
   get end(): number {
-    const { durable } = this.#log
-    return this.#stream.keepsSenders ? durable : Math.min(durable, endIn(this.#intakes(), this.hosted.state.id!))
+    return Math.min(this.#log.durable, this.limit)
   }
 
   /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */

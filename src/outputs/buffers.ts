@@ -141,6 +141,7 @@ export class OutputBuffers {
       this.#claim(name, this.#hostedOf(name))
       this.#sources.enter(name, address)
     }
+    for (const buffer of this.#running.values()) this.#limit(buffer)
   }
 
   #claim(name: string, hosted: HostedDestination | undefined): void {
@@ -162,7 +163,15 @@ export class OutputBuffers {
   }
 
   #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
-    return new OutputBuffer(name, hosted, () => this.#sources.intakesOf(name))
+    const buffer = new OutputBuffer(name, hosted, () => this.#sources.intakesOf(name))
+    this.#limit(buffer)
+    return buffer
+  }
+
+  #limit(buffer: OutputBuffer): void {
+    const before = buffer.limit
+    buffer.limit = this.#sources.endOf(buffer.name, buffer.hosted)
+    if (buffer.limit > before) buffer.onReadable()
   }
 
   /** At the first tick, because a stand-in may give a buffer away before its output has started. */
@@ -254,8 +263,7 @@ export class OutputBuffers {
 
   #hostedOf(name: string): HostedDestination | undefined {
     if (!this.#definitions.has(name)) return undefined
-    const address = this.#addressOf(name)
-    return this.#sources.formerOf(name, address) ?? this.#destinations.hosted.get(address)
+    return this.#sources.dueOf(name, this.#addressOf(name))
   }
 
   #addressOf(name: string): string {

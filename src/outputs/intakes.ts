@@ -46,11 +46,6 @@ export function isIntakeOf({ stream, filters }: OutputIntake, { destination, sta
   return stream === state.id && now.length === filters.length && now.every((filter, at) => filter === filters[at])
 }
 
-/** The offset at which the output has left a stream. Infinity: it has not. */
-export function endIn(intakes: readonly OutputIntake[], stream: string): number {
-  return intakes.findLast((intake) => intake.stream === stream)?.ends?.[stream] ?? Infinity
-}
-
 /** Whether another source gives this message of a stream. The first intake that has it decides, so two sources never rely on each other. */
 export function isGivenByOther(intakes: readonly OutputIntake[], stream: string, record: OutputRecord): boolean {
   const { offset, atMs, message } = record

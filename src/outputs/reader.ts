@@ -8,7 +8,7 @@ import { Draft } from './draft.ts'
 import { Evidence, type Probe } from './evidence.ts'
 import { LetterGuard } from './letter-guard.ts'
 import { RecentOutcomes } from './outcomes.ts'
-import { resume, rewound } from './resume.ts'
+import { periodStart, resume, rewound } from './resume.ts'
 import type { Blocked, OpenResult, Position, Rejection, Retry, SendResult, Sink } from './sink.ts'
 import type { OutputSource, OutputProgress } from './source.ts'
 
@@ -18,6 +18,8 @@ const slice = { ms: 2, messages: 1024 }
 const lingerMs = 5
 /** Longest wait for the answers to sent batches before a sink is closed. They are sent again otherwise. */
 const graceMs = 2000
+/** That of a reload, for a destination that gets each message once. The next one may be another, which cannot tell what has arrived. */
+const exactGraceMs = 10_000
 /** Bounds `OutputProgress.rejected`, which is stored with each batch. */
 const maxRejectedAhead = 1024
 
@@ -106,8 +108,9 @@ export class OutputReader {
     this.#change = { target, done: [...(this.#change?.done ?? []), done] }
     this.#draft = undefined
     if (this.#sent.length === 0) this.#applyChange()
-    else if (!this.#grace.isRunning) {
-      this.#grace.start(graceMs)
+    else if (!this.#grace.isRunning || target === undefined) {
+      const mayMove = target !== undefined && periodStart(this.#source.progress) !== undefined
+      this.#grace.start(mayMove ? exactGraceMs : graceMs)
       this.#target?.sink.settle?.()
     }
   }
@@ -177,6 +180,7 @@ export class OutputReader {
       (result) => connection === this.#connection && this.#opened(result),
       (why) => connection === this.#connection && this.#lost(why),
       this.#source.progress.stream,
+      this.#source.progress.periods?.at(-1)?.place,
     )
   }
 

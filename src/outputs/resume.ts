@@ -10,17 +10,11 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { OffsetRange, OutputPeriod } from '../destinations/tables.ts'
 import type { Log } from '../host.ts'
-import type { Position } from './sink.ts'
+import type { FoundPosition, Position } from './sink.ts'
 import type { OutputProgress, OutputSource } from './source.ts'
 
 /** They are stored with each batch. */
 const maxPeriods = 64
-
-/** What a sink has found in its destination. */
-interface FoundPosition {
-  readonly place?: string | undefined
-  readonly position?: Position | undefined
-}
 
 type EndedPeriod = OutputPeriod & { readonly to: number }
 
@@ -60,7 +54,7 @@ export function nextWanted(progress: Omit<OutputProgress, 'stream'>, offset: num
   return Math.max(offset, current.refill.find(([, to]) => to > offset)?.[0] ?? current.from)
 }
 
-function resumedAt(source: OutputSource, { place = '', position }: FoundPosition, log: Log): OutputProgress {
+function resumedAt(source: OutputSource, { place = '', position, former }: FoundPosition, log: Log): OutputProgress {
   let { progress } = source
   const fields = { offset: progress.offset, destinationOffset: position?.offset }
   const theirs = position && isInHistory(source, position) ? position : undefined
@@ -68,6 +62,14 @@ function resumedAt(source: OutputSource, { place = '', position }: FoundPosition
     log.warn(fields, 'the position in the destination is from another history of the stream; messages may be repeated')
   progress = withPlace(progress, place, theirs)
   const current = currentPeriod(progress)
+  // The confirmation of the last batch for the former destination was lost.
+  if (
+    former &&
+    former.generation === current?.generation &&
+    former.offset > progress.offset &&
+    isInHistory(source, former)
+  )
+    progress = { ...progress, offset: former.offset, atMs: former.atMs, sent: former.offset }
   if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
     if (theirs.offset <= progress.offset) return progress
     // This broker has stopped between the commit of the destination and its own.

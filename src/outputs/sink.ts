@@ -78,11 +78,17 @@ export interface Blocked extends Failed {
   readonly type: 'blocked'
 }
 
-export type OpenResult =
-  /** `position`: the one that the destination has stored with the last batch. `place` names where it stores it. */
-  | { readonly type: 'open'; readonly position?: Position | undefined; readonly place?: string | undefined }
-  | Retry
-  | Blocked
+/** What a destination that stores the position has told. */
+export interface FoundPosition {
+  /** Names where it stores it. */
+  readonly place?: string | undefined
+  /** The one that it has stored with the last batch. */
+  readonly position?: Position | undefined
+  /** The one at the former place, if that is another one that the sink can read. */
+  readonly former?: Position | undefined
+}
+
+export type OpenResult = ({ readonly type: 'open' } & FoundPosition) | Retry | Blocked
 
 export type SendResult =
   /**
@@ -133,8 +139,9 @@ export interface Sink {
    * Connects, if this kind has connections. `done` is called once, unless the sink is closed before.
    * @param lost called if the connection ends later; the output then closes the sink and opens it again
    * @param stream as in `Position`
+   * @param formerPlace `place` of the last connection
    */
-  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void
+  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string, formerPlace?: string): void
   /** Also works without `open`, for `Batch.preview`. */
   batch(): Batch
   /** `close` follows soon. A batch of several requests starts no more of them, and may stay unanswered. */

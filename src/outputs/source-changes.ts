@@ -2,7 +2,7 @@ import { bufferAddress } from '../destinations/address.ts'
 import type { BufferStreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
-import { endIn, intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
+import { intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
 import type { OutputState, OutputStates } from './states.ts'
 
 /** Within this time all nodes learn of a change. Sources on two nodes overlap by it, so that no message misses both. */
@@ -35,21 +35,31 @@ export class SourceChanges {
     return this.#states.get<readonly OutputIntake[]>(name, intakesKey) ?? []
   }
 
-  /** A source on this node that is no longer the configured one, and is not finished. @param address of the configured source */
-  formerOf(name: string, address: string): HostedDestination | undefined {
+  /** The source on this node that is sent now: intakes are finished in their order. @param address of the configured source */
+  dueOf(name: string, address: string): HostedDestination | undefined {
+    const { hosted } = this.#destinations
     const intakes = this.intakesOf(name)
-    for (const former of [...intakes.map((intake) => intake.address), bufferAddress(name)]) {
-      const hosted = former === address ? undefined : this.#destinations.hosted.get(former)
-      const isLeft = former === bufferAddress(name) || intakes.some(({ stream }) => stream === hosted?.state.id)
-      if (hosted === undefined || !isLeft) continue
-      const last = intakes.at(-1)
-      if (this.hasUnsent(name, hosted) || (last?.stream === hosted.state.id && last?.toMs === undefined)) return hosted
-    }
-    return undefined
+    const unfinished = intakes.find((intake) => this.#isUnfinished(name, intake))
+    if (unfinished !== undefined) return this.#sourceOf(unfinished)
+    // An earlier release has recorded no intake for it.
+    const buffer = address === bufferAddress(name) ? undefined : hosted.get(bufferAddress(name))
+    if (buffer !== undefined && this.hasUnsent(name, buffer)) return buffer
+    const last = intakes.at(-1)
+    return (last && last.toMs === undefined ? this.#sourceOf(last) : undefined) ?? hosted.get(address)
   }
 
-  hasUnsent(name: string, { destination: { logs, outputs }, state }: HostedDestination): boolean {
-    const end = state.definition.kind === 'buffer' ? Infinity : endIn(this.intakesOf(name), state.id!)
+  /** The offset at which the output has left a source, or must first finish another one. */
+  endOf(name: string, { state }: HostedDestination): number {
+    let end: number | undefined
+    for (const intake of this.intakesOf(name)) {
+      if (intake.stream === state.id) end = intake.ends?.[intake.stream] ?? Infinity
+      else if (end !== undefined && this.#isUnfinished(name, intake)) return end
+    }
+    return state.definition.kind === 'buffer' ? Infinity : (end ?? Infinity)
+  }
+
+  hasUnsent(name: string, source: HostedDestination, end = this.endOf(name, source)): boolean {
+    const { logs, outputs } = source.destination
     return logs[0]!.seek(outputs.of(name).offset) < Math.min(end, logs[0]!.end)
   }
 
@@ -105,7 +115,7 @@ export class SourceChanges {
       if (last.stream === own.state.id) return
       const mayEnd = (node: string): boolean =>
         node === self
-          ? this.#destinations.hosted.get(last.address)?.state.id === last.stream
+          ? this.#sourceOf(last) !== undefined
           : outputNodes.nodesOf(name).includes(node) && this.#states.areCopiedTo([node])
       if (last.address !== address && directory.nodesOf(last.address).some(mayEnd)) return
       // That source is gone or unreachable, so it is not known what it has.
@@ -114,7 +124,17 @@ export class SourceChanges {
     if (last?.isPaused === true) own.destination.outputs.update(name, { isPaused: true })
     const intake = intakeOf(own, last?.stream === own.state.id, this.#destinations.wall())
     this.#write(name, own, [...intakes, intake].slice(-maxIntakes))
-    own.destination.outputs.readable()
+  }
+
+  #sourceOf({ address, stream }: OutputIntake): HostedDestination | undefined {
+    const source = this.#destinations.hosted.get(address)
+    return source?.state.id === stream ? source : undefined
+  }
+
+  /** It has ended, and its source on this node has unsent messages from before that. */
+  #isUnfinished(name: string, intake: OutputIntake): boolean {
+    const source = this.#sourceOf(intake)
+    return source !== undefined && this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
   }
 
   /** Another node has ended the intake of a stream while this one was unreachable, and did not know its end. */

@@ -13,10 +13,11 @@ import { bufferDefinition } from '../sim/outputs.ts'
 // A story is a list of steps. Messages are numbered from 0, and the result is what each database has in the end.
 //
 //   3, 3u                 publishes three messages to t/a, or to u/a
-//   to:B                  reload. `a` is another address of the database A, and W stores no position
+//   to:B                  reload. `a` is another address of the database A, S is another schema in it, and W stores no position
 //   filter:u, stream:s    reload. The streams r and s have all topics, and u has u/#
 //   dump, restore         of the current database; `dump:x` names the dump
 //   down, up, mute        of all databases; `mute` loses the answer to the next commit, and then goes down
+//   late, wait            answers take 5 s; six seconds pass
 //   slow, fast            a slow database takes one more batch
 //   bad:N, good           message N cannot be converted, or all can again. L in the result are the dead letters
 //   rewind:2, pause, resume, crash, remove
@@ -38,7 +39,7 @@ class Story {
   readonly #connections = new Set<(why: string) => void>()
   readonly #batch: number
   #config: { to: string; filter?: string; stream?: string } | undefined = { to: 'A', filter: 't' }
-  #state: 'up' | 'down' | 'mute' = 'up'
+  #state: 'up' | 'down' | 'mute' | 'late' = 'up'
   #batchesLeft = Infinity
   #next = 0
   #bad = NaN
@@ -120,7 +121,10 @@ class Story {
       case 'up':
       case 'down':
       case 'mute':
+      case 'late':
         return (this.#state = step)
+      case 'wait':
+        return cluster.run(6000)
       case 'rewind':
         return this.#onOutput((output) => output.rewind({ offset: value === 'latest' ? output.end : Number(value) }))
       case 'pause':
@@ -156,13 +160,15 @@ class Story {
     const name = to.toUpperCase()
     const down = { type: 'retry', why: 'down', isBroken: true } as const
     const answer = <T>(result: T, done: (result: T) => void): void =>
-      void this.cluster.time.after(2, () => process.enter(() => done(result)))
+      void this.cluster.time.after(this.#state === 'late' ? 5000 : 2, () => process.enter(() => done(result)))
     let onLost = (_why: string): void => {}
     return {
       window: 1,
-      open: (done, lost, stream) => {
+      open: (done, lost, stream, formerPlace = to) => {
         this.#connections.add((onLost = (why) => process.enter(() => lost(why))))
-        const stored = name === 'W' ? {} : { place: to, position: this.#databases.get(name)?.positions[stream] }
+        const at = (place: string) => this.#databases.get(place.toUpperCase())?.positions[stream]
+        const former = [formerPlace, to].sort().join() === 'A,S' ? at(formerPlace) : undefined
+        const stored = name === 'W' ? {} : { place: to, position: at(to), former }
         answer(this.#state === 'down' ? down : ({ type: 'open', ...stored } as const), done)
       },
       close: () => void this.#connections.delete(onLost),
@@ -216,6 +222,9 @@ describe('the position in a database', () => {
     ['dump 6 slow restore to:W fast 1 to:A', 'A 0-5, W 6'],
     ['2 to:B 2 pause rewind:1 to:A resume', 'A 0-1 1-3, B 2-3'],
     ['1 mute 1 to:a up 1', 'A 0-2'],
+    ['1 mute 1 to:S up 1 to:A 1', 'A 0-1 3, S 2'],
+    ['dump 1 mute 1 to:S up 1 to:A restore', 'A 0-1, S 2'],
+    ['1 late 1 up to:B 1 wait', 'A 0-1, B 2'],
     ['dump 1 pause 1 mute resume to:B slow slow to:A fast up 1 restore', 'A 0-2'],
     ['1 dump 2 to:a 1 restore', 'A 0-3'],
     ['dump 2 to:a 1 restore', 'A 0-2'],
@@ -247,12 +256,13 @@ describe('a reload of the source', () => {
     ['1u 1 stream:s 1', 'A 1 0 2'],
     ['stream:s 2 filter:t 2 stream:s 2', 'A 0-5'],
     ['stream:s 1 down 2 filter:t 2 up', 'A 0-4'],
-    ['down 1 stream:s 1 filter:t 1 stream:s 1 up', 'A 0 2 1 3'],
+    ['down 1 stream:s 1 filter:t 1 stream:s 1 up', 'A 0-3'],
     ['stream:s 1 filter:t 1 1u stream:s', 'A 0-2'],
     ['1 stream:r 1 stream:s 1 stream:r 1', 'A 0-3'],
-    ['stream:r down 2 stream:s 1 stream:r 1 up', 'A 2 0-1 3'],
+    ['stream:r down 2 stream:s 1 stream:r 1 up', 'A 0-3'],
     ['stream:u 1u stream:s 1 stream:u 1u 1', 'A 0-2'],
     ['1 filter:u 1 1u stream:s', 'A 0 2 1'],
+    ['down 3 stream:s 1 filter:t 1 up', 'A 0-4'],
     ['to:W 1 down 1 stream:s 1 up', 'W 0-2'],
     ['1 pause stream:s 1', 'A 0'],
     ['1 pause 1 stream:s 1 resume', 'A 0-2'],

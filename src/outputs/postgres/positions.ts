@@ -17,6 +17,14 @@ export function placeOf({ servers, parameters }: PostgresUrl, table: string): st
   return hashOf(JSON.stringify([servers, parameters.dbname ?? parameters.user, table])).toString(36)
 }
 
+/** The table of positions with this `placeOf`, if it is in this database and can be read. */
+export async function positionsAt(client: pg.Client, url: PostgresUrl, place: string): Promise<string | undefined> {
+  const text = `select format('%I.%I', nspname, relname) as name from pg_class c join pg_namespace n on n.oid = relnamespace
+    where relname = '${positionsName}' and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')`
+  const { rows } = await client.query<{ name: string }>(text)
+  return rows.find(({ name }) => placeOf(url, name) === place)?.name
+}
+
 export async function readPosition(
   client: pg.Client,
   table: string,

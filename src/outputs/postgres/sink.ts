@@ -18,7 +18,7 @@ import {
 import { elementShape } from './default-table.ts'
 import { failureOf, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { insertRows } from './insert.ts'
-import { movePosition, placeOf, positionsName, readPosition } from './positions.ts'
+import { movePosition, placeOf, positionsAt, positionsName, readPosition } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, type RowFault, RowTrial } from './trial.ts'
@@ -88,7 +88,7 @@ export class PostgresSink implements Sink {
     this.#shape = settings.columns ? shapeOf(settings.columns) : settings.each ? elementShape : defaultShape
   }
 
-  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string): void {
+  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string, formerPlace?: string): void {
     let primary: PostgresPrimary
     try {
       primary = new PostgresPrimary(this.#settings, this.#clock, ({ client }) => {
@@ -110,11 +110,15 @@ export class PostgresSink implements Sink {
     }
     this.#session = session
     void session.connection
-      .run(({ client }) => this.#inspect(client, stream), silenceMs)
-      .then((found): OpenResult => {
+      .run(async ({ client }): Promise<OpenResult> => {
+        const found = await this.#inspect(client, stream)
+        const place = placeOf(primary.url, found.table.positions)
+        const other = formerPlace && formerPlace !== place && (await positionsAt(client, primary.url, formerPlace))
+        const former = other ? await readPosition(client, other, this.#settings.name, stream) : undefined
         Object.assign(session, found)
-        return { type: 'open', place: placeOf(primary.url, found.table.positions), position: found.position }
-      }, failureOf)
+        return { type: 'open', place, position: found.position, former }
+      }, silenceMs)
+      .catch(failureOf)
       .then((result) => this.#session === session && done(result))
   }
 
