@@ -43,10 +43,10 @@ class Writer {
     onTestFinished(() => this.sink.close())
   }
 
-  async open(): Promise<OpenResult> {
+  async open(formerPlace?: string): Promise<OpenResult> {
     this.sink.close()
     const result = await new Promise<OpenResult>((done) => {
-      this.lost = new Promise((lost) => this.sink.open(done, lost, this.#stream))
+      this.lost = new Promise((lost) => this.sink.open(done, lost, this.#stream, formerPlace))
     })
     if (result.type === 'open') this.offset = result.position?.offset ?? 0
     return result
@@ -295,6 +295,29 @@ test('a server that is killed, hangs or is read-only is tried again, and keeps w
 
   await database.query('alter database postgres set default_transaction_read_only = on')
   expect(await new Writer(database.url, 't').open()).toMatchObject(failed('retry', 'standby, or read-only'))
+})
+
+test('a dump that is restored during a connection is noticed, and each schema is a place of its own', async () => {
+  const { url, query } = await startPostgres()
+  await query('create schema other')
+  const checks = new Set<() => void>()
+  const every: Clock['every'] = (ms, tick) =>
+    ms === 10_000 ? (checks.add(tick), () => checks.delete(tick)) : clock.every(ms, tick)
+  const writer = await new Writer(url, 't', { clock: { ...clock, every } }).opened()
+  expect(await writer.send('1')).toEqual(confirmed)
+  await query('truncate t, godwit_positions')
+  expect(await writer.send('2')).toMatchObject(failed('retry', 'position'))
+  expect(await (await writer.opened()).send('1')).toEqual(confirmed)
+
+  const { place } = (await writer.open()) as { place: string }
+  expect(await new Writer(`${url}?application_name=a`, 'u').open()).toMatchObject({ place })
+  const moved = await new Writer(url, 'other.t', { name: 't' }).open(place)
+  expect(moved).toMatchObject({ position: undefined, former: position(1) })
+  expect(moved).not.toMatchObject({ place })
+
+  await query('truncate t, godwit_positions')
+  for (const check of checks) check()
+  expect(await writer.lost).toContain('position')
 })
 
 test.runIf(canMount)('a full disk is tried again', async () => {
