@@ -1,11 +1,10 @@
 import type { Draft } from './draft.ts'
-import type { Rejection } from './sink.ts'
 
-/** Dead letters are written in one step, which must be short. */
-export const maxNamed = 256
+/** Their offsets are stored with the progress until the rest of the batch is confirmed. */
+const maxNamed = 2500
 
 /** How many messages the next batch may have. It becomes smaller to find a bad message or to suit a slow link, and then grows again. */
-export class BatchSize {
+export class BatchLimit {
   messages: number
   /** The destination has judged each message before this offset, so a batch that begins there ends there. */
   judgedEnd = 0
@@ -36,10 +35,10 @@ export class BatchSize {
     this.#timeoutMs = elapsedMs
   }
 
-  /** The destination has named the bad messages of a batch. @param rest the first of them that is no dead letter yet */
-  judged(draft: Draft, bad: number, rest: Rejection | undefined): void {
+  /** The destination has named the bad messages of a batch. */
+  judged(draft: Draft, bad: number): void {
     this.messages = Math.min(this.#most, this.messages * 2, Math.ceil((draft.count * maxNamed) / bad))
-    this.judgedEnd = rest?.offset ?? draft.end.offset
+    this.judgedEnd = draft.end.offset
     this.suspectEnd = 0
     this.#hadRejections = true
   }

@@ -30,7 +30,7 @@ const searchSpan = 16_384
 const recentRequests = 200
 
 /** One request: the first messages in the offsets [from, to) that are to be sent. */
-export interface Probe {
+export interface MessageProbe {
   /** `again`: a suspect. `next`: the message after those that were tried. `far`: a later one, which does not become a suspect. */
   readonly type: 'again' | 'next' | 'far'
   readonly from: number
@@ -40,7 +40,7 @@ export interface Probe {
 }
 
 export type EvidenceStep =
-  | Probe
+  | MessageProbe
   /** Nothing is due before this time. With `failure`, the round has ended without a result, and the back-off begins. */
   | { readonly type: 'wait'; readonly ms: number; readonly failure?: Retry | Blocked }
 
@@ -151,7 +151,7 @@ export class Evidence {
   }
 
   /** The probe has no message to send before `end`. */
-  empty(probe: Probe, end: number): void {
+  empty(probe: MessageProbe, end: number): void {
     if (probe.type === 'again') this.remove(probe.from)
     else this.#advance(probe, end)
   }
@@ -171,7 +171,7 @@ export class Evidence {
     if (failures > 0) this.#badMs = -Infinity
   }
 
-  accepted(probe: Probe, offset: number): void {
+  accepted(probe: MessageProbe, offset: number): void {
     const suspect = this.#suspects.find((one) => one.offset === offset)
     this.passed(suspect?.failures ?? 0)
     const isLeader = suspect !== undefined && suspect === this.#leader
@@ -197,7 +197,7 @@ export class Evidence {
    * @param end after the last message of the request
    * @returns true if the message is bad
    */
-  failed(probe: Probe, offset: number, end: number, failure: Retry | Blocked, elapsedMs: number): boolean {
+  failed(probe: MessageProbe, offset: number, end: number, failure: Retry | Blocked, elapsedMs: number): boolean {
     const nowMs = this.#clock.now()
     this.#leader = undefined
     this.#advance(probe, end)
@@ -238,7 +238,7 @@ export class Evidence {
     return suspect
   }
 
-  #advance({ type }: Probe, end: number): void {
+  #advance({ type }: MessageProbe, end: number): void {
     if (type === 'next') this.#next = end
     if (type !== 'again') this.#far = Math.max(this.#far, end)
   }
@@ -275,7 +275,7 @@ export class Evidence {
     })
   }
 
-  #probe(nowMs: number): Probe | undefined {
+  #probe(nowMs: number): MessageProbe | undefined {
     const { end, progress } = this.#source
     const first = this.#suspects[0]!
     const { startMs, probes, hasFarFailed } = this.#round
@@ -296,7 +296,7 @@ export class Evidence {
     return first.failure.symptom === 'late' ? undefined : { type: 'far', from: end - 1, to: end }
   }
 
-  #nextProbe(nowMs: number): Probe | undefined {
+  #nextProbe(nowMs: number): MessageProbe | undefined {
     const from = this.#next
     const mayOvertake = this.#expectsBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.witnesses > 0
     const record = mayOvertake ? undefined : this.#source.read(from, true)

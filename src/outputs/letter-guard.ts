@@ -22,13 +22,10 @@ export class LetterGuard {
     this.#source = source
   }
 
-  /**
-   * Why these messages must not become dead letters now. Undefined: they may.
-   * @param accepted other messages in the same batch
-   */
-  objection(rejections: readonly Rejection[], accepted: number): Blocked | undefined {
+  /** Why the messages of a batch that has no good one must not become dead letters now. Undefined: they may. */
+  objection(rejections: readonly Rejection[]): Blocked | undefined {
     const recent = this.#recent
-    const isMost = recent.rejected + rejections.length > 9 * (recent.accepted + accepted)
+    const isMost = recent.rejected + rejections.length > 9 * recent.accepted
     if (!isMost || rejections[0]!.offset < this.goodFrom || !this.#source.displacesLetters(rejections)) return undefined
     const summary = 'nearly all messages are rejected, and there is no room for more dead letters'
     return { type: 'blocked', why: `${summary}: ${rejections[0]!.why}`, summary }

@@ -2,10 +2,10 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host } from '../host.ts'
 import type { Tasks } from '../services/tasks.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
-import { BatchSize, maxNamed } from './batch-size.ts'
+import { BatchLimit } from './batch-size.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
-import { Evidence, type Probe } from './evidence.ts'
+import { Evidence, type MessageProbe } from './evidence.ts'
 import { LetterGuard } from './letter-guard.ts'
 import { RecentOutcomes } from './outcomes.ts'
 import { periodStart, resume, rewound } from './resume.ts'
@@ -20,6 +20,8 @@ const lingerMs = 5
 const graceMs = 2000
 /** That of a reload, for a destination that gets each message once. The next one may be another, which cannot tell what has arrived. */
 const exactGraceMs = 10_000
+/** Dead letters that are written in one step, which must be short. */
+const lettersPerStep = 256
 /** Bounds `OutputProgress.rejected`, which is stored with each batch. */
 const maxRejectedAhead = 1024
 
@@ -65,7 +67,7 @@ export class OutputReader {
   #sent: Draft[] = []
   #draft: Draft | undefined = undefined
   /** What the last draft is for. Undefined: the next batch in order. `search`: see `LetterGuard.searched`. */
-  #purpose: Probe | 'search' | undefined = undefined
+  #purpose: MessageProbe | 'search' | undefined = undefined
   /** Most messages of that draft, and the offset before which it ends. */
   #bounds = { size: 0, to: 0 }
   /** The draft is complete, and is sent when no change waits for the disk. */
@@ -73,8 +75,10 @@ export class OutputReader {
   #syncs = 0
   /** Of the last batch. Its duration matters only while no other is under way. */
   #sentMs = 0
-  #size = new BatchSize(0)
+  #size = new BatchLimit(0)
   #guard: LetterGuard
+  /** Messages that the destination has named as bad, and that are no dead letters yet. */
+  #named: Rejection[] = []
   /** Of the same batch in a row, which one of its messages may have caused. */
   #failures = 0
 
@@ -158,6 +162,7 @@ export class OutputReader {
   #run(): void {
     const target = this.#target
     if (this.#change !== undefined) return this.#sent.length === 0 ? this.#applyChange() : undefined
+    if (this.#named.length > 0 && this.#source.mayRun()) return this.#writeNamed()
     if (target === undefined || this.#syncs > 0 || !this.#source.mayRun()) return
     if (this.#delay.isRunning && !this.#evidence.isUrgent && !this.#isSearching) return
     if (this.#link === 'closed') this.#open(target.sink)
@@ -202,9 +207,10 @@ export class OutputReader {
 
   /** What is known about single messages does not hold for other settings, or for another position. */
   #forget(): void {
-    this.#size = new BatchSize(this.#target?.batch ?? 0)
+    this.#size = new BatchLimit(this.#target?.batch ?? 0)
     this.#guard = new LetterGuard(this.#source)
     this.#evidence.clear()
+    this.#named = []
     this.#due.stop()
     this.#failures = 0
   }
@@ -252,7 +258,7 @@ export class OutputReader {
     return undefined
   }
 
-  #begin(purpose: Probe | 'search' | undefined, start: Position, size: number, to: number): Draft {
+  #begin(purpose: MessageProbe | 'search' | undefined, start: Position, size: number, to: number): Draft {
     const { sink, when } = this.#target!
     const outcomes = purpose === undefined ? this.outcomes : undefined
     this.#purpose = purpose
@@ -297,7 +303,7 @@ export class OutputReader {
     if (purpose === undefined && draft.rejections.length > 0) {
       const guard = this.#guard
       const isAlone = draft.count === 0 && this.#evidence.first === undefined
-      guard.waiting = isAlone ? guard.objection(draft.rejections, 0) : undefined
+      guard.waiting = isAlone ? guard.objection(draft.rejections) : undefined
       if (guard.waiting !== undefined) return this.#searched(draft)
       this.#reject(draft.rejections, this.#source.progress)
     } else this.#guard.waiting = undefined
@@ -335,7 +341,7 @@ export class OutputReader {
     else last.append(draft)
   }
 
-  #answered(draft: Draft, probe: Probe | undefined, result: SendResult): void {
+  #answered(draft: Draft, probe: MessageProbe | undefined, result: SendResult): void {
     if (draft !== this.#sent[0])
       return this.#fail({ type: 'retry', why: 'the answers are out of order', isBroken: true })
     this.#sent.shift()
@@ -345,9 +351,9 @@ export class OutputReader {
     else this.#failed(draft, probe, result)
   }
 
-  #confirmed(draft: Draft, probe: Probe | undefined, result: Extract<SendResult, { type: 'confirmed' }>): void {
+  #confirmed(draft: Draft, probe: MessageProbe | undefined, result: Extract<SendResult, { type: 'confirmed' }>): void {
     const { rejected = [], isRemembered = false } = result
-    const objection = rejected.length > 0 && this.#guard.objection(rejected, draft.count - rejected.length)
+    const objection = rejected.length === draft.count && this.#guard.objection(rejected)
     // A sink that remembers what was accepted can get these messages again, and out of order.
     if (objection) return this.#failed(draft, probe, { ...objection, symptom: isRemembered ? 'refused' : undefined })
     if (probe !== undefined && rejected.length > 0)
@@ -375,25 +381,25 @@ export class OutputReader {
     return this.#source.read(this.#source.progress.offset, true)?.offset === offset
   }
 
-  #rejected(draft: Draft, probe: Probe | undefined, result: Extract<SendResult, { type: 'rejected' }>): void {
+  #rejected(draft: Draft, probe: MessageProbe | undefined, result: Extract<SendResult, { type: 'rejected' }>): void {
     const { why, summary, named = draft.count === 1 ? [{ offset: draft.first, why, summary }] : [] } = result
-    const rejections = named.slice(0, maxNamed)
+    const rejections = named.slice(0, lettersPerStep)
     if (rejections.length === 0) this.#size.split(draft)
     else {
       // Other messages of the batch are good, or the destination rejects all and must give evidence like any other.
-      const objection = named.length === draft.count ? this.#guard.objection(rejections, 0) : undefined
+      const objection = named.length === draft.count ? this.#guard.objection(rejections) : undefined
       if (objection !== undefined) return this.#failed(draft, probe, { ...objection, symptom: 'refused' })
-      this.#reject(rejections, this.#source.progress)
-      this.outcomes.answered(0, rejections)
+      this.#named = [...named]
+      this.#writeNamed()
       if (probe !== undefined) this.#evidence.empty(probe, draft.end.offset)
-      if (result.named !== undefined) this.#size.judged(draft, named.length, named[maxNamed])
+      if (result.named !== undefined) this.#size.judged(draft, named.length)
       else this.#size.suspectEnd = 0
     }
     this.#discard(false)
     this.#works()
   }
 
-  #failed(draft: Draft, probe: Probe | undefined, failure: Retry | Blocked): void {
+  #failed(draft: Draft, probe: MessageProbe | undefined, failure: Retry | Blocked): void {
     if (failure.symptom === undefined) return this.#fail(failure, probe?.from)
     const evidence = this.#evidence
     const elapsedMs = this.#host.clock.now() - this.#sentMs
@@ -417,12 +423,18 @@ export class OutputReader {
 
   /** The message is bad. Its letter may replace an older one, because other messages arrive. */
   #condemn(offset: number, { why, summary }: Retry | Blocked): void {
-    const rejections = [{ offset, why, summary }]
     this.#evidence.remove(offset)
-    this.#reject(rejections, this.#source.progress)
-    this.outcomes.answered(0, rejections)
+    this.#named = [{ offset, why, summary }]
+    this.#writeNamed()
     this.#size.suspectEnd = 0
     this.#works()
+  }
+
+  #writeNamed(): void {
+    const rejections = this.#named.splice(0, lettersPerStep)
+    this.#reject(rejections, this.#source.progress)
+    this.outcomes.answered(0, rejections)
+    this.wake()
   }
 
   #works(): void {

@@ -137,6 +137,27 @@ test('the only message becomes a dead letter if the error names its content, but
   expect(world.start().publish('failing').run(600_000).source.letters).toEqual([0])
 })
 
+test('a batch with an accepted message is not repeated for lack of room for its dead letters', () => {
+  const world = worldOf('batches')
+  world.sink.namesRejected = true
+  world.source.maxLetters = 0
+  expectDone(
+    world
+      .publish(...many(50, 'refused'), 'good')
+      .start()
+      .run(60_000),
+  )
+})
+
+test('many named messages become dead letters in steps, after one request', () => {
+  const world = worldOf('database')
+  world.batch = 1200
+  world.sink.namesRejected = true
+  for (let pair = 0; pair < 600; pair++) world.publish('refused', 'good')
+  expectDone(world.start().run(1000))
+  expect(world.sink.requests).toHaveLength(2)
+})
+
 test('a few seconds of failures for one message keep the order of its topic', () => {
   const world = worldOf('webhook')
   world.sink.intercept = ([offset]) => (offset === 0 && world.sink.requests.length < 6 ? down : undefined)
