@@ -22,7 +22,7 @@ export interface Splitter {
 }
 
 /** How a sink converts messages. */
-export interface Conversion<P> {
+export interface ElementConversion<P> {
   /** Undefined: a message gives one part. */
   readonly each: Splitter | undefined
   /** @throws RecordError */
@@ -59,7 +59,7 @@ export function elementLabel({ noun }: Splitter, key: bigint | string): string {
 }
 
 /** Does the work of `Batch.add`. */
-export function convert<P>(record: OutputRecord, conversion: Conversion<P>): Iterator<void> | undefined {
+export function convert<P>(record: OutputRecord, conversion: ElementConversion<P>): Iterator<void> | undefined {
   const { each } = conversion
   if (each === undefined && !isLarge(record)) return void conversion.keep([conversion.part(record)])
   // The steps continue in later turns.
@@ -70,13 +70,13 @@ export function convert<P>(record: OutputRecord, conversion: Conversion<P>): Ite
 /** Its expressions and its conversion need pauses. */
 export const isLarge = ({ message }: OutputRecord): boolean => message.payloadLength >= largeSize
 
-function* convertWhole<P>(record: OutputRecord, conversion: Conversion<P>): Generator<void> {
+function* convertWhole<P>(record: OutputRecord, conversion: ElementConversion<P>): Generator<void> {
   const part = yield* inTurns(() => conversion.part(record))
   yield
   conversion.keep([part])
 }
 
-function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: Conversion<P>): Generator<void> {
+function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: ElementConversion<P>): Generator<void> {
   const parts: P[] = []
   const shared = new Map<unknown, unknown>()
   let size = 0

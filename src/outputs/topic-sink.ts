@@ -12,7 +12,7 @@ import { sessionKey } from '../sessions/client-key.ts'
 import { whyFull } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
-import { type Conversion, convert, type Splitter } from './each.ts'
+import { type ElementConversion, convert, type Splitter } from './each.ts'
 import type { Expression } from './expression.ts'
 import { asBuffer, toJson } from './json.ts'
 import {
@@ -120,7 +120,7 @@ export class TopicSink implements Sink {
   batch(): Batch {
     const entries: Republished[] = []
     let bytes = 0
-    const conversion: Conversion<Republished> = {
+    const conversion: ElementConversion<Republished> = {
       each: this.#settings.each,
       part: (record) => {
         const { offset, atMs, element } = record

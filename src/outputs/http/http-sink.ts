@@ -1,7 +1,7 @@
 import type { Bytes, PostAnswer } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
 import type { SinkContext } from '../definition.ts'
-import { type Conversion, convert, elementLabel, type Splitter } from '../each.ts'
+import { type ElementConversion, convert, elementLabel, type Splitter } from '../each.ts'
 import type { Batch, OpenResult, OutputRecord, Position, Rejection, SendResult, Sink } from '../sink.ts'
 import { AnsweredParts, type PartPlace } from './answered-parts.ts'
 import { type AnswerRules, resultOfAnswer, resultOfError } from './answers.ts'
@@ -95,7 +95,7 @@ export class HttpSink<P extends Part> implements Sink {
     const { each, concurrency, partsPerRequest } = format
     const parts: PlacedPart<P>[] = []
     let bytes = 0
-    const conversion: Conversion<PlacedPart<P>> = {
+    const conversion: ElementConversion<PlacedPart<P>> = {
       each,
       part(record) {
         const { offset, atMs, message, element } = record

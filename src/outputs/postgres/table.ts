@@ -4,7 +4,7 @@ import pg from 'pg'
 import { defaultKey } from './default-table.ts'
 import { TableSetupError } from './failures.ts'
 import { createPositions, positionsName } from './positions.ts'
-import { findKey, type RowKey } from './upsert.ts'
+import { findKey, type UpsertKey } from './upsert.ts'
 import type { ColumnType, RowShape } from './values.ts'
 
 export interface TargetTable {
@@ -17,7 +17,7 @@ export interface TargetTable {
   /** COPY does not work with views and row-level security, and ignores rules. */
   readonly takesCopy: boolean
   /** Only with `onConflict: update`. */
-  readonly key?: RowKey
+  readonly key?: UpsertKey
 }
 
 interface CatalogColumn extends ColumnType {

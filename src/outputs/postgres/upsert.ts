@@ -9,7 +9,7 @@ import type { TargetTable } from './table.ts'
 import type { Cell, RowShape } from './values.ts'
 
 /** The numbers are positions in `TargetTable.columns`. */
-export interface RowKey {
+export interface UpsertKey {
   readonly columns: readonly number[]
   /** Each NULL would be a key of its own. */
   readonly refusesNull: boolean
@@ -33,7 +33,7 @@ const catalogKeys = `
   order by indexrelid`
 
 /** The primary key if the output fills it, or else the only unique key that it fills. @throws TableSetupError */
-export async function findKey(client: pg.Client, table: TargetTable, shape: RowShape): Promise<RowKey> {
+export async function findKey(client: pg.Client, table: TargetTable, shape: RowShape): Promise<UpsertKey> {
   const { rows } = await client.query<CatalogKey>(catalogKeys, [table.name])
   const placesOf = ({ names }: CatalogKey): number[] =>
     names.map((name) => table.columns.indexOf(pg.escapeIdentifier(name)))
@@ -57,19 +57,19 @@ export async function findKey(client: pg.Client, table: TargetTable, shape: RowS
 }
 
 /** Appends a cell that tells whether the message is a replayed dead letter. @throws RecordError */
-export function upsertRow(row: Cell[], record: OutputRecord, table: TargetTable, key: RowKey): Cell[] {
+export function upsertRow(row: Cell[], record: OutputRecord, table: TargetTable, key: UpsertKey): Cell[] {
   const empty = key.refusesNull ? key.columns.find((at) => row[at] === null) : undefined
   if (empty !== undefined) throw new RecordError(`column ${table.columns[empty]} is in the key, and has no value`)
   return [...row, record.firstOffset === undefined ? null : 'replayed']
 }
 
 /** The rows of one message. Of replayed rows with one key and arrival time, the first that is written stays. */
-export function inUpsertOrder(lines: string[], record: OutputRecord, key: RowKey | undefined): string[] {
+export function inUpsertOrder(lines: string[], record: OutputRecord, key: UpsertKey | undefined): string[] {
   return key?.age?.isArrivalTime && record.firstOffset !== undefined ? lines.toReversed() : lines
 }
 
 /** For an INSERT with the alias `stored`, in a block with the array `godwit_row` from `upsertRow`. */
-export function upsertClause({ columns }: TargetTable, key: RowKey): string {
+export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
   const changes = columns.flatMap((column, at) => (key.columns.includes(at) ? [] : `${column} = excluded.${column}`))
   // Other messages are not compared, because a clock may have been set back.
   const age = key.age && columns[key.age.column]!
@@ -80,7 +80,7 @@ export function upsertClause({ columns }: TargetTable, key: RowKey): string {
 }
 
 /** @param rows from `upsertRow` */
-export async function upsertRows(client: pg.Client, table: TargetTable, key: RowKey, rows: Cell[][]): Promise<void> {
+export async function upsertRows(client: pg.Client, table: TargetTable, key: UpsertKey, rows: Cell[][]): Promise<void> {
   const { name, columns } = table
   // Unlike a cast, an assignment refuses a text that is too long for its column.
   const variables = columns.map((column, at) => `godwit_${at} ${name}.${column}%type := godwit_row[${at + 1}];`)
