@@ -99,7 +99,7 @@ export class BridgeBatch implements Batch {
     return this.#used >= maxBatchBytes
   }
 
-  add(record: OutputRecord & { readonly storedMs?: number }): void {
+  add(record: OutputRecord): void {
     // The remote broker recognises a repetition by offset and time, so the time of a replay must not go back.
     const { message, offset, storedMs: atMs = record.atMs } = record
     const { mark } = this.context
