@@ -27,7 +27,7 @@ interface SyncParts {
 }
 
 /** How a message has arrived. */
-export interface IncomingPacket {
+interface IncomingPacket {
   readonly remoteTopic: string
   /** 0 with QoS 0. */
   readonly packetId: number

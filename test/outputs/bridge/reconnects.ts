@@ -42,7 +42,7 @@ export async function bridgedTo(port: number, settings: object) {
   }
 }
 
-export async function retainedAt(port: number): Promise<string[]> {
+async function retainedAt(port: number): Promise<string[]> {
   const { client, got } = await watch(port, 't/#')
   await client.publishAsync('sync', '', { qos: 1 })
   await client.endAsync()
