@@ -2,13 +2,15 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { compilePattern } from '../../src/outputs/cel/library.ts'
 import { longMatch } from '../../src/outputs/cel/long-match.ts'
+import { Draft, type DraftContext } from '../../src/outputs/draft.ts'
+import { convert } from '../../src/outputs/each.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { pointOf } from '../../src/outputs/http/points.ts'
 import { toJson } from '../../src/outputs/json.ts'
 import { inSteps, inTurns, mapText } from '../../src/outputs/pausable.ts'
 import { CopyRows, copyLine } from '../../src/outputs/postgres/rows.ts'
 import { type ColumnType, defaultShape, shapeOf } from '../../src/outputs/postgres/values.ts'
-import { type OutputRecord, RecordError } from '../../src/outputs/sink.ts'
+import { type Batch, type OutputRecord, RecordError } from '../../src/outputs/sink.ts'
 import { recordOf } from './payload-record.ts'
 
 const count = 8000
@@ -166,6 +168,30 @@ test('a match in steps agrees with the library', () => {
     }),
     { numRuns: 300, seed: 42 },
   )
+})
+
+test.for([
+  ['payload.list.all(x, x >= 0)', { count: 1, skipped: 0, undecided: 0 }],
+  ['payload.list.exists(x, x < 0)', { count: 0, skipped: 1, undecided: 0 }],
+  ['payload.list.map(x, x * x + x * x)[0] > payload.text', { count: 0, skipped: 1, undecided: 1 }],
+] as const)('a draft evaluates %s in steps', ([source, counts]) => {
+  const parts: string[] = []
+  const copy = compileExpression('payload.copy')
+  const conversion = {
+    each: undefined,
+    part: (record: OutputRecord) => toJson(copy.evaluate(record)!),
+    sizeOf: () => 0,
+    keep: (added: string[]) => void parts.push(...added),
+  }
+  const batch = { add: (record: OutputRecord) => convert(record, conversion) } as Batch
+  const context = { when: compileExpression(source) } as DraftContext
+  const draft = new Draft(batch, { stream: '', generation: 0, offset: 0, atMs: 0 }, context)
+  draft.add(recordOf(large), false, 0)
+  let steps = 0
+  while (draft.continue()) steps++
+  expect(steps).toBeGreaterThan(1)
+  expect(draft).toMatchObject(counts)
+  expect(parts).toEqual(counts.count === 0 ? [] : [JSON.stringify(numbers)])
 })
 
 test('a piece of a text has whole characters', () => {
