@@ -1,4 +1,4 @@
-import { withCopyMark } from '../mqtt/bridge-id.ts'
+import { withCopyMark } from '../routing/bridge-id.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../mqtt/message.ts'
 import type { Output } from '../mqtt/output.ts'

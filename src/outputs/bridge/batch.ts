@@ -1,4 +1,4 @@
-import { changeBridgeId, topicChange } from '../../mqtt/bridge-id.ts'
+import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
 import { copyInto, varintLength, writeVarint } from '../../mqtt/bytes.ts'
 import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'

@@ -1,4 +1,4 @@
-import { bridgeIdOf, retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
+import { bridgeIdOf, retainedCopyId, withBridgeId } from '../../routing/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import { allOutputs, senderNote } from '../../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts'
 import { bufferAddress } from '../../destinations/address.ts'
 import type { Host } from '../../host.ts'
-import { changeBridgeId, topicChange } from '../../mqtt/bridge-id.ts'
+import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import { checkPayloadFormat } from '../../mqtt/packets.ts'
 import { CheckedProperties, checkProperties, forwardedProperties, PropertyPlace } from '../../mqtt/properties.ts'

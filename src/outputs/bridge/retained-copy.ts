@@ -1,4 +1,4 @@
-import { retainedCopyId, withBridgeId } from '../../mqtt/bridge-id.ts'
+import { retainedCopyId, withBridgeId } from '../../routing/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import type { TopicFilter } from '../../mqtt/topic.ts'
 import type { BrokerServices } from '../../services/services.ts'

@@ -1,4 +1,4 @@
-import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../../mqtt/bridge-id.ts'
+import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../../routing/bridge-id.ts'
 import { Message } from '../../mqtt/message.ts'
 import type { TopicFilter } from '../../mqtt/topic.ts'
 import type { SinkContext } from '../definition.ts'

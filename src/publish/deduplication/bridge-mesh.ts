@@ -5,7 +5,7 @@ import {
   retainedCopyId,
   withBridgeId,
   withProperties,
-} from '../../mqtt/bridge-id.ts'
+} from '../../routing/bridge-id.ts'
 import type { Message } from '../../mqtt/message.ts'
 import { type Topic, topicMatches } from '../../mqtt/topic.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
