@@ -4,7 +4,7 @@ import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
 import { checkTypes, parse } from './cel/library.ts'
 import { keysOf } from './cel/operators.ts'
-import { Duration, isMap, Uint } from './cel/types.ts'
+import { CelDuration, isMap, Uint } from './cel/types.ts'
 import { canPause } from './pausable.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
 
@@ -70,7 +70,7 @@ function checkedValue(result: unknown, budget: CostBudget): Value {
   if (typeof result !== 'object' || result === null || result instanceof Uint8Array || result instanceof Date)
     return result as Value
   if (result instanceof Uint) return result.value
-  if (result instanceof Duration) return result.toString()
+  if (result instanceof CelDuration) return result.toString()
   const members = result as Record<string | number, unknown>
   const check = (key: string | number): void => {
     const value = checkedValue(members[key], budget)

@@ -10,7 +10,7 @@ import { findFunction } from './functions.ts'
 import { ExpressionError, libraryFunction } from './library.ts'
 import { binaryOperator, keysOf, mapKey, member } from './operators.ts'
 import { timestampAt } from './times.ts'
-import { checkedInt, Duration, isMap, isNumber, typeName, Uint, withoutUint, wrongTypes } from './types.ts'
+import { checkedInt, CelDuration, isMap, isNumber, typeName, Uint, withoutUint, wrongTypes } from './types.ts'
 import { variables } from './variables.ts'
 
 /** Undefined: it has read a field that is not there. This spreads like an error of CEL, and is also the empty optional. */
@@ -340,7 +340,7 @@ function asCondition(value: unknown): boolean | undefined {
 function negate(value: unknown): unknown {
   if (typeof value === 'number') return -value
   if (typeof value === 'bigint') return checkedInt(-value)
-  if (value instanceof Duration) return new Duration(-value.nanos)
+  if (value instanceof CelDuration) return new CelDuration(-value.nanos)
   if (value === undefined) return undefined
   throw wrongTypes('"-"', value)
 }

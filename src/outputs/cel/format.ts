@@ -2,7 +2,7 @@ import { keysIn } from '../json-reader.ts'
 import { asBuffer, isList } from '../json.ts'
 import { RecordError } from '../sink.ts'
 import type { CostBudget } from './cost.ts'
-import { type CelNumber, Duration, isMap, isNumber, withoutUint, wrongTypes } from './types.ts'
+import { type CelNumber, CelDuration, isMap, isNumber, withoutUint, wrongTypes } from './types.ts'
 
 /** It cannot pause, so its price keeps it short. */
 const stepsPerValue = 200
@@ -49,7 +49,7 @@ function plain(given: unknown, budget: CostBudget): string {
   budget.spend(stepsPerValue)
   budget.read(value)
   if (isNumber(value)) return decimal(value)
-  if (typeof value !== 'object' || value === null || value instanceof Duration) return String(value)
+  if (typeof value !== 'object' || value === null || value instanceof CelDuration) return String(value)
   if (value instanceof Date) return value.toISOString().replace(/\.?0*Z/, 'Z')
   if (value instanceof Uint8Array) {
     budget.spend(value.length * 4)

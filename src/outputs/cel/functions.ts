@@ -10,7 +10,7 @@ import { longMatch } from './long-match.ts'
 import { listFunctions } from './math.ts'
 import { keysOf } from './operators.ts'
 import { codePoints } from './strings.ts'
-import { checkedInt, Duration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
+import { checkedInt, CelDuration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
 
 const maxPatternLength = 256
 const longMatchSteps = 20_000
@@ -94,7 +94,7 @@ export function findFunction(
   const standard: CelFunction = (...values) => {
     budget.spend(10)
     for (const value of values) {
-      if (isList(value) || isMap(value) || value instanceof Duration) throw wrongTypes(`${name}()`, ...values)
+      if (isList(value) || isMap(value) || value instanceof CelDuration) throw wrongTypes(`${name}()`, ...values)
       budget.read(value)
     }
     // Positions are ints, and may come from JSON.
@@ -109,7 +109,7 @@ export function findFunction(
       const uint = libraryFunction(0, () => 'uint')!()
       const duration = libraryFunction(0, () => 'google.protobuf.Duration')!()
       return (value) => {
-        if (value instanceof Uint || value instanceof Duration) return value instanceof Uint ? uint : duration
+        if (value instanceof Uint || value instanceof CelDuration) return value instanceof Uint ? uint : duration
         return library(isList(value) ? [] : isMap(value) ? {} : value instanceof Date ? new Date(0) : value)
       }
     }
@@ -123,12 +123,12 @@ export function findFunction(
     case 'string':
       return (value) => {
         if (value instanceof Date) return value.toISOString()
-        return value instanceof Duration ? value.toString() : standard(value)
+        return value instanceof CelDuration ? value.toString() : standard(value)
       }
     case 'double':
       return (value) => {
         if (value instanceof Date) return value.getTime() / 1000
-        return value instanceof Duration ? Number(value.nanos) / 1e9 : standard(unpadded(value))
+        return value instanceof CelDuration ? Number(value.nanos) / 1e9 : standard(unpadded(value))
       }
     case 'int':
       return (value) => checkedInt(integerOf(name, value))

@@ -8,7 +8,7 @@ import { calculateTime, nanosOf } from './times.ts'
 import {
   type CelNumber,
   checkedInt,
-  Duration,
+  CelDuration,
   isInt,
   isMap,
   isNumber,
@@ -90,7 +90,7 @@ function calculateUnsigned(op: keyof typeof arithmetic, left: unknown, right: un
   return (left instanceof Uint && right instanceof Uint) || !isInt(exact) ? new Uint(exact) : exact
 }
 
-const isTime = (value: unknown): value is Date | Duration => value instanceof Date || value instanceof Duration
+const isTime = (value: unknown): value is Date | CelDuration => value instanceof Date || value instanceof CelDuration
 
 function calculateOther(op: keyof typeof arithmetic, a: unknown, b: unknown, budget: CostBudget): unknown {
   if (a instanceof Uint || b instanceof Uint) return calculateUnsigned(op, a, b)

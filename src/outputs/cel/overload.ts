@@ -1,6 +1,6 @@
 import { isList } from '../json.ts'
 import type { CostBudget } from './cost.ts'
-import { Duration, isNumber, Uint, withoutUint } from './types.ts'
+import { CelDuration, isNumber, Uint, withoutUint } from './types.ts'
 
 /** Each gives the argument as the function takes it, or undefined if it has another type. JSON has doubles in place of ints. */
 const parameterTypes = {
@@ -8,7 +8,7 @@ const parameterTypes = {
   bytes: (value: unknown) => (value instanceof Uint8Array ? value : undefined),
   list: (value: unknown) => (isList(value) ? (value as readonly unknown[]) : undefined),
   timestamp: (value: unknown) => (value instanceof Date ? value : undefined),
-  duration: (value: unknown) => (value instanceof Duration ? value : undefined),
+  duration: (value: unknown) => (value instanceof CelDuration ? value : undefined),
   number: (value: unknown) => (isNumber(value) || value instanceof Uint ? value : undefined),
   double: (value: unknown) => (isNumber(withoutUint(value)) ? Number(withoutUint(value)) : undefined),
   integer: (value: unknown) =>

@@ -2,7 +2,7 @@ import { type Instant, isInYearRange } from '../../platform/parse-time.ts'
 import { dayMs, findTimeZone, type TimeZone, timeZoneRule } from '../../platform/time-zone.ts'
 import { RecordError } from '../sink.ts'
 import { type Overload, overload } from './overload.ts'
-import { Duration } from './types.ts'
+import { CelDuration } from './types.ts'
 
 /** Has the digits below a millisecond, for comparisons and differences. */
 class PreciseDate extends Date {
@@ -21,16 +21,20 @@ export function timestampAt(instant: Instant): Date {
 }
 
 /** For a timestamp, since 1970. */
-export function nanosOf(value: Date | Duration): bigint {
-  if (value instanceof Duration) return value.nanos
+export function nanosOf(value: Date | CelDuration): bigint {
+  if (value instanceof CelDuration) return value.nanos
   return BigInt(value.getTime()) * 1_000_000n + BigInt(value instanceof PreciseDate ? value.nanos : 0)
 }
 
 /** Undefined: it is not defined for these types. @throws RecordError */
-export function calculateTime(op: '+' | '-', a: Date | Duration, b: Date | Duration): Date | Duration | undefined {
+export function calculateTime(
+  op: '+' | '-',
+  a: Date | CelDuration,
+  b: Date | CelDuration,
+): Date | CelDuration | undefined {
   if (b instanceof Date && a instanceof Date === (op === '+')) return undefined
   const all = op === '+' ? nanosOf(a) + nanosOf(b) : nanosOf(a) - nanosOf(b)
-  if (a instanceof Date === b instanceof Date) return new Duration(all)
+  if (a instanceof Date === b instanceof Date) return new CelDuration(all)
   const nanos = ((all % 1_000_000n) + 1_000_000n) % 1_000_000n
   return timestampAt({ ms: Number((all - nanos) / 1_000_000n), nanos: Number(nanos) })
 }
@@ -39,7 +43,7 @@ const unitNanos = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, us: 1e3, µs: 1e3, μs:
 const durationPart = /(\d+|(?=\.\d))(?:\.(\d*))?(h|ms|m|s|[uµμn]s)/gy
 const maxDurationLength = 100
 
-function parseDuration(text: string): Duration {
+function parseDuration(text: string): CelDuration {
   const unsigned = text.replace(/^[+-]/, '')
   const parts = text.length > maxDurationLength ? [] : [...unsigned.matchAll(durationPart)]
   if (unsigned !== '0' && (unsigned === '' || parts.map(([part]) => part).join('') !== unsigned))
@@ -47,7 +51,7 @@ function parseDuration(text: string): Duration {
   let nanos = 0n
   for (const [, whole, fraction = '', unit] of parts)
     nanos += (BigInt(whole + fraction) * BigInt(unitNanos[unit as 'h'])) / 10n ** BigInt(fraction.length)
-  return new Duration(text.startsWith('-') ? -nanos : nanos)
+  return new CelDuration(text.startsWith('-') ? -nanos : nanos)
 }
 
 /** Each takes a date whose fields in UTC are the local ones. */

@@ -28,7 +28,7 @@ export class Uint {
 /** For operations that treat an int and a uint alike. */
 export const withoutUint = (value: unknown): unknown => (value instanceof Uint ? value.value : value)
 
-export class Duration {
+export class CelDuration {
   readonly nanos: bigint
 
   /** @throws RecordError */
@@ -61,7 +61,7 @@ export function typeName(value: unknown): string {
   if (isList(value)) return 'list'
   if (isMap(value)) return 'map'
   if (value instanceof Uint8Array) return 'bytes'
-  return value instanceof Date ? 'timestamp' : value instanceof Duration ? 'duration' : 'type'
+  return value instanceof Date ? 'timestamp' : value instanceof CelDuration ? 'duration' : 'type'
 }
 
 export function wrongTypes(operation: string, ...values: unknown[]): RecordError {
