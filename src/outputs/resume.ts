@@ -23,8 +23,9 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
   const { progress } = source
   const storesPosition = found.place !== undefined || found.position !== undefined
   const resumed = storesPosition ? resumedAt(source, found, log) : withoutPeriod(progress)
-  if (resumed !== progress) source.save(resumed)
-  return resumed !== progress
+  if (resumed === progress) return false
+  source.save({ ...resumed, rejected: resumed.rejected.filter((offset) => offset >= resumed.offset) })
+  return true
 }
 
 /** The new generation makes the position in the destination an earlier one. */
