@@ -165,7 +165,7 @@ test('the host program gets the same events', () => {
     ['connected', { id: 'sub', username: undefined, tenant: undefined, remote: '192.0.2.1:1' }],
     ['disconnected', { id: 'sub', reason: 'the client closed without DISCONNECT' }],
     ['connected', { id: 'pub', username: undefined, tenant: undefined, remote: '192.0.2.1:1' }],
-    ['lost', 'offline', 'sub', 't'],
-    ['lost', 'offline', 'sub', 't'],
+    ['lost', 'offline', 'sub', 't', false],
+    ['lost', 'offline', 'sub', 't', false],
   ])
 })

@@ -31,7 +31,7 @@ test.each([
   [`o: { stream: s, when: "user == 'a'", ${hook} }`, 'outputs.o.when: a stream does not store client and user'],
   [`o: { filter: a, table: t, ${hook} }`, 'outputs.o.table: "t": is no setting of an output of the kind webhook'],
   [`o: { ${database}, tabel: t }`, 'outputs.o.tabel: unknown key, did you mean "table"?'],
-  [`o: { ${database}, onConflict: x }`, 'outputs.o.onConflict: must be reject, skip, not "x"'],
+  [`o: { ${database}, onConflict: x }`, 'outputs.o.onConflict: must be reject, skip, update, not "x"'],
   [`o: { ${database}, keep: soon }`, 'outputs.o.keep'],
   [`o: { ${database}, passwordFile: ./none }`, 'outputs.o.passwordFile: cannot read none: no such file'],
   [`a/b: { ${database} }`, 'outputs.a/b: must be a name of'],

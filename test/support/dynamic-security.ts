@@ -1,6 +1,7 @@
 import { pbkdf2Sync } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { expect } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { godwit } from '../cli/godwit.ts'
 import { nodeOf } from '../node/kit.ts'
@@ -33,6 +34,10 @@ export async function migrated(files: AuthFiles, conf: string) {
     return stringify({ ...rest, listeners: listeners.map((one) => ({ ...one, url: 'tcp://127.0.0.1:0' })) })
   }
   const running = await nodeOf(files, textOf())
-  const importAgain = () => importFile().then(() => running.reload(textOf()))
+  const importAgain = async () => {
+    // The broker locks the users file while it replaces the weak hashes of users who have logged in.
+    await expect.poll(importFile).toMatchObject({ code: 0 })
+    await running.reload(textOf())
+  }
   return { ...running, config, importAgain, differences: imported.err.match(/^warning: .*/gm) ?? [] }
 }

@@ -18,7 +18,7 @@ test.each([
   [file('columns: [a]'), 'outputs.readings.columns: must be a map'],
   [file(`columns: { ${'a'.repeat(64)}: topic }`), 'must be a name of up to 63 bytes'],
   [file('columns: { a: paylod }'), 'outputs.readings.columns.a: "paylod": is not a valid expression'],
-  [file('onConflict: update'), 'outputs.readings.onConflict: must be reject, skip'],
+  [file('onConflict: replace'), 'outputs.readings.onConflict: must be reject, skip, update'],
   [file('passwordFile: absent'), 'outputs.readings.passwordFile: cannot read'],
   [file('', 'postgres://app:secret@db/iot?sslmode=yes'), 'outputs.readings.to: has the parameter sslmode'],
   [file('', 'postgres://db/iot?password=secret'), 'use passwordFile'],
