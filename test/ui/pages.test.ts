@@ -73,9 +73,9 @@ test('topics and diagnostics: tree, subscribers, trace, slow subscribers and eve
   await shows(trace, /sent control-room .*PUBLISH gateway plant\/alarm .*too hot/)
   await press(trace, 'Stop')
   await shows(trace, 'The trace has ended.')
-  await ui.card('Events').getByLabel('Type').selectOption('dropped')
+  await ui.card('Events').getByLabel('Type').selectOption('dead-letter')
   await submit(ui.card('Events'), 'Filter', { 'Client id': 'billing' })
-  await shows(rows(ui.card('Events')).last(), 'dropped billing')
+  await shows(rows(ui.card('Events')).last(), 'dead letter billing')
 })
 
 test('queues, streams and dead letters: contents, replay and offsets', async () => {
