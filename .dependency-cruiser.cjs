@@ -19,7 +19,8 @@ const layers = [
   ['testing'],
 ]
 const path = (name) => (name.endsWith('.ts') ? `^src/${name.replace('.', '\\.')}$` : `^src/${name}/`)
-const withoutSchemas = '^src/api/(access-changes|index|paths|scopes|verdict|alarm-kinds|letter-reasons|natural-order|units)\\.ts$'
+const withoutSchemas =
+  '^src/api/(access-changes|index|paths|scopes|verdict|alarm-kinds|letter-reasons|natural-order|units)\\.ts$'
 const upward = layers.flatMap((folders, layer) =>
   folders.map((folder) => ({
     name: `layer-${layer}-${folder}`,
