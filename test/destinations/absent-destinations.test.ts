@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { explainPublish } from '../../src/admin/why.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { compileRules } from '../../src/access/rules.ts'
 import type { Definition } from '../../src/destinations/definition.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test, vi } from 'vitest'
 import { maxPerKind } from '../../../src/admin/alarms/alarm.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import type { IPublishPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import { Reason } from '../../../src/mqtt/reason.ts'

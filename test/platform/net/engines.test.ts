@@ -1,3 +1,4 @@
+// @run slow
 import { connect } from 'node:net'
 import { constants, networkInterfaces } from 'node:os'
 import { describe, expect, test, vi } from 'vitest'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import type { PublishRequest } from '../../../src/access/hooks.ts'
 import { AdminPublishing } from '../../../src/admin/publishing.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { Message } from '../../../src/mqtt/message.ts'
 import { TopicTable } from '../../../src/mqtt/topic.ts'
