@@ -65,6 +65,8 @@ const retryMs = 5000
 export class AbsentDestinations implements DestinationBacklog {
   /** Set before the first message. */
   destinations!: DestinationLocations
+  /** Counts the copies that `keepPublished` has kept. The ledger counts them only when their destination gets them. */
+  keptCopies = 0
   readonly #context: AbsenceContext
   /** By address. */
   readonly #backlogs = new Map<string, Backlog>()
@@ -134,6 +136,7 @@ export class AbsentDestinations implements DestinationBacklog {
       if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
       else this.#lose('queue-full', address, message)
     }
+    this.keptCopies += backlogs.length
     let isRecorded = false
     for (const backlog of backlogs) {
       if (backlog.add(message)) isRecorded = true

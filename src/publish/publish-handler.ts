@@ -199,7 +199,7 @@ export class PublishHandler {
   #accept(from: Client, message: Message, packetId: number): void {
     if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, packetId)
     if (message.properties !== undefined && this.#acceptOnce(from, message, packetId)) return
-    const { observer, ledger, store, limits, memory, fullQueues } = this.#parts
+    const { observer, ledger, store, limits, memory, fullQueues, absentDestinations } = this.#parts
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
@@ -211,13 +211,14 @@ export class PublishHandler {
     }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
-    const copies = ledger.copies
+    const copies = ledger.copies + absentDestinations.keptCopies
     const lsn = this.router.route(message, session, packetId, durability, 'publisher')
     if (lsn > 0 && store.behind) this.#slow(from)
     if (memory.slowsPublishers) memory.slow(from)
     if (message.qos === 0) return
     const awaited = durability === 'memory' ? 0 : lsn
-    this.#acknowledge(from, message, packetId, durability, awaited, ledger.copies > copies)
+    const isDelivered = ledger.copies + absentDestinations.keptCopies > copies
+    this.#acknowledge(from, message, packetId, durability, awaited, isDelivered)
   }
 
   #acknowledge(

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
-import { queueDefaults } from '../../src/destinations/definition.ts'
+import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
+import { Reason } from '../../src/mqtt/reason.ts'
 import { DestinationCluster, queue } from './destination-cluster.ts'
 
 const slow = { tags: ['slow'] }
@@ -70,6 +71,31 @@ describe('a queue that is defined on both sides of a partition takes each messag
     const cluster = split()
     expect(['a', 'c'].map((node) => cluster.consume(node, `${queue}/t/#`).granted)).toEqual([1, 0x80])
   })
+})
+
+test.each([
+  ['queue', queueDefaults],
+  ['stream', streamDefaults],
+] as const)('a message that is kept only for a pending %s is acknowledged with success', (kind, defaults) => {
+  const cluster = split()
+  const { broker, process } = cluster.machine('c')
+  const admin = new DestinationAdmin(kind, broker, 'c')
+  process.enter(() => void admin.declare('q', { ...defaults, filter: 't/#' }).catch(String))
+  cluster.run(500)
+  const client = cluster.client('c', 'publisher')
+  for (const qos of [1, 2] as const)
+    for (const topic of ['t/1', 'other']) {
+      client.publish(topic, 'text', qos)
+      cluster.run(200)
+    }
+  const { success, noMatchingSubscribers } = Reason
+  expect(admin.show('q').state).toBe('pending')
+  expect(client.acked.map(({ reason }) => reason)).toEqual([
+    success,
+    noMatchingSubscribers,
+    success,
+    noMatchingSubscribers,
+  ])
 })
 
 test('the buffer of a new output is created on one side of a partition only', slow, () => {
