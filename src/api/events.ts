@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { eventTypes } from '../services/monitoring/events.ts'
+import { eventTypes } from '../services/monitoring/event-types.ts'
 import { traceKinds } from '../services/monitoring/trace.ts'
 import { int, pageLimit } from './fields.ts'
 import { paths } from './paths.ts'

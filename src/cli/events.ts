@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { EventRecord } from '../api/events.ts'
 import { api } from '../api/index.ts'
+import { eventTypes } from '../services/monitoring/event-types.ts'
 import { AdminClient, adminCommand, type AdminFlags } from './admin/client.ts'
 import { noAnswer } from './admin/list.ts'
 import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from './output.ts'
@@ -32,18 +33,7 @@ Examples:
 /** `godwit events`: shows recent events, and then new ones. */
 export function eventsCommand(io: Io): Command {
   return adminCommand('events', 'show connections, refusals, takeovers, dropped messages and reached limits')
-    .addOption(
-      new Option('--type <type>', 'only this type').choices([
-        'warning',
-        'connected',
-        'refused',
-        'disconnected',
-        'taken-over',
-        'dropped',
-        'dead-letter',
-        'limit',
-      ]),
-    )
+    .addOption(new Option('--type <type>', 'only this type').choices(eventTypes))
     .option('--client <id>', 'only this client')
     .option('--node <name>', 'only this node of the cluster')
     .option('--last <count>', 'begin with this many recent events of each node', integer(1, 1000), 20)

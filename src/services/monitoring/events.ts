@@ -6,18 +6,7 @@ import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
 import type { Client } from '../client.ts'
 import type { Observer } from '../observer.ts'
-
-export const eventTypes = [
-  'connected',
-  'refused',
-  'disconnected',
-  'taken-over',
-  'dropped',
-  'dead-letter',
-  'limit',
-  'warning',
-] as const
-export type EventType = (typeof eventTypes)[number]
+import type { EventType } from './event-types.ts'
 
 /** Something rare that has happened to a client or a message. Texts of clients are cut to `maxText` characters. */
 export interface BrokerEvent {
