@@ -31,6 +31,7 @@ import { clientAddressKey, isSubscriptionKey, KeyKind, keyName, NodeState, nodeS
 import { SessionClaims } from './handover/claims.ts'
 import { EndedSessions } from './handover/ended-sessions.ts'
 import { Epochs } from './handover/epochs.ts'
+import { EvictedSenders } from './handover/evicted-senders.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
 import { Inventory } from './inventory.ts'
@@ -97,6 +98,7 @@ export class ClusterNode implements Cluster {
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
   readonly #missedMoves: MissedMoves
+  readonly #evictedSenders: EvictedSenders
   readonly #readiness: Readiness
   readonly #addresses: PeerAddresses
   readonly #channels: Channels
@@ -146,6 +148,7 @@ export class ClusterNode implements Cluster {
       persistedTables: this.persistedTables,
       apply: (...change) => this.#tableChanged(...change),
     })
+    this.#evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
     this.handover = this.#createHandover()
     this.onDrain(this.handover.relays)
     this.requests = new NodeRequests(this.links, host.clock)
@@ -250,7 +253,7 @@ export class ClusterNode implements Cluster {
 
   /** Removes a node that will not return from all nodes. Returns the size of the discarded queue for it. */
   evict(node: NodeId): { messages: number; bytes: number } {
-    const discarded = this.#forget(node)
+    const discarded = this.#forgetEvicted(node)
     this.membership.evict(node)
     return discarded
   }
@@ -435,6 +438,7 @@ export class ClusterNode implements Cluster {
       gossip,
       forwarding,
       missedMoves: this.#missedMoves,
+      evictedSenders: this.#evictedSenders,
       endedSessions: new EndedSessions(this.#storedTables.ended, gossip.own, nodes),
     })
   }
@@ -483,9 +487,15 @@ export class ClusterNode implements Cluster {
   }
 
   #evicted(node: NodeId, incarnation: number): void {
-    if (node !== this.node) this.#forget(node, incarnation)
+    if (node !== this.node) this.#forgetEvicted(node, incarnation)
     else
       this.#options.host.log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
+  }
+
+  #forgetEvicted(node: NodeId, incarnation = 0): { messages: number; bytes: number } {
+    // Each start learns of recent evictions again.
+    if (this.persistedTables.has(node) || this.nodes.hasTable(node)) this.#evictedSenders.add(node)
+    return this.#forget(node, incarnation)
   }
 
   /** Discards everything that is kept for or known of a node that will not return. */
@@ -507,6 +517,7 @@ export class ClusterNode implements Cluster {
     this.leases.tick()
     this.#addresses.tick()
     this.#missedMoves.tick()
+    this.#evictedSenders.tick((node) => this.isMember(node) && this.nodes.hasTable(node))
     this.handover.tick()
     this.#drain?.tick()
     this.inventory.tick()

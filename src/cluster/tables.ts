@@ -24,6 +24,7 @@ export interface ExportNote {
 
 /** The state of the cluster in the store, apart from its queues. */
 export interface ClusterTables {
+  /** The incarnation of this node, and the rows of `EvictedSenders`. */
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>

@@ -62,6 +62,10 @@ export class PersistedTables {
     return this.#nodes.keys()
   }
 
+  has(node: NodeId): boolean {
+    return this.#nodes.has(node)
+  }
+
   get(node: NodeId, key: string): number {
     return this.#values.get(rowKey(node, key)) ?? 0
   }

@@ -21,6 +21,7 @@ import { DuplicateFilter } from './duplicate-filter.ts'
 import type { Gossip } from '../gossip/gossip.ts'
 import type { Forwarding } from '../forwarding/forwarding.ts'
 import type { EndedSessions } from './ended-sessions.ts'
+import type { EvictedSenders } from './evicted-senders.ts'
 import { HeldPacketIds } from './held-packet-ids.ts'
 import { ExportWindow } from './export-window.ts'
 
@@ -42,6 +43,7 @@ export interface HandoverParts {
   /** False while this node is drained: then it refuses invitations. */
   readonly accepts: () => boolean
   readonly endedSessions: EndedSessions
+  readonly evictedSenders: EvictedSenders
 }
 
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */

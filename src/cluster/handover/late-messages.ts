@@ -40,6 +40,8 @@ class RelayedSession extends Session {
   readonly fencedNodes: Set<NodeId> | undefined
   readonly sinceMs: number
   isSubscribed = true
+  /** When `tick` has last checked it. */
+  checkedMs: number
   /** The session had received everything of these nodes up to these messages. */
   readonly #floors: ReadonlyMap<NodeId, number>
 
@@ -47,7 +49,7 @@ class RelayedSession extends Session {
     super(prefix + clientId, Infinity, context, recovered?.subscriptions)
     this.pendingNodes = new Set(pendingNodes)
     this.fencedNodes = recovered && new Set()
-    this.sinceMs = context.now()
+    this.sinceMs = this.checkedMs = context.now()
     this.#floors = floors
   }
 
@@ -68,6 +70,9 @@ class RelayedSession extends Session {
 
 /** After this time following a restart, all nodes and their claims are known. */
 const discoveryMs = 10_000
+/** Relays that wait only for evicted nodes are checked this often, and at most so many in a tick: there may be one for each session. */
+const idleCheckMs = 10_000
+const idleChecksPerTick = 1000
 
 /**
  * Relays messages that arrive after a session has moved away. Nodes that were not reachable then have stored messages for it, and send
@@ -75,7 +80,7 @@ const discoveryMs = 10_000
  *
  *   node a ─ (queue for this node) ─▶ RelayedSession, stored here ─▶ offer ─▶ the session on node c
  *
- * The relay ends when all these nodes have sent everything.
+ * The relay ends when all these nodes have sent everything. It also waits for `EvictedSenders`, which hold up no drain.
  */
 export class LateMessageRelay implements Drainable {
   readonly #context: HandoverContext
@@ -93,17 +98,39 @@ export class LateMessageRelay implements Drainable {
     return this.#sessions.has(clientId)
   }
 
-  /** Other nodes discard their queues for a node that has left, so a drain waits for all relays. */
+  /** Other nodes discard their queues for a node that has left, so a drain waits for the relays. */
   left(): number {
-    return this.#sessions.size
+    return this.#active().length
+  }
+
+  #active(): RelayedSession[] {
+    const members = this.#members()
+    return [...this.#sessions.values()].filter((relayed) => !this.#isIdle(relayed, members))
+  }
+
+  #members(): ReadonlySet<NodeId> {
+    return new Set(this.#context.parts.nodes.all())
+  }
+
+  /** Does it wait only for evicted nodes? */
+  #isIdle({ pending, pendingNodes, fencedNodes }: RelayedSession, members: ReadonlySet<NodeId>): boolean {
+    if (pending > 0 || pendingNodes.size === 0) return false
+    for (const node of pendingNodes)
+      if (members.has(node) || !this.#context.parts.evictedSenders.has(node)) return false
+    if (fencedNodes) for (const node of members) if (!fencedNodes.has(node)) return false
+    return true
   }
 
   /** Relays end by themselves. */
   handOver(): void {}
 
   describe(): string[] {
-    const nodes = new Set([...this.#sessions.values()].flatMap(({ pendingNodes }) => [...pendingNodes]))
-    const sessions = this.#sessions.size === 1 ? '1 moved session' : `${this.#sessions.size} moved sessions`
+    const { evictedSenders } = this.#context.parts
+    const active = this.#active()
+    const nodes = new Set(
+      active.flatMap(({ pendingNodes }) => [...pendingNodes].filter((node) => !evictedSenders.has(node))),
+    )
+    const sessions = active.length === 1 ? '1 moved session' : `${active.length} moved sessions`
     return [
       nodes.size > 0
         ? `messages for ${sessions} may wait on ${[...nodes].sort().join(', ')}, which must be reachable or evicted`
@@ -135,7 +162,8 @@ export class LateMessageRelay implements Drainable {
   begin(moved: Session, { completedTo, missingNodes, epoch = moved.epoch }: ExportResult): void {
     const { clientId } = moved
     const known = this.#sessions.get(clientId)
-    const pendingNodes = [...new Set([...this.#context.unreachable(), ...missingNodes, ...(known?.pendingNodes ?? [])])]
+    const absent = [...this.#context.unreachable(), ...this.#context.parts.evictedSenders.all()]
+    const pendingNodes = [...new Set([...absent, ...missingNodes, ...(known?.pendingNodes ?? [])])]
     if (known) this.#end(known)
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
@@ -220,10 +248,17 @@ export class LateMessageRelay implements Drainable {
   }
 
   tick(): void {
-    for (const relayed of [...this.#sessions.values()]) this.#update(relayed)
+    const { now } = this.#context
+    const members = this.#members()
+    let idleChecks = idleChecksPerTick
+    for (const relayed of [...this.#sessions.values()]) {
+      if (this.#isIdle(relayed, members) && (now - relayed.checkedMs < idleCheckMs || idleChecks-- <= 0)) continue
+      relayed.checkedMs = now
+      this.#update(relayed, members)
+    }
   }
 
-  #update(relayed: RelayedSession): void {
+  #update(relayed: RelayedSession, members: ReadonlySet<NodeId>): void {
     const { pendingNodes, fencedNodes, sinceMs } = relayed
     const clientId = relayed.relayedClientId
     const session = this.#context.sessions.get(clientId)
@@ -232,7 +267,7 @@ export class LateMessageRelay implements Drainable {
     const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
     // The session has ended.
     if (best === undefined && !session && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
-    this.#queryNodes(relayed)
+    this.#queryNodes(relayed, members)
     if (this.#exporter.bySession(relayed)) return
     if (relayed.pending > 0 && !session && best) this.#offer(relayed, best.node)
     else if (pendingNodes.size === 0 && relayed.pending === 0 && knowsAll) this.#end(relayed)
@@ -243,13 +278,14 @@ export class LateMessageRelay implements Drainable {
     return missedMoves.epochOf(claims.keyOf(relayedClientId)) > epoch || this.#context.awaitsTables
   }
 
-  #queryNodes(relayed: RelayedSession): void {
+  #queryNodes(relayed: RelayedSession, members: ReadonlySet<NodeId>): void {
     const { pendingNodes, fencedNodes } = relayed
-    const members = new Set(this.#context.parts.nodes.all())
-    if (fencedNodes) for (const node of members) if (!fencedNodes.has(node)) pendingNodes.add(node)
+    const { evictedSenders } = this.#context.parts
+    if (fencedNodes)
+      for (const node of [...members, ...evictedSenders.all()]) if (!fencedNodes.has(node)) pendingNodes.add(node)
     for (const node of pendingNodes) {
       if (members.has(node)) this.#query(relayed, node)
-      else pendingNodes.delete(node)
+      else if (!evictedSenders.has(node)) pendingNodes.delete(node)
     }
   }
 
