@@ -133,7 +133,13 @@ describe('a restart', () => {
       await restarted.program.code
       await flow
       await publish(other, 'a/1', numbered('QoS 1', 200), '-q', '1')
-      restarted.program = await restarted.start()
+      // After a failed attempt to connect, Mosquitto sends a released QoS 2 message again, against [MQTT-4.3.3-6].
+      if (other === mosquitto) other.program.signal('SIGSTOP')
+      try {
+        restarted.program = await restarted.start()
+      } finally {
+        other.program.signal('SIGCONT')
+      }
       await publish(other, 'a/2', ['end'], '-q', '2')
       await publish(restarted, 'a/2', ['end'], '-q', '2')
       // In any order: when more messages are queued than may be in flight, Mosquitto sends new ones before the queued ones.
