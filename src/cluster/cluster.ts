@@ -503,6 +503,7 @@ export class ClusterNode implements Cluster {
     const discarded = this.forwarding.evict(node)
     const { messages } = discarded
     if (messages > 0) this.#options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
+    if (!this.#evictedSenders.has(node)) this.forwarding.forgetReceived(node)
     this.#missedMoves.forget(node)
     this.links.forget(node)
     this.#addresses.forget(node)
@@ -512,12 +513,23 @@ export class ClusterNode implements Cluster {
     return discarded
   }
 
+  #endEvictions(): void {
+    const senders = this.#evictedSenders
+    for (const node of senders.all()) {
+      if (this.isMember(node) && this.nodes.hasTable(node)) senders.delete(node)
+      else if (senders.isOverdue(node) && this.links.version(node) === 0) {
+        senders.delete(node)
+        this.forwarding.forgetReceived(node)
+      }
+    }
+  }
+
   #tick(): void {
     this.nodes.tick()
     this.leases.tick()
     this.#addresses.tick()
     this.#missedMoves.tick()
-    this.#evictedSenders.tick((node) => this.isMember(node) && this.nodes.hasTable(node))
+    this.#endEvictions()
     this.handover.tick()
     this.#drain?.tick()
     this.inventory.tick()

@@ -210,10 +210,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       : { messages: 0, bytes: 0 }
     queue?.evict()
     if (queue) this.#subscriptions.full.forget(queue)
-    this.#receivers.get(node)?.end()
-    this.#receivers.delete(node)
     this.evicted += dropped.messages
     return dropped
+  }
+
+  /** Forgets which messages of a removed node were received. If it sends them again, they are doubled. */
+  forgetReceived(node: NodeId): void {
+    this.#receivers.get(node)?.end()
+    this.#receivers.delete(node)
   }
 
   /**

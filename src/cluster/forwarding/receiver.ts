@@ -243,7 +243,7 @@ export class ForwardReceiver {
     this.#acknowledge()
   }
 
-  /** The node was evicted. */
+  /** The node was removed. */
   end(): void {
     this.#listed = []
     this.#endUnlisted()

@@ -8,7 +8,7 @@ const kind = 'evicted'
 
 /**
  * Nodes that were evicted less than a day ago, and have not returned. One that returns with its data sends the messages that it has
- * stored for this node, so relays wait for it as for an unreachable node.
+ * stored for this node, so relays wait for it as for an unreachable node, and its repeated messages are still recognised.
  */
 export class EvictedSenders {
   readonly #rows: Table<number>
@@ -38,12 +38,12 @@ export class EvictedSenders {
     return this.#nodes.keys()
   }
 
-  /** @param isBack relays wait for the node as a member, also after a restart */
-  tick(isBack: (node: NodeId) => boolean): void {
-    for (const [node, sinceMs] of this.#nodes) {
-      if (this.#now() - sinceMs < awaitedMs && !isBack(node)) continue
-      this.#nodes.delete(node)
-      this.#rows.delete(rowKey(kind, node))
-    }
+  isOverdue(node: NodeId): boolean {
+    return this.#now() - this.#nodes.get(node)! >= awaitedMs
+  }
+
+  delete(node: NodeId): void {
+    this.#nodes.delete(node)
+    this.#rows.delete(rowKey(kind, node))
   }
 }

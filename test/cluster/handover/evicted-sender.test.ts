@@ -83,3 +83,25 @@ function relayKeys(cluster: TestCluster): number {
   const key = relayKeyOf(new SessionClaims({ set() {} }, cluster.node('a').id).keyOf('s'))
   return Math.sign(cluster.node('a').gossip.own.get(key))
 }
+
+test.for([false, true])('a message that the evicted node sends again arrives once; restart: %s', (restarts) => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  const subscriber = cluster.client('a', 's', persistent)
+  subscriber.subscribe('t', 2)
+  cluster.run(3000)
+  const publisher = cluster.client('c', 'p')
+  publisher.publish('t', 'once', 2)
+  cluster.until(() => cluster.machine('a').broker.sessions.get('s')!.pending > 0)
+  cluster.partition(['c'], ['a', 'b'])
+  cluster.run(8000)
+  expect(cluster.node('c').forwarding.findQueue('a')!.messages).toBe(1)
+  cluster.node('a').evict('c')
+  cluster.run(1000)
+  for (const node of restarts ? ['a', 'c'] : []) {
+    cluster.crash(node)
+    cluster.restart(node)
+  }
+  cluster.heal()
+  cluster.run(12_000)
+  expect([...subscriber.texts, ...cluster.client('a', 's', persistent).texts]).toEqual(['once'])
+})
