@@ -50,6 +50,8 @@ async function withBroker(config, use) {
       call,
       memory: () => memoryOf(server.pid),
       processorNs: () => processorNs(server.pid),
+      mainThreadNs: () =>
+        Number(readFileSync(`/proc/${server.pid}/task/${server.pid}/schedstat`, 'utf8').split(' ')[0]),
       publish: (topic, count, payloadOf) => publish(port, topic, count, payloadOf),
       pause: (name) => call('POST', `outputs/${name}/pause`),
       /** Resumes an output, and waits until it has no backlog. @returns the seconds that this took */

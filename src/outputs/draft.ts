@@ -16,15 +16,10 @@ import {
 /** Dead letters are written in one step, which must be short. */
 const maxRejections = 256
 
-/** Whether a message meets the condition of an output. A field that it lacks makes the condition false. */
-export function verdictOf(when: Expression | undefined, record: OutputRecord): 'met' | 'unmet' | 'failed' {
-  const verdict = judge(when, record)
-  return typeof verdict === 'string' ? verdict : 'failed'
-}
-
 type Judgement = 'met' | 'unmet' | FailureReason
 
-function judge(when: Expression | undefined, record: OutputRecord): Judgement {
+/** Whether a message meets the condition of an output. A field that it lacks makes the condition false. It can pause. */
+export function judge(when: Expression | undefined, record: OutputRecord): Judgement {
   if (when === undefined) return 'met'
   try {
     const value = when.evaluate(record) ?? false

@@ -3,7 +3,7 @@
 
 import { isMap, typeName } from './cel/types.ts'
 import { type Expression, type Value, whyNoValue } from './expression.ts'
-import { keysIn } from './json-reader.ts'
+import { keysIn, memberOf } from './large-object.ts'
 import { isList } from './json.ts'
 import { inTurns, largeSize } from './pausable.ts'
 import { NothingToSend, type OutputRecord, RecordError } from './sink.ts'
@@ -29,7 +29,8 @@ export interface ElementConversion<P> {
   part(record: OutputRecord): P
   /** In bytes or characters. */
   sizeOf(part: P): number
-  keep(parts: P[]): void
+  /** It can pause, unless the message is small and gives one part. */
+  keep(parts: P[], record: OutputRecord): void
 }
 
 /** For the key `each`. */
@@ -46,11 +47,14 @@ export function elementsOf(expression: Expression): Splitter {
       const { length } = isList(value) ? value : keysIn(value)
       if (length > maxElements)
         throw new RecordError(`each: ${expression.source} has ${length} elements, and the limit is ${maxElements}`)
-      return isList(value)
-        ? value.map((item, at) => [BigInt(at), item])
-        : Object.entries(value as Record<string, Value>)
+      return membersOf(value)
     },
   }
+}
+
+function* membersOf(value: readonly Value[] | Record<string, Value>): Generator<[bigint | string, Value]> {
+  if (isList(value)) for (const [at, item] of value.entries()) yield [BigInt(at), item]
+  else for (const key of keysIn(value)) yield [key, memberOf(value, key)!]
 }
 
 /** Begins an error about an element. */
@@ -61,7 +65,7 @@ export function elementLabel({ noun }: Splitter, key: bigint | string): string {
 /** Does the work of `Batch.add`. */
 export function convert<P>(record: OutputRecord, conversion: ElementConversion<P>): Iterator<void> | undefined {
   const { each } = conversion
-  if (each === undefined && !isLarge(record)) return void conversion.keep([conversion.part(record)])
+  if (each === undefined && !isLarge(record)) return void conversion.keep([conversion.part(record)], record)
   // The steps continue in later turns.
   record.message.keep()
   return each === undefined ? convertWhole(record, conversion) : convertElements(record, each, conversion)
@@ -73,7 +77,7 @@ export const isLarge = ({ message }: OutputRecord): boolean => message.payloadLe
 function* convertWhole<P>(record: OutputRecord, conversion: ElementConversion<P>): Generator<void> {
   const part = yield* inTurns(() => conversion.part(record))
   yield
-  conversion.keep([part])
+  yield* inTurns(() => conversion.keep([part], record))
 }
 
 function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: ElementConversion<P>): Generator<void> {
@@ -99,7 +103,7 @@ function* convertElements<P>(record: OutputRecord, each: Splitter, conversion: E
       throw new RecordError(`the ${each.noun}s of the message give more than ${maxPartsMiB} MiB`)
   }
   if (parts.length === 0) throw nothing ?? new NothingToSend(`the message has no ${each.noun}s`)
-  conversion.keep(parts)
+  yield* inTurns(() => conversion.keep(parts, record))
 }
 
 /** An empty payload deletes a retained message, so it is no error if it has no list. */

@@ -5,7 +5,8 @@ import { CostBudget } from './cel/cost.ts'
 import { checkTypes, parse } from './cel/library.ts'
 import { keysOf } from './cel/operators.ts'
 import { CelDuration, isMap, Uint } from './cel/types.ts'
-import { canPause } from './pausable.ts'
+import { isSmallPart, memberOf } from './large-object.ts'
+import { atOnce, canPause } from './pausable.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
 
 /** What an expression gives: JSON, with 64-bit integers, bytes and times. */
@@ -71,13 +72,19 @@ function checkedValue(result: unknown, budget: CostBudget): Value {
     return result as Value
   if (result instanceof Uint) return result.value
   if (result instanceof CelDuration) return result.toString()
+  if (isSmallPart(result)) atOnce(() => checkMembers(result, budget))
+  else checkMembers(result, budget)
+  return result as Value
+}
+
+function checkMembers(result: object, budget: CostBudget): void {
   const members = result as Record<string | number, unknown>
   const check = (key: string | number): void => {
-    const value = checkedValue(members[key], budget)
-    if (typeof value !== 'object' && typeof members[key] === 'object') members[key] = value
+    const member = typeof key === 'string' ? memberOf(members, key) : members[key]
+    const value = checkedValue(member, budget)
+    if (typeof value !== 'object' && typeof member === 'object') members[key] = value
   }
   if (Array.isArray(result)) budget.some(result, (_, at) => check(at))
   else if (isMap(result)) budget.some(keysOf(result, budget, 12), (key) => check(checkedValue(key, budget) as string))
   else throw new RecordError('a type cannot be a result')
-  return result as Value
 }

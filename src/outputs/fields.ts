@@ -1,6 +1,6 @@
 import { closest } from '../services/spelling.ts'
 import { isMap } from './cel/types.ts'
-import { keysIn } from './json-reader.ts'
+import { keysIn } from './large-object.ts'
 import type { OutputRecord } from './sink.ts'
 
 /** A place where an expression reads a field or an element. All texts are parts of the expression. */

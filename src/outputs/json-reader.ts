@@ -1,4 +1,5 @@
 import type { Value } from './expression.ts'
+import { LargeObject, manyKeys } from './large-object.ts'
 import { addWork, pauseIfDue } from './pausable.ts'
 
 /** Integers with fewer digits are exact as doubles. */
@@ -9,10 +10,10 @@ const maxDigits = 100
 const jsonbLimit = 1000
 const tokensPerStep = 1024
 const charactersPerPiece = 32_768
-/** An object of V8 that is much larger takes up to 100 ms to grow, or to list its keys. A `Map` does not. */
-const manyKeys = 2000
+/** In place of a character: the white space continues. */
+const moreSpace = -1
 
-const numberToken = /-?(?:0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?/y
+const numberToken = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y
 /** As C, Python, JavaScript and Arduino print them. */
 const nonFiniteToken = /[+-]?(?:nan|inf(?:inity)?|ovf)\b/iy
 const literals = new Map<number, boolean | null>([
@@ -21,25 +22,9 @@ const literals = new Map<number, boolean | null>([
   [0x6e, null],
 ])
 
-const listedKeys = new WeakMap<object, readonly string[]>()
-
-/** As `Object.keys`, but takes no time for a large object of a payload. */
-export function keysIn(map: object): readonly string[] {
-  return listedKeys.get(map) ?? Object.keys(map)
-}
-
-/** A read-only object whose members are in a map. */
-function objectOver(members: ReadonlyMap<string | symbol, Value>, keys: readonly string[]): Value {
-  const object = new Proxy(Object.create(null) as Record<string, Value>, {
-    get: (_, key) => members.get(key),
-    has: (_, key) => members.has(key),
-    ownKeys: () => keys,
-    getOwnPropertyDescriptor: (_, key) =>
-      members.has(key) ? { value: members.get(key), enumerable: true, configurable: true } : undefined,
-  })
-  listedKeys.set(object, keys)
-  return object
-}
+/** The second half of a surrogate pair is at this place, as it is or escaped. */
+const endsPair = (text: string, at: number): boolean =>
+  /^(?:[\udc00-\udfff]|\\u[dD][c-fC-F])/.test(text.slice(at, at + 4))
 
 export class JsonSyntaxError extends Error {}
 
@@ -51,14 +36,16 @@ export type JsonGoal = 'value' | 'json' | 'jsonb'
 interface OpenContainer {
   /** The code of `]` or `}`. */
   readonly closer: number
-  value: Value[] | Record<string, Value> | Map<string, Value> | undefined
-  readonly keys: string[] | undefined
+  /** Of a map. */
+  value: Record<string, Value> | LargeObject | undefined
+  /** Where its elements or keys begin in `#members`. */
+  readonly start: number
   key: string
 }
 
 /** Without values, all levels can share two objects. */
-const unbuilt = (closer: number): OpenContainer => ({ closer, value: undefined, keys: undefined, key: '' })
-const [unbuiltList, unbuiltMap] = [unbuilt(0x5d), unbuilt(0x7d)]
+const opened = (closer: number): OpenContainer => ({ closer, value: undefined, start: 0, key: '' })
+const [unbuiltList, unbuiltMap] = [opened(0x5d), opened(0x7d)]
 
 /** Reads JSON. Unlike `JSON.parse`, it can pause, keeps long integers exact, and accepts `nan` and `inf`. */
 export class JsonReader {
@@ -74,15 +61,21 @@ export class JsonReader {
   readonly #goal: JsonGoal
   readonly #maxDepth: number
   readonly #open: OpenContainer[] = []
+  /**
+   * The elements of all open lists, and the keys of small maps. So each list is allocated once and has no spare room. After the `null`, V8 stores no list as plain
+   * doubles, all of which it would convert in one turn when other code reads them.
+   */
+  readonly #members: Value[] = [null]
   #at = 0
-  #expects: 'value' | 'key' | 'separator' | 'nothing' = 'value'
+  /** `member`: the first one of a container, or its end. */
+  #expects: 'value' | 'member' | 'key' | 'colon' | 'separator' | 'nothing' = 'value'
   /** The text before `#copied`, with its replacements. */
   readonly #pieces: string[] = []
   readonly #replaced: string[] = []
   #copied = 0
+  #json: string | undefined = undefined
   /** The beginning of a long string, whose quote is at `start`. */
-  #partial: { readonly start: number; readonly value: string; readonly hasUnicodeEscapes: boolean } | undefined =
-    undefined
+  #partial: { readonly start: number; readonly value: string } | undefined = undefined
 
   constructor(text: string, goal: JsonGoal, maxDepth = Infinity) {
     this.#text = text
@@ -92,7 +85,7 @@ export class JsonReader {
 
   /** Valid JSON: the text as it is written, with `null` for `nan` and `inf`. */
   get json(): string {
-    return this.#copied === 0 ? this.#text : this.#pieces.join('') + this.#text.slice(this.#copied)
+    return (this.#json ??= [...this.#pieces.splice(0), this.#text.slice(this.#copied)].join(''))
   }
 
   /** Continues after a pause. @throws JsonSyntaxError or JsonDepthError */
@@ -110,6 +103,7 @@ export class JsonReader {
   /** False: the text is complete. */
   #token(): boolean {
     const code = this.#partial === undefined ? this.#skipSpace() : 0x22
+    if (code === moreSpace) return true
     const open = this.#open[this.#open.length - 1]
     if (this.#expects === 'value') this.#readValue(code)
     else if (open === undefined) {
@@ -121,9 +115,13 @@ export class JsonReader {
       const key = this.#string()
       if (key === undefined) return true
       open.key = key
-      if (this.#skipSpace() !== 0x3a) throw this.#unexpected()
+      this.#expects = 'colon'
+    } else if (this.#expects === 'colon') {
+      if (code !== 0x3a) throw this.#unexpected()
       this.#at++
       this.#expects = 'value'
+    } else if (this.#expects === 'member' && code !== open.closer) {
+      this.#expects = open.closer === 0x7d ? 'key' : 'value'
     } else if (code === 0x2c) {
       this.#at++
       this.#expects = open.closer === 0x7d ? 'key' : 'value'
@@ -141,7 +139,7 @@ export class JsonReader {
     const isMap = code === 0x7b
     const depth = this.#open.push(
       this.#goal === 'value'
-        ? { closer: code + 2, value: isMap ? {} : [], keys: isMap ? [] : undefined, key: '' }
+        ? { closer: code + 2, value: isMap ? {} : undefined, start: this.#members.length, key: '' }
         : isMap
           ? unbuiltMap
           : unbuiltList,
@@ -150,33 +148,33 @@ export class JsonReader {
     if (depth > this.depth) this.depth = depth
     if (depth > jsonbLimit) this.fitsJsonb = false
     this.#at++
-    if (this.#skipSpace() === code + 2) this.#close()
-    else this.#expects = isMap ? 'key' : 'value'
+    this.#expects = 'member'
   }
 
   #close(): void {
-    const { value, keys } = this.#open.pop()!
+    const { value, start } = this.#open.pop()!
     this.#at++
-    if (value instanceof Map) return this.#add(objectOver(value, keys!))
-    // A list that has grown by `push` has room for 16 more elements.
-    this.#add(Array.isArray(value) && value.length > 0 && value.length < 16 ? value.slice() : (value ?? null))
+    if (this.#goal !== 'value') return this.#add(null)
+    addWork(8)
+    const members = this.#members.splice(start)
+    this.#add(value instanceof LargeObject ? value.view() : (value ?? members))
   }
 
   #add(member: Value): void {
     this.#expects = 'separator'
     const open = this.#open[this.#open.length - 1]
     if (open === undefined) return void (this.value = member)
-    const { value, keys, key } = open
-    if (value === undefined) return
-    if (Array.isArray(value)) return void value.push(member)
-    if (value instanceof Map) {
-      if (value.set(key, member).size > keys!.length) keys!.push(key)
-      return
-    }
-    if (!Object.hasOwn(value, key)) keys!.push(key)
+    if (this.#goal !== 'value') return
+    const { value, key } = open
+    if (value === undefined) return void this.#members.push(member)
+    addWork(8)
+    if (value instanceof LargeObject) return value.set(key, member)
     if (key !== '__proto__') value[key] = member
     else Object.defineProperty(value, key, { value: member, enumerable: true, writable: true, configurable: true })
-    if (keys!.length === manyKeys) open.value = new Map(Object.entries(value))
+    if (this.#members.push(key) - open.start < manyKeys) return
+    const large = (open.value = new LargeObject())
+    for (const name of this.#members.splice(open.start) as string[]) large.set(name, value[name]!)
+    addWork(4 * manyKeys)
   }
 
   #scalar(code: number): Value {
@@ -186,20 +184,21 @@ export class JsonReader {
       this.#at += String(literal).length
       return literal
     }
-    const number = this.#match(numberToken)
-    if (number !== null) {
-      const [token, fraction, exponent] = number
-      if (token.length > jsonbLimit || /\d{4}/.test(exponent ?? '')) this.fitsJsonb = false
-      if (this.#goal !== 'value') return null
+    if (this.#match(numberToken)) {
+      const token = this.#text.slice(start, this.#at)
+      if (this.#goal !== 'value') {
+        if (token.length > jsonbLimit || (token.length > 5 && /e[+-]?\d{4}/i.test(token))) this.fitsJsonb = false
+        return null
+      }
       const value = Number(token)
-      const isLong = token.length >= longDigits && token.length <= maxDigits && !fraction && !exponent
+      const isLong = token.length >= longDigits && token.length <= maxDigits && !/[.e]/i.test(token)
       return isLong && !Number.isSafeInteger(value) ? BigInt(token) : value
     }
-    const [token] = this.#match(nonFiniteToken) ?? []
-    if (token === undefined) throw this.#unexpected()
+    if (!this.#match(nonFiniteToken)) throw this.#unexpected()
+    addWork(4)
     this.isRepaired = true
     if (this.#goal !== 'value') this.#replace(start, 'null')
-    return /inf/i.test(token) ? (code === 0x2d ? -Infinity : Infinity) : NaN
+    return /inf/i.test(this.#text.slice(start, this.#at)) ? (code === 0x2d ? -Infinity : Infinity) : NaN
   }
 
   /** Undefined: it has read one piece of a long string. */
@@ -209,11 +208,11 @@ export class JsonReader {
     const start = partial?.start ?? this.#at++
     const from = this.#at
     let hasEscapes = false
-    let hasUnicodeEscapes = partial?.hasUnicodeEscapes ?? false
+    let hasUnicodeEscapes = false
     let at = from
     for (
       let code = text.charCodeAt(at);
-      code !== 0x22 && at - from < charactersPerPiece;
+      code !== 0x22 && (at - from < charactersPerPiece || (at - from < charactersPerPiece + 12 && endsPair(text, at)));
       code = text.charCodeAt(++at)
     ) {
       if (!(code >= 0x20)) throw this.#unexpected(at)
@@ -229,22 +228,25 @@ export class JsonReader {
     } catch {
       throw new JsonSyntaxError(`the text at character ${start + 1} has an invalid escape`)
     }
-    if (partial !== undefined) value = partial.value + value
+    this.#at = at
+    if (this.#goal === 'jsonb' && hasUnicodeEscapes) {
+      addWork(10 + value.length / 2)
+      if (/[\0\p{Cs}]/u.test(value)) this.fitsJsonb = false
+      else if (/[^\0-\x7f]/.test(value)) this.#replace(from, JSON.stringify(value).slice(1, -1))
+    }
+    if (partial !== undefined && this.#goal === 'value') value = partial.value + value
     const isComplete = text.charCodeAt(at) === 0x22
-    this.#partial = isComplete ? undefined : { start, value, hasUnicodeEscapes }
-    this.#at = isComplete ? at + 1 : at
+    this.#partial = isComplete ? undefined : { start, value }
     if (!isComplete) return undefined
-    if (this.#goal !== 'jsonb' || !hasUnicodeEscapes) return value
-    if (/[\0\p{Cs}]/u.test(value)) this.fitsJsonb = false
-    else if (/[^\0-\x7f]/.test(value)) this.#replace(start, JSON.stringify(value))
+    this.#at++
     return value
   }
 
-  #match(token: RegExp): RegExpExecArray | null {
+  #match(token: RegExp): boolean {
     token.lastIndex = this.#at
-    const found = token.exec(this.#text)
-    if (found !== null) this.#at = token.lastIndex
-    return found
+    const isFound = token.test(this.#text)
+    if (isFound) this.#at = token.lastIndex
+    return isFound
   }
 
   #replace(start: number, replacement: string): void {
@@ -252,12 +254,13 @@ export class JsonReader {
     this.#copied = this.#at
   }
 
-  /** @returns the next character, or NaN at the end */
+  /** @returns the next character, `moreSpace`, or NaN at the end */
   #skipSpace(): number {
-    for (; ; this.#at++) {
+    for (const end = this.#at + charactersPerPiece; this.#at < end; this.#at++) {
       const code = this.#text.charCodeAt(this.#at)
       if (code !== 0x20 && code !== 0x0a && code !== 0x0d && code !== 0x09) return code
     }
+    return moreSpace
   }
 
   #unexpected(at = this.#at): JsonSyntaxError {

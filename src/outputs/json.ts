@@ -1,6 +1,6 @@
 import type { Value } from './expression.ts'
-import { keysIn } from './json-reader.ts'
-import { joinList, largeSize, mapText, once } from './pausable.ts'
+import { isSmallPart, keysIn, memberOf } from './large-object.ts'
+import { atOnce, joinList, largeSize, mapText, once } from './pausable.ts'
 
 /** Integers keep all digits. Bytes become Base64, times RFC 3339, and NaN and infinities null. It can pause. */
 export function toJson(value: Value): string {
@@ -9,8 +9,9 @@ export function toJson(value: Value): string {
     return `"${mapText(value, (piece) => JSON.stringify(piece).slice(1, -1))}"`
   if (typeof value !== 'object' || value === null || value instanceof Date) return JSON.stringify(value)
   if (value instanceof Uint8Array) return `"${once(value.length, () => asBuffer(value).toString('base64'))}"`
+  if (isSmallPart(value)) return atOnce(() => toJson(value))
   if (isList(value)) return `[${joinList(value, toJson)}]`
-  return `{${joinList(keysIn(value), (key) => `${toJson(key)}:${toJson(value[key]!)}`)}}`
+  return `{${joinList(keysIn(value), (key) => `${toJson(key)}:${toJson(memberOf(value, key)!)}`)}}`
 }
 
 export const isList: (value: unknown) => value is readonly Value[] = Array.isArray

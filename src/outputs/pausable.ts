@@ -5,16 +5,21 @@
 // The next turn calls `convert` again. Each call of `inSteps` then returns its stored result, or continues where it has paused. These
 // calls are told apart by their order, so the code between them must be short, do the same each time, and change nothing else.
 
+import type { Clock } from '../host.ts'
+
 /** A smaller message, text or list takes too little time to divide. */
 export const largeSize = 8192
 /** About a millisecond, in the steps of `CostBudget`. */
 const turnWork = 20_000
 const itemWork = 4
-const textsPerPiece = 1024
+/** Of `acrossTurns` in one turn of the event loop. */
+const sliceMs = 2
 
 /** What a step returns if another one must follow. */
 export const more = Symbol('more')
 export type NextStep<T> = () => T | typeof more
+
+export type TurnClock = Pick<Clock, 'now' | 'endOfTurn'>
 
 interface LongCall {
   next?: NextStep<unknown>
@@ -52,6 +57,22 @@ export function* inTurns<T>(run: () => T): Generator<void, T> {
     } catch (error) {
       if (error !== pause) throw error
     }
+  }
+}
+
+/** As `inTurns`, for asynchronous code. */
+export function acrossTurns<T>(clock: TurnClock | undefined, run: () => T): Promise<T> {
+  return clock === undefined ? Promise.resolve().then(run) : finishSteps(clock, inTurns(run))
+}
+
+/** Lets the event loop run between the steps. */
+export async function finishSteps<T>(clock: TurnClock, steps: Iterator<void, T>): Promise<T> {
+  for (let endMs = clock.now() + sliceMs; ;) {
+    const step = steps.next()
+    if (step.done === true) return step.value
+    if (clock.now() < endMs) continue
+    await new Promise<void>((resolve) => clock.endOfTurn(resolve))
+    endMs = clock.now() + sliceMs
   }
 }
 
@@ -93,6 +114,11 @@ export function once<T>(size: number, run: () => T): T {
   })
 }
 
+/** Runs short work without the state that a pause would need. */
+export function atOnce<T>(run: () => T): T {
+  return within(undefined, run)
+}
+
 /** Gives the same object after a pause, for steps that change it. */
 export function kept<T>(create: () => T): T {
   return calls === undefined ? create() : inSteps(() => create)
@@ -130,10 +156,16 @@ export function joinList<T>(items: readonly T[], convert: (item: T) => string): 
     const pieces: string[] = []
     const texts: string[] = []
     let at = 0
+    let characters = 0
     return () => {
       const text = convert(items[at]!)
       addWork(2 * itemWork + text.length / 16)
-      if (texts.push(text) === textsPerPiece || at + 1 === items.length) pieces.push(texts.splice(0).join())
+      texts.push(text)
+      characters += text.length + 1
+      if (characters >= largeSize || at + 1 === items.length) {
+        pieces.push(texts.splice(0).join())
+        characters = 0
+      }
       return ++at < items.length ? more : pieces.join()
     }
   })
@@ -145,21 +177,39 @@ export function mapText(text: string, convert: (piece: string) => string): strin
     addWork(text.length)
     return convert(text)
   }
+  return inPieces(text, convert, largeSize, (pieces) => pieces.join(''))
+}
+
+/** As `Buffer.from`. */
+export function encodeText(text: string): Buffer {
+  if (calls === undefined || text.length < largeSize) return Buffer.from(text)
+  return inPieces(
+    text,
+    (piece) => Buffer.from(piece),
+    largeSize / 8,
+    (pieces) => Buffer.concat(pieces),
+  )
+}
+
+function inPieces<T>(text: string, convert: (piece: string) => T, pieceWork: number, join: (pieces: T[]) => T): T {
   return inSteps(() => {
-    const pieces: string[] = []
+    const pieces: T[] = []
     let start = 0
     return () => {
-      if (start >= text.length) return pieces.join('')
+      if (start >= text.length) {
+        addWork(text.length / 64)
+        return join(pieces)
+      }
       const end = start + largeSize + (text.codePointAt(start + largeSize - 1)! > 0xffff ? 1 : 0)
       pieces.push(convert(text.slice(start, end)))
-      addWork(largeSize)
+      addWork(pieceWork)
       start = end
       return more
     }
   })
 }
 
-function within<T>(inner: LongCall[], run: () => T): T {
+function within<T>(inner: LongCall[] | undefined, run: () => T): T {
   const outer = calls
   const outerPosition = position
   calls = inner

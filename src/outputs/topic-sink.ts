@@ -15,6 +15,7 @@ import type { SinkContext } from './definition.ts'
 import { type ElementConversion, convert, type Splitter } from './each.ts'
 import type { Expression } from './expression.ts'
 import { asBuffer, toJson } from './json.ts'
+import { encodeText } from './pausable.ts'
 import {
   type Batch,
   type OpenResult,
@@ -223,7 +224,7 @@ export class TopicSink implements Sink {
     const source = payload?.source ?? 'item'
     const value = payload ? payload.evaluate(record) : record.element!.item
     if (value === undefined) throw new RecordError(`${source}: a field is missing`)
-    const bytes = value instanceof Uint8Array ? value : Buffer.from(typeof value === 'string' ? value : toJson(value))
+    const bytes = value instanceof Uint8Array ? value : encodeText(typeof value === 'string' ? value : toJson(value))
     const limit = this.#context.broker?.parts.limits.packetBytes ?? Infinity
     if (bytes.length > limit) throw new RecordError(`${source}: the payload is larger than limits.packetBytes`)
     return bytes

@@ -20,12 +20,14 @@ async function outputOf(settings: object) {
 /** What `outputs test` shows, without the headers of requests. */
 async function tried(settings: object, ...payloads: string[]) {
   const { output, sink } = await outputOf(settings)
-  const preview = new Preview(output, sink)
-  const outcomes = payloads.map((payload, offset) => {
-    const { result, why } = preview.add(recordOf(payload, { offset }))
-    return { result, why }
-  })
-  return { outcomes, shown: preview.read().preview.flatMap((text) => text.split('\n\n').at(-1)!.trim().split('\n')) }
+  const preview = new Preview(output, sink, { now: () => 0, endOfTurn: setImmediate })
+  const outcomes = []
+  for (const [offset, payload] of payloads.entries()) {
+    const { result, why } = await preview.add(recordOf(payload, { offset }))
+    outcomes.push({ result, why })
+  }
+  const { preview: texts } = await preview.read()
+  return { outcomes, shown: texts.flatMap((text) => text.split('\n\n').at(-1)!.trim().split('\n')) }
 }
 
 const time = '2023-11-14T22:13:20.123Z'

@@ -11,16 +11,20 @@ function known(name: string, filter: string, isFull: boolean, tenant?: string): 
   return { output: scriptedOutput(sink, { name, tenant }), filters: [filter], stats, host: 'a', sink }
 }
 
-test('why names the full buffer of another output', () => {
+const clock = { now: () => 0, endOfTurn: setImmediate }
+
+test('why names the full buffer of another output', async () => {
   const record = recordOf('1')
   const all = [known('a', '#', false), known('b', 'door', true), known('c', '#', true)]
-  expect(explainOutput(all[0]!, record, true, refusingOutput(all, record)).text).toContain('output c is full')
+  expect((await explainOutput(all[0]!, record, true, refusingOutput(all, record), clock)).text).toContain(
+    'output c is full',
+  )
 })
 
-test('why names the tenant', () => {
-  expect(explainOutput(known('a', '$tenant/north/#', false, 'north'), recordOf('1'), true, undefined).text).toBe(
-    'the output belongs to the tenant north, and the message to no tenant',
-  )
+test('why names the tenant', async () => {
+  expect(
+    (await explainOutput(known('a', '$tenant/north/#', false, 'north'), recordOf('1'), true, undefined, clock)).text,
+  ).toBe('the output belongs to the tenant north, and the message to no tenant')
 })
 
 test.each([

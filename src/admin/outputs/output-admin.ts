@@ -8,6 +8,7 @@ import { replayNote, senderNote } from '../../mqtt/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../outputs/fields.ts'
+import type { OutputRecord } from '../../outputs/sink.ts'
 import { RequestMessageReader } from '../messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing } from '../problem.ts'
@@ -100,19 +101,22 @@ export class OutputAdmin {
   async test(name: string, sample: OutputSample): Promise<OutputPreview> {
     const output = this.#configured(name)
     const { limits, clock } = this.#broker.parts
-    const preview = new Preview(output, await this.#outputs.previewSink(name))
-    preview.addSample(sampleRecord(sample, output.tenant, limits, clock.wall()), this.#filtersOf(output))
+    const preview = new Preview(output, await this.#outputs.previewSink(name), clock)
+    await preview.addSample(sampleRecord(sample, output.tenant, limits, clock.wall()), this.#filtersOf(output))
     return preview.read()
   }
 
   async preview(name: string, from: StreamStart | undefined, limit: number): Promise<OutputPreview> {
-    const preview = new Preview(this.#configured(name), await this.#outputs.previewSink(name))
+    const { parts } = this.#broker
+    const preview = new Preview(this.#configured(name), await this.#outputs.previewSink(name), parts.clock)
+    const records: OutputRecord[] = []
     let bytes = 0
     this.#hosted(name).read(from, (record) => {
-      preview.addStored(record, this.#broker.parts.now())
+      record.message.keep()
       bytes += record.message.bytes
-      return preview.size < limit && bytes < previewBytes
+      return records.push(record) < limit && bytes < previewBytes
     })
+    for (const record of records) await preview.addStored(record, parts.now())
     return preview.read()
   }
 
@@ -135,11 +139,14 @@ export class OutputAdmin {
       }),
     )
     const refusing = refusingOutput(all, record)
-    return all.map((one) => ({
-      name: one.output.name,
-      ...(one.stats && { node: this.#node }),
-      ...explainOutput(one, record, hasPayload, refusing),
-    }))
+    const explanations: OutputExplanation[] = []
+    for (const one of all)
+      explanations.push({
+        name: one.output.name,
+        ...(one.stats && { node: this.#node }),
+        ...(await explainOutput(one, record, hasPayload, refusing, clock)),
+      })
+    return explanations
   }
 
   /** Undefined: it reads a stream whose definition is on another node. */

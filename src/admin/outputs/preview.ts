@@ -5,9 +5,10 @@ import { Message } from '../../mqtt/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../mqtt/topic.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
-import { verdictOf } from '../../outputs/draft.ts'
+import { judge } from '../../outputs/draft.ts'
 import { whyNoValue } from '../../outputs/expression.ts'
 import { FieldCounts } from '../../outputs/fields.ts'
+import { acrossTurns, finishSteps, isPause, mapList, type TurnClock } from '../../outputs/pausable.ts'
 import { type Batch, NothingToSend, type OutputRecord, type Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../services/limits.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
@@ -45,11 +46,12 @@ export function whyNoMatch(filters: readonly string[], topic: Topic): string | u
 
 /** Undefined: the message meets the condition of the output. */
 function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | undefined {
-  if (when === undefined || verdictOf(when, record) === 'met') return undefined
+  if (when === undefined || judge(when, record) === 'met') return undefined
   try {
     const isMissing = when.evaluate(record) === undefined
     return `when: ${isMissing ? whyNoValue(when, record) : `${when.source} is not true`}`
   } catch (error) {
+    if (isPause(error)) throw error
     return `when: ${(error as Error).message}`
   }
 }
@@ -58,60 +60,59 @@ function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | un
 export class Preview {
   readonly #output: ConfiguredOutput
   readonly #sink: Sink
+  readonly #clock: TurnClock
   readonly #messages: OutputPreview['messages'] = []
   readonly #batches: Batch[] = []
   #lastSize = 0
 
-  constructor(output: ConfiguredOutput, sink: Sink) {
+  constructor(output: ConfiguredOutput, sink: Sink, clock: TurnClock) {
+    this.#clock = clock
     this.#output = output
     this.#sink = sink
   }
 
-  get size(): number {
-    return this.#messages.length
-  }
-
-  addStored(record: OutputRecord, nowMs: number): void {
+  async addStored(record: OutputRecord, nowMs: number): Promise<void> {
     const { topic, expiresAtMs } = record.message
     const outcome: PreviewOutcome =
-      expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : this.add(record)
+      expiresAtMs <= nowMs ? { result: 'skipped', why: 'it has expired' } : await this.add(record)
     this.#messages.push({ offset: record.offset, topic: topic.shown, ...outcome })
   }
 
   /** @param filters undefined: they are not known */
-  addSample(record: OutputRecord, filters: readonly string[] | undefined): void {
+  async addSample(record: OutputRecord, filters: readonly string[] | undefined): Promise<void> {
     const { topic } = record.message
     const why = filters && whyNoMatch(filters, topic)
     this.#messages.push({
       topic: topic.shown,
-      ...(why === undefined ? this.add(record) : { result: 'skipped', why }),
+      ...(why === undefined ? await this.add(record) : { result: 'skipped', why }),
     })
   }
 
-  read(): OutputPreview {
-    return { messages: this.#messages, preview: this.#batches.flatMap((batch) => batch.preview()) }
+  async read(): Promise<OutputPreview> {
+    const texts = await acrossTurns(this.#clock, () => mapList(this.#batches, (batch) => batch.preview()))
+    return { messages: this.#messages, preview: texts.flat() }
   }
 
   /** Adds a message that has matched the filter. */
-  add(record: OutputRecord): PreviewOutcome {
+  async add(record: OutputRecord): Promise<PreviewOutcome> {
     const fields = new FieldCounts()
     fields.observe(record, 0)
-    const outcome = this.#convert(record)
+    const outcome = await this.#convert(record)
     const missingFields = fields.missing
       .filter(({ isOptional, suggestion }) => !isOptional || suggestion !== undefined)
       .map(({ path, suggestion }) => ({ path, ...(suggestion !== undefined && { suggestion }) }))
     return missingFields.length === 0 ? outcome : { ...outcome, missingFields }
   }
 
-  #convert(record: OutputRecord): PreviewOutcome {
-    const why = whyUnmet(this.#output, record)
+  async #convert(record: OutputRecord): Promise<PreviewOutcome> {
+    const why = await acrossTurns(this.#clock, () => whyUnmet(this.#output, record))
     if (why !== undefined) return { result: 'skipped', why }
     const last = this.#batches.at(-1)
     const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch
     const batch = isNew ? this.#sink.batch() : last
     try {
       const steps = batch.add(record)
-      if (steps) while (steps.next().done !== true);
+      if (steps) await finishSteps(this.#clock, steps)
     } catch (error) {
       return { result: error instanceof NothingToSend ? 'skipped' : 'dead-letter', why: (error as Error).message }
     }

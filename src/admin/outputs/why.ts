@@ -2,6 +2,7 @@ import type { OutputExplanation } from '../../api/outputs.ts'
 import { hiddenPrefixLength } from '../../mqtt/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
+import type { TurnClock } from '../../outputs/pausable.ts'
 import type { OutputRecord, Sink } from '../../outputs/sink.ts'
 import { counted } from '../alarms/alarm.ts'
 import { Preview, whyNoMatch } from './preview.ts'
@@ -33,12 +34,13 @@ function whyOtherTenant({ tenant }: ConfiguredOutput, topic: string): string | u
 }
 
 /** The checks are in the order of a real message: filter ─▶ room in the buffer ─▶ `when` ─▶ conversion ─▶ state. */
-export function explainOutput(
+export async function explainOutput(
   { output, filters, stats, host, sink }: KnownOutput,
   record: OutputRecord,
   hasPayload: boolean,
   refusing: string | undefined,
-): Pick<OutputExplanation, 'answer' | 'text'> {
+  clock: TurnClock,
+): Promise<Pick<OutputExplanation, 'answer' | 'text'>> {
   const { topic, qos } = record.message
   const mismatch = filters && whyNoMatch(filters, topic)
   if (mismatch !== undefined) return { answer: 'no', text: whyOtherTenant(output, topic.name) ?? mismatch }
@@ -54,7 +56,7 @@ export function explainOutput(
       text: `the buffer of output ${refusing} is full, so the message is refused for all recipients`,
     }
   if (hasPayload) {
-    const { result, why } = new Preview(output, sink).add(record)
+    const { result, why } = await new Preview(output, sink, clock).add(record)
     if (why !== undefined)
       return { answer: 'no', text: result === 'skipped' ? why : `it becomes a dead letter: ${why}` }
   }

@@ -18,11 +18,11 @@ export async function previewFromFile(
   const output = outputs.find((one) => one.name === name)
   if (output === undefined) throw new CliError(Exit.notFound, `${file} has no output or bridge named ${name}`)
   const host = nodeHost({ debug: ignore, info: ignore, warn: ignore, error: ignore })
-  const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }))
+  const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
   const address = `$stream/${output.stream}`
   const filters = output.stream === undefined ? output.filters : streamFilters(address, destinations?.get(address))
   try {
-    preview.addSample(sampleRecord(sample, output.tenant, limits, host.clock.wall()), filters)
+    await preview.addSample(sampleRecord(sample, output.tenant, limits, host.clock.wall()), filters)
   } catch (error) {
     throw error instanceof AdminProblem ? usageError(error.message) : error
   }

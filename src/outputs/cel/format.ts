@@ -1,4 +1,4 @@
-import { keysIn } from '../json-reader.ts'
+import { keysIn } from '../large-object.ts'
 import { asBuffer, isList } from '../json.ts'
 import { RecordError } from '../sink.ts'
 import type { CostBudget } from './cost.ts'

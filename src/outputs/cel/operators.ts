@@ -1,6 +1,7 @@
 import type { BinaryOperator } from '@marcbachmann/cel-js'
-import { keysIn } from '../json-reader.ts'
+import { isSmallPart, keysIn, memberOf } from '../large-object.ts'
 import { isList } from '../json.ts'
+import { atOnce } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
 import type { CostBudget } from './cost.ts'
 import { compareTexts } from './strings.ts'
@@ -125,13 +126,18 @@ function equals(a: unknown, b: unknown, budget: CostBudget): boolean {
   budget.read(a)
   if (b instanceof Uint) return equals(a, b.value, budget)
   if (typeof a !== 'object' || a === null || a === b) return a === b
+  return isSmallPart(a) ? atOnce(() => equalObjects(a, b, budget)) : equalObjects(a, b, budget)
+}
+
+function equalObjects(a: object, b: unknown, budget: CostBudget): boolean {
   if (isList(a))
     return isList(b) && a.length === b.length && !budget.some(a, (item, at) => !equals(item, b[at], budget))
   if (isMap(a)) {
     if (!isMap(b)) return false
     const keys = keysOf(a, budget)
     return (
-      keys.length === keysOf(b, budget).length && !budget.some(keys, (key) => !equals(a[key], member(b, key), budget))
+      keys.length === keysOf(b, budget).length &&
+      !budget.some(keys, (key) => !equals(memberOf(a, key), member(b, key), budget))
     )
   }
   const ranks = ranksOf(a, b)

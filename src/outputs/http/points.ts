@@ -1,9 +1,9 @@
 // How a message, an element or a line becomes a point of InfluxDB.
 
 import { compileExpression, type Expression, type Value } from '../expression.ts'
-import { keysIn } from '../json-reader.ts'
+import { isSmallPart, keysIn, memberOf } from '../large-object.ts'
 import { isList } from '../json.ts'
-import { kept, mapList, someOf } from '../pausable.ts'
+import { atOnce, kept, mapList, someOf } from '../pausable.ts'
 import { isNanText } from '../payload.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
@@ -169,7 +169,7 @@ function valuesOf(
     return fields
   }
   someOf(keysIn(payload), (name) => {
-    const value = payload[name]!
+    const value = memberOf(payload, name)!
     if (value !== null && isScalar(value) && tags.has(name) && tags.get(name) === textOf(value)) return
     // InfluxDB drops a field named "time", and version 3 refuses one with the name of a tag.
     addField(fields, name === 'time' || tags.has(name) ? `payload_${name}` : name, value)
@@ -184,7 +184,8 @@ function contentOf(record: OutputRecord): Value {
 function hasValue(value: Value): boolean {
   if (value === null) return false
   if (isScalar(value)) return !Number.isNaN(value)
-  return isList(value) ? someOf(value, hasValue) : someOf(keysIn(value), (key) => hasValue(value[key]!))
+  if (isSmallPart(value)) return atOnce(() => hasValue(value))
+  return isList(value) ? someOf(value, hasValue) : someOf(keysIn(value), (key) => hasValue(memberOf(value, key)!))
 }
 
 /** Topics with plain payloads of different types share a measurement, so each type has a field of its own. */
@@ -194,8 +195,9 @@ const plainNames: Readonly<Record<string, string>> = { number: 'value', bigint: 
 function addField(fields: Map<string, Scalar>, name: string, value: Value | undefined): void {
   if (value === undefined || value === null || Number.isNaN(value)) return
   checkName(name)
-  if (isList(value)) someOf(value, (member, index) => addField(fields, `${name}_${index}`, member))
-  else if (!isScalar(value)) someOf(keysIn(value), (key) => addField(fields, `${name}_${key}`, value[key]))
+  if (!isScalar(value) && isSmallPart(value)) atOnce(() => addField(fields, name, value))
+  else if (isList(value)) someOf(value, (member, index) => addField(fields, `${name}_${index}`, member))
+  else if (!isScalar(value)) someOf(keysIn(value), (key) => addField(fields, `${name}_${key}`, memberOf(value, key)))
   else if (fields.has(name)) throw new RecordError(`the message gives the field ${JSON.stringify(name)} twice`)
   else if (fields.set(name, value).size > maxFields)
     throw new RecordError(`the message gives more than ${maxFields} fields`)

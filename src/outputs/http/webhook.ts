@@ -4,7 +4,7 @@ import type { SinkContext } from '../definition.ts'
 import type { Splitter } from '../each.ts'
 import { compileExpression, type Expression, whyNoValue } from '../expression.ts'
 import { toJson } from '../json.ts'
-import { kept } from '../pausable.ts'
+import { encodeText, kept, largeSize } from '../pausable.ts'
 import { payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError, type Sink } from '../sink.ts'
 import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './http-sink.ts'
@@ -40,7 +40,9 @@ export function webhookSink(target: HttpTarget, settings: WebhookSettings, { hos
     ...{ each, concurrency, partsPerRequest: batch },
     part(record) {
       const { type, content } = contentOf(record, settings)
-      return { id: record.id(), type, content, bytes: Buffer.byteLength(content) }
+      // A request is made in one turn, so a long text is encoded here.
+      const body = typeof content === 'string' && content.length >= largeSize ? encodeText(content) : content
+      return { id: record.id(), type, content: body, bytes: Buffer.byteLength(body) }
     },
     request: (parts) => requestOf(batch > 1 ? joined(parts) : parts[0]!, keys, host.clock.wall()),
   })
@@ -94,8 +96,14 @@ function joined(parts: readonly WebhookPart[]): WebhookPart {
   return {
     id: `batch_${Buffer.from(digest).toString('base64url', 0, 18)}`,
     type: types.json,
-    content: `[${parts.map(({ content }) => content).join(',')}]`,
+    content: listOf(parts.map(({ content }) => content)),
   }
+}
+
+function listOf(contents: readonly Content['content'][]): Content['content'] {
+  if (contents.every((content) => typeof content === 'string')) return `[${contents.join()}]`
+  const pieces = [...contents.flatMap((content, at) => [at === 0 ? '[' : ',', content]), ']']
+  return Buffer.concat(pieces.map((piece) => (typeof piece === 'string' ? Buffer.from(piece) : piece)))
 }
 
 /** With the headers of Standard Webhooks 1.0. The timestamp is that of the attempt. */

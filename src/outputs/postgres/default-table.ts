@@ -1,5 +1,5 @@
 import { toJson } from '../json.ts'
-import { kept } from '../pausable.ts'
+import { encodeText, kept } from '../pausable.ts'
 import { Payload } from '../payload.ts'
 import { defaultRow, defaultShape, type RowShape } from './values.ts'
 
@@ -8,7 +8,7 @@ export const elementShape: RowShape = {
   columns: [...defaultShape.columns, { name: 'key', definition: 'text not null', isArrivalTime: false }],
   row(record) {
     const { item, key } = record.element!
-    const bytes = kept(() => Buffer.from(toJson(item)))
+    const bytes = kept(() => encodeText(toJson(item)))
     return [
       ...defaultRow(
         record,

@@ -1,5 +1,7 @@
 import type pg from 'pg'
 import { copyFrom } from '../../platform/postgres/copy.ts'
+import { acrossTurns, type TurnClock } from '../pausable.ts'
+import { arrayLiteral } from './array-literal.ts'
 import type { CopyRows } from './rows.ts'
 import type { TargetTable } from './table.ts'
 import { upsertRows } from './upsert.ts'
@@ -19,18 +21,19 @@ interface RowInsertion {
   readonly skipsConflicts: boolean
   /** The last statement of the transaction. It is sent with COMMIT, so a client that hangs never holds its locks. */
   readonly last: string
+  readonly clock?: TurnClock
 }
 
 /** Inserts the rows in one transaction. After an error, the caller rolls back. */
 export async function insertRows(client: pg.Client, insertion: RowInsertion): Promise<void> {
-  const { table, rows, skipsConflicts, last } = insertion
+  const { table, rows, skipsConflicts, last, clock } = insertion
   const target = `${table.name} (${table.columns.join()})`
   if (table.takesCopy && !skipsConflicts && !table.key)
     return copyFrom(client, `${begin}; copy ${target} from stdin; ${last}; commit`, rows.bytes())
   await client.query(begin)
-  for (const cells of rows.groups())
-    if (table.key) await upsertRows(client, table, table.key, cells)
-    else await insertCells(client, target, cells, skipsConflicts)
+  for (const cellsOf of rows.groups())
+    if (table.key) await upsertRows(client, table, table.key, await acrossTurns(clock, () => arrayLiteral(cellsOf())))
+    else await insertCells(client, target, await acrossTurns(clock, cellsOf), skipsConflicts)
   await client.query(`${last}; commit`)
 }
 

@@ -1,18 +1,21 @@
 import { Buffer } from 'node:buffer'
-import { mapText, once } from '../pausable.ts'
+import { addWork, encodeText, inSteps, largeSize, mapText, more } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
 import type { Cell } from './values.ts'
 
 /** Text is moved out of the heap at this size. Keeping a whole batch there makes garbage collection a third of the work. */
 const pieceCharacters = 8192
 const groupBytes = 65_536
+const stepBytes = 16_384
 /** With its escapes, a row must fit into a string of V8. */
 const rowCharacters = 250 * 2 ** 20
 
 const special = /[\\\n\r\t]/
-const specials = new RegExp(special, 'g')
-const escaped: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' }
-const escape = (text: string): string => text.replace(specials, (one) => escaped[one]!)
+
+function escape(text: string): string {
+  if (!special.test(text)) return text
+  return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n').replaceAll('\r', '\\r').replaceAll('\t', '\\t')
+}
 
 /** @throws RecordError */
 export function copyLine(row: readonly Cell[]): string {
@@ -21,7 +24,7 @@ export function copyLine(row: readonly Cell[]): string {
     const cell = row[at] ?? null
     if (line.length + (cell?.length ?? 0) > rowCharacters)
       throw new RecordError('the row is larger than 250 MiB as text')
-    line += cell === null ? '\\N' : once(cell.length, () => special.test(cell)) ? mapText(cell, escape) : cell
+    line += cell === null ? '\\N' : mapText(cell, escape)
     line += at === row.length - 1 ? '\n' : '\t'
   }
   return line
@@ -33,12 +36,17 @@ export class CopyRows {
   readonly #pieces: Buffer[] = []
   #text = ''
 
-  /** @param line from `copyLine` */
+  /** It can pause. @param line from `copyLine` */
   add(line: string): void {
+    const long = line.length < largeSize ? undefined : encodeText(line)
     this.characters += line.length
-    this.#text += line
-    if (this.#text.length < pieceCharacters) return
-    this.#pieces.push(Buffer.from(this.#text))
+    if (long === undefined) {
+      this.#text += line
+      if (this.#text.length < pieceCharacters) return
+    }
+    addWork(this.#text.length / 8)
+    if (this.#text !== '') this.#pieces.push(Buffer.from(this.#text))
+    if (long !== undefined) this.#pieces.push(long)
     this.#text = ''
   }
 
@@ -46,41 +54,61 @@ export class CopyRows {
     return Buffer.concat([...this.#pieces, Buffer.from(this.#text)])
   }
 
+  /** It can pause. */
   cells(): Cell[][] {
-    return takeCells(this.bytes())
+    return takeCells(() => this.bytes())
   }
 
-  /** The same in groups of rows, each of which takes a short time to convert. */
-  *groups(): Generator<Cell[][]> {
+  /** The same in groups of rows, which are small unless a row is large. Reading one can pause. */
+  *groups(): Generator<() => Cell[][]> {
     const pieces = this.#text === '' ? this.#pieces : [...this.#pieces, Buffer.from(this.#text)]
     for (let at = 0; at < pieces.length;) {
       const start = at
       for (let bytes = 0; at < pieces.length && bytes < groupBytes; at++) bytes += pieces[at]!.length
-      yield takeCells(Buffer.concat(pieces.slice(start, at)))
+      const group = pieces.slice(start, at)
+      yield () => takeCells(() => Buffer.concat(group))
     }
   }
 }
 
 /** Removes the escapes in place, because a pattern is slow for a text that has millions of them. */
-function takeCells(bytes: Buffer): Cell[][] {
-  const rows: Cell[][] = []
-  let row: Cell[] = []
-  let isNull = false
-  for (let at = 0, start = 0, end = 0; at < bytes.length; at++) {
-    const byte = bytes[at]!
-    if (byte === 0x5c) {
-      const letter = bytes[++at]!
-      isNull = letter === 0x4e
-      bytes[end++] = letter === 0x6e ? 0x0a : letter === 0x72 ? 0x0d : letter === 0x74 ? 0x09 : letter
-    } else if (byte !== 0x09 && byte !== 0x0a) bytes[end++] = byte
-    else {
-      row.push(isNull ? null : bytes.toString('utf8', start, end))
-      start = end
-      isNull = false
-      if (byte === 0x09) continue
-      rows.push(row)
-      row = []
+function takeCells(copy: () => Buffer): Cell[][] {
+  return inSteps(() => {
+    const bytes = copy()
+    const rows: Cell[][] = []
+    let row: Cell[] = []
+    /** The part of a long cell that earlier steps have read. */
+    let begun = ''
+    let next = 0
+    return () => {
+      let isNull = false
+      let [at, start, end] = [next, next, next]
+      // A step ends before a character, and not between NULL and its separator.
+      for (
+        const last = at + stepBytes;
+        at < bytes.length && (at < last || isNull || (bytes[at]! & 0xc0) === 0x80);
+        at++
+      ) {
+        const byte = bytes[at]!
+        if (byte === 0x5c) {
+          const letter = bytes[++at]!
+          isNull = letter === 0x4e
+          bytes[end++] = letter === 0x6e ? 0x0a : letter === 0x72 ? 0x0d : letter === 0x74 ? 0x09 : letter
+        } else if (byte !== 0x09 && byte !== 0x0a) bytes[end++] = byte
+        else {
+          row.push(isNull ? null : begun + bytes.toString('utf8', start, end))
+          begun = ''
+          start = end
+          isNull = false
+          if (byte === 0x09) continue
+          rows.push(row)
+          row = []
+        }
+      }
+      begun += bytes.toString('utf8', start, end)
+      addWork((at - next) / 2)
+      next = at
+      return at < bytes.length ? more : rows
     }
-  }
-  return rows
+  })
 }

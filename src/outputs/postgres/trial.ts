@@ -4,6 +4,7 @@
 //   each message alone ─▶ a witness: a message that the table takes ─▶ the failed ones again ─▶ those that fail again are bad
 
 import pg from 'pg'
+import { acrossTurns, joinList, once, type TurnClock } from '../pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'
@@ -51,8 +52,10 @@ export class RowTrial {
   readonly #client: pg.Client
   readonly #table: TargetTable
   readonly #skipsConflicts: boolean
+  readonly #clock: TurnClock | undefined
 
-  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean) {
+  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean, clock?: TurnClock) {
+    this.#clock = clock
     this.#client = client
     this.#table = table
     this.#skipsConflicts = skipsConflicts
@@ -133,8 +136,9 @@ export class RowTrial {
 
   async #insert(messages: readonly MessageRows[], stopsAtGood: boolean): Promise<RowFault[]> {
     const client = this.#client
+    const all = await acrossTurns(this.#clock, () => joinList(messages, encoded))
     // DO takes no parameters. With Base64, a character that the database lacks fails only its own message.
-    await client.query(`select set_config('godwit.rows', $1, true) is null`, [messages.map(encoded).join()])
+    await client.query(`select set_config('godwit.rows', $1, true) is null`, [all])
     const statements = `do ${pg.escapeLiteral(this.#block(stopsAtGood))}; select current_setting('godwit.faults') as faults`
     const [, { rows }] = (await client.query(statements)) as unknown as [unknown, pg.QueryResult<{ faults: string }>]
     return (JSON.parse(rows[0]!.faults) as ReportedFault[]).map(
@@ -189,4 +193,7 @@ export function isOfContent({ error, column }: RowFault): boolean {
   return column !== undefined || isCausedByContent(error)
 }
 
-const encoded = ({ rows }: MessageRows): string => arrayLiteral(rows).toString('base64')
+function encoded({ rows }: MessageRows): string {
+  const bytes = arrayLiteral(rows)
+  return once(bytes.length, () => bytes.toString('base64'))
+}

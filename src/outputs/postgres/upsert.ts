@@ -3,7 +3,6 @@
 
 import pg from 'pg'
 import { type OutputRecord, RecordError } from '../sink.ts'
-import { arrayLiteral } from './array-literal.ts'
 import { TableSetupError } from './failures.ts'
 import type { TargetTable } from './table.ts'
 import type { Cell, RowShape } from './values.ts'
@@ -79,8 +78,8 @@ export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
     do ${changes.length === 0 ? 'nothing' : `update set ${changes.join()} ${condition}`}`
 }
 
-/** @param rows from `upsertRow` */
-export async function upsertRows(client: pg.Client, table: TargetTable, key: UpsertKey, rows: Cell[][]): Promise<void> {
+/** @param rows the array literal of rows from `upsertRow` */
+export async function upsertRows(client: pg.Client, table: TargetTable, key: UpsertKey, rows: Buffer): Promise<void> {
   const { name, columns } = table
   // Unlike a cast, an assignment refuses a text that is too long for its column.
   const variables = columns.map((column, at) => `godwit_${at} ${name}.${column}%type := godwit_row[${at + 1}];`)
@@ -92,6 +91,6 @@ export async function upsertRows(client: pg.Client, table: TargetTable, key: Ups
       end;
     end loop; end`
   // DO takes no parameters.
-  await client.query(`select set_config('godwit.rows', $1, true) is null`, [arrayLiteral(rows)])
+  await client.query(`select set_config('godwit.rows', $1, true) is null`, [rows])
   await client.query(`do ${pg.escapeLiteral(`#variable_conflict use_column\n${block}`)}`)
 }

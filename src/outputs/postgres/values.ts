@@ -1,13 +1,14 @@
 // Values as the text that the input function of a column's type reads. PostgreSQL checks them.
 
-import { Buffer, isUtf8 } from 'node:buffer'
+import { type Buffer, isUtf8 } from 'node:buffer'
 import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
 import { asBuffer, isList, toJson } from '../json.ts'
-import { addWork, joinList, mapList, mapText, once } from '../pausable.ts'
+import { addWork, encodeText, joinList, mapList, once } from '../pausable.ts'
 import { isNanText, type Payload, type PayloadJson, payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
+import { quoted } from './array-literal.ts'
 
 type ColumnKind = 'json' | 'jsonb' | 'integer' | 'bytes' | 'time' | 'text' | 'other'
 
@@ -100,9 +101,14 @@ function payloadCell(record: OutputRecord, { kind, isArray }: ColumnType): strin
   const payload = payloadOf(record)
   const { plainText } = payload
   if (isJson(kind)) return payload.json(kind)?.json ?? toJson(plainText ?? textOf(bytes))
-  if (kind !== 'text') return plainText !== undefined && /^-?\d[\d.]*$/.test(plainText) ? plainText : undefined
+  if (kind !== 'text')
+    return plainText !== undefined && once(plainText.length, () => /^-?\d[\d.]*$/.test(plainText))
+      ? plainText
+      : undefined
   if (plainText === undefined) return payload.json('json')?.json
-  return plainText === payload.text ? textOf(bytes) : plainText
+  // Only `text` lacks a byte order mark.
+  const hasMark = bytes[0] === 0xef && plainText.length === payload.text!.length
+  return hasMark ? textOf(bytes) : plainText
 }
 
 const isJson = (kind: ColumnKind): kind is 'json' | 'jsonb' => kind === 'json' || kind === 'jsonb'
@@ -141,7 +147,7 @@ function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
 function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (isJson(kind)) return toJson(value)
   if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
-  if (kind === 'bytes') return hexOf(Buffer.from(scalarOf(value, 'text')))
+  if (kind === 'bytes') return hexOf(encodeText(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)
   return String(value)
@@ -151,7 +157,7 @@ function arrayOf(values: readonly Value[], kind: ColumnKind): string {
   const elements = joinList(values, (value) => {
     if (isNull(value)) return 'NULL'
     if (isList(value) && !isJson(kind)) return arrayOf(value, kind)
-    return `"${mapText(scalarOf(value, kind), (piece) => piece.replace(/["\\]/g, '\\$&'))}"`
+    return quoted(scalarOf(value, kind))
   })
   return `{${elements}}`
 }
