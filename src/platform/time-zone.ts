@@ -11,6 +11,8 @@ export const dayMs = 86_400_000
 /** `Intl` also accepts abbreviations, with a meaning that few expect: BST is Bangladesh. These are those of the IANA database. */
 const shortNames = /^(UTC|UCT|GMT|[CEMW]ET|[EMH]ST|PRC|RO[CK])$/i
 const maxKeptDays = 64
+/** By name in lower case, so there are at most about 600. Each has memory outside the heap, which the garbage collector frees late. */
+const namedZones = new Map<string, TimeZone>()
 
 /** Reads `+02:00`, `+0200`, `+02` and `02:00`. NaN: it is none of these. */
 export function parseOffsetMs(text: string): number {
@@ -25,8 +27,10 @@ export function findTimeZone(name: string): TimeZone | undefined {
   const fixedMs = /^(Z|UTC)$/i.test(name) ? 0 : parseOffsetMs(name)
   if (!Number.isNaN(fixedMs)) return { offsetMs: () => fixedMs }
   if (!/^[a-z][\w/+-]{1,63}$/i.test(name) || (name.length === 3 && !shortNames.test(name))) return undefined
+  const key = name.toLowerCase()
   try {
-    return new NamedTimeZone(name)
+    if (!namedZones.has(key)) namedZones.set(key, new NamedTimeZone(name))
+    return namedZones.get(key)
   } catch {
     return undefined
   }

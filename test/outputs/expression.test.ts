@@ -147,6 +147,14 @@ test.for<[string, RegExp, string]>([
   ['duration(text)', /steps/, '1'.repeat(100_000)],
   ['text.matches(text)', /256 characters/, long],
   ['payload.t.matches(payload.p)', /steps/, JSON.stringify({ t: long, p: '(a?){1000}b' })],
+  ...[
+    '(x|y){1,900}(x|y){1,900}',
+    '((abcdefgh){30}){30}',
+    '(abcdefgh[(]){900}',
+    '(abcdefgh[[:alpha:](]){900}',
+    '(abcdefgh\\Q(\\E){900}',
+    '(abcdefgh)(?i){900}',
+  ].map((pattern) => ['text.matches(text)', /too many repetitions/, pattern] as [string, RegExp, string]),
   ['text.matches(text)', /missing closing/, '('],
   ['payload', /100 levels/, '['.repeat(50_000) + ']'.repeat(50_000)],
   ['payload.a', /4 MiB/, `{"a":"${'a'.repeat(4 << 20)}"}`],
@@ -184,4 +192,9 @@ test.for<[unknown, RegExp]>([
 
 test('numbers and booleans of YAML are expressions', () => {
   expect([expression.parse(1), condition.parse(true)]).toEqual(['1', 'true'])
+})
+
+test('a computed pattern may have the repetitions of an id', () => {
+  const payload = { p: '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$', t: '01234567-89ab-cdef-0123-456789abcdef' }
+  expect(json('payload.t.matches(payload.p)', JSON.stringify(payload))).toBe('true')
 })

@@ -102,3 +102,7 @@ test('a number is an offset if the stream has reached it, or if it is too small 
   expect(parseStart('1768471200000001')).toEqual({ atMs: tenOClock + 1 })
   for (const text of ['-1', '1.5', '9'.repeat(30)]) expect(parseStart(text)).toBeUndefined()
 })
+
+test('all spellings of a zone share its memory', () => {
+  expect(findTimeZone('eUROPE/bERLIN')).toBe(findTimeZone('Europe/Berlin'))
+})

@@ -9,10 +9,13 @@ import { type CelFunction, compilePattern, libraryFunction } from './library.ts'
 import { longMatch } from './long-match.ts'
 import { listFunctions } from './math.ts'
 import { keysOf } from './operators.ts'
+import { expandedSize } from './pattern-size.ts'
 import { codePoints } from './strings.ts'
 import { checkedInt, CelDuration, isMap, Uint, withoutUint, wrongTypes } from './types.ts'
 
 const maxPatternLength = 256
+/** Compiling cannot pause. */
+const maxExpandedSize = 6000
 const longMatchSteps = 20_000
 
 /** @param constant the pattern, if the expression has it as a literal */
@@ -24,7 +27,11 @@ function matcher(budget: CostBudget, constant: unknown): CelFunction {
       if (pattern.length > maxPatternLength)
         throw new RecordError(`a computed pattern may have ${maxPatternLength} characters at most`)
       budget.spend(pattern.length * 200)
-      if (compiled?.pattern() !== pattern) compiled = compilePattern(pattern)
+      if (compiled?.pattern() !== pattern) {
+        if (expandedSize(pattern) > maxExpandedSize)
+          throw new RecordError('a computed pattern has too many repetitions')
+        compiled = compilePattern(pattern)
+      }
       budget.spend(compiled.programSize() * 10)
     }
     const program = compiled!

@@ -68,16 +68,12 @@ const calendar: Readonly<Record<string, (local: Date) => number>> = {
   getMilliseconds: (local) => local.getUTCMilliseconds(),
 }
 
-const zones = new Map<string, TimeZone>()
-const maxZones = 64
-/** What `Intl` needs for a zone that is not kept. */
+/** What `Intl` needs for a zone or a day that is not kept. */
 const zoneSteps = 5000
 
 function zoneNamed(name: string): TimeZone {
-  const zone = zones.get(name) ?? findTimeZone(name)
+  const zone = findTimeZone(name)
   if (zone === undefined) throw new RecordError(`${JSON.stringify(name.slice(0, 40))} is not ${timeZoneRule}`)
-  if (zones.size >= maxZones) zones.clear()
-  zones.set(name, zone)
   return zone
 }
 
