@@ -110,6 +110,8 @@ export interface OutputRow {
   readonly periods?: readonly OutputPeriod[] | undefined
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
   readonly rewind?: { readonly generation: number; readonly end: number } | undefined
+  /** The destination of the last period may have messages from `offset` on. It is durable before a batch is sent. */
+  readonly isSending?: boolean | undefined
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
   readonly rejected: readonly number[]

@@ -46,6 +46,8 @@ export class Attempts {
   failure: Retry | Blocked | undefined = undefined
   failures = 0
   #inRow = 0
+  /** Unlike the back-off, it outlasts a request to try again at once. */
+  #refusals = 0
   #sinceMs = 0
   #recoveredMs = 0
   readonly #loggedMs = { retry: -Infinity, blocked: -Infinity }
@@ -65,10 +67,10 @@ export class Attempts {
     const { clock, random } = this.#host
     if (this.failure === undefined) {
       this.#sinceMs = clock.now()
-      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = 0
+      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = this.#refusals = 0
     }
-    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = 0
-    const refusesAll = failure.symptom === 'refused' && this.#inRow + 1 >= refusalsUntilBlocked
+    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = this.#refusals = 0
+    const refusesAll = failure.symptom === 'refused' && ++this.#refusals >= refusalsUntilBlocked
     this.failure = refusesAll ? { ...failure, type: 'blocked' } : failure
     this.failures++
     this.#log(this.failure)
@@ -90,7 +92,13 @@ export class Attempts {
   /** The destination has judged a batch. */
   succeeded(): void {
     this.recovered()
-    this.reset()
+    this.#inRow = this.#refusals = 0
+  }
+
+  /** The settings have changed, so earlier failures say nothing. */
+  forget(): void {
+    this.failure = undefined
+    this.#refusals = 0
   }
 
   reset(): void {

@@ -10,11 +10,10 @@ import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../mqtt/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../mqtt/sender-note.ts'
-import { isGivenByOther, type OutputIntake } from './intakes.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
-import type { OutputSource, OutputProgress, Rejection } from './source.ts'
+import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from './states.ts'
 
 /** About what a dead letter adds to a message, besides the topic and the reason. */
@@ -31,9 +30,21 @@ export interface BufferFigures {
   readonly maxBytes: number | undefined
   /** It refuses messages. */
   readonly isFull: boolean
-  /** Messages that a limit has removed before they were confirmed. */
+  /** Messages that a limit has removed before they were confirmed, or before the destination has lost them. */
   readonly dropped: number
 }
+
+/** What a buffer needs to know of the other sources of its output. */
+export interface OtherSources {
+  /** Whether one of them gives this message of a stream. */
+  give(record: OutputRecord): boolean
+  /** The sum of `OutputLosses.countGap`. */
+  gaps(): number
+  /** Why the output cannot change to its configured source. */
+  obstacle(): string | undefined
+}
+
+const noOtherSources: OtherSources = { give: () => false, gaps: () => 0, obstacle: () => undefined }
 
 /** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
 export class OutputBuffer implements OutputSource, PositionHolder {
@@ -49,15 +60,16 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   limit = Infinity
   /** Set when the output starts. */
   state!: OutputState
+  losses: OutputLosses | undefined = undefined
+  readonly others: OtherSources
   /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
   isOnlyOfThisRelease = false
   readonly #stream: BufferStream | MessageStream
   readonly #log: MessageLog
   readonly #idPrefix: string
-  readonly #intakes: () => readonly OutputIntake[]
 
-  constructor(name: string, hosted: HostedDestination, intakes: () => readonly OutputIntake[] = () => []) {
-    this.#intakes = intakes
+  constructor(name: string, hosted: HostedDestination, others = noOtherSources) {
+    this.others = others
     this.name = name
     this.hosted = hosted
     this.#stream = hosted.destination as BufferStream | MessageStream
@@ -67,8 +79,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   /** A limit may move the offset forward at any time. */
   get progress(): OutputProgress {
-    const { generation, offset, atMs, sent, rejected, periods } = this.#row
-    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods }
+    const { generation, offset, atMs, sent, rejected, periods, isSending } = this.#row
+    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods, isSending }
   }
 
   get isPaused(): boolean {
@@ -110,10 +122,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   }
 
   save(progress: OutputProgress): void {
-    const { generation, atMs, sent, rejected, periods, rewind = this.#row.rewind } = progress
+    const { generation, atMs, sent, rejected, periods, isSending, rewind = this.#row.rewind } = progress
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
-    this.#update({ generation, offset, atMs, sent, rejected, periods, rewind })
+    this.#update({ generation, offset, atMs, sent, rejected, periods, rewind, isSending })
     if (this.#stream instanceof BufferStream) this.#stream.trim()
   }
 
@@ -128,7 +140,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
         deadLetters.add('output-rejected', bufferAddress(this.name), message, 1, why)
       }
       const offsets = rejections.map(({ offset }) => offset)
-      if (periodStart(progress) !== undefined) this.#letters?.add(offsets, this.#log.seek(0))
+      if (periodStart(progress) !== undefined)
+        this.#letters?.add(offsets, this.#log.seek(0), this.losses?.formerStreams ?? [])
       this.save(progress)
     })
   }
@@ -168,7 +181,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const oldest = this.read(offset, true)
     const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, log.atMs))) : 0
     const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
-    return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped }
+    return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped: dropped + this.others.gaps() }
   }
 
   get #row(): OutputRow {
@@ -192,7 +205,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const { offset } = record
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
     if (this.#stream.keepsSenders || offset < (row.rewind?.end ?? 0)) return false
-    return isGivenByOther(this.#intakes(), this.hosted.state.id!, record)
+    return this.others.give(record)
   }
 
   /** Undefined: the output does not run. */

@@ -8,10 +8,11 @@ import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
-import { intakesKey } from './intakes.ts'
+import { intakesKey, isGivenByOther } from './intakes.ts'
 import { lettersKey } from './letter-offsets.ts'
+import { gapsKey, SourceLosses } from './losses.ts'
 import { SourceChanges } from './source-changes.ts'
-import { OutputStates } from './states.ts'
+import { type OutputState, OutputStates } from './states.ts'
 
 /** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
 const closeAfterMs = 2000
@@ -21,7 +22,7 @@ const forgetMs = 10_000
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, lettersKey, 'published']
+const disposableKeys = [intakesKey, lettersKey, gapsKey, 'published']
 
 export interface BufferListener {
   /** The output must run on this node now. */
@@ -54,6 +55,9 @@ export class OutputBuffers {
   /** An output has left out a step because of a risk, and must be woken. */
   #isAwaited = false
   #isConverted = false
+  /** Describes the outputs whose buffers differ from their configuration, because of a former stream. */
+  #waitingBuffers = ''
+  #isFollowing = false
   /** The outputs of which no node had a trace at the last look. */
   #gone = { names: new Set<string>(), atMs: -Infinity }
 
@@ -62,7 +66,8 @@ export class OutputBuffers {
     this.#destinations = broker.destinations
     this.#listener = listener
     this.#states = new OutputStates(broker.parts)
-    this.#sources = new SourceChanges(this.#destinations, this.#states, (name) => this.#running.get(name)?.state)
+    const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
+    this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
     this.#states.onReplaced = (name) => this.#running.get(name)?.interrupt()
   }
 
@@ -76,8 +81,7 @@ export class OutputBuffers {
     for (const { name } of definitions)
       if (!before.has(name)) destinations.outputNodes.announce(name, OutputClaim.configured)
     destinations.onConfigured = () => this.#followSources()
-    const own = definitions.filter(({ stream }) => stream === undefined)
-    destinations.configureBuffers(new Map(own.map((one) => [bufferAddress(one.name), streamDefinition(one)])))
+    this.#configureBuffers(true)
     for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
     destinations.onTick = () => this.#tick()
   }
@@ -94,12 +98,9 @@ export class OutputBuffers {
     return this.#running.get(name) ?? (hosted && this.#bufferOf(name, hosted))
   }
 
-  /** The buffers on this node that no output of its configuration has. */
+  /** The buffers on this node whose outputs are not in its configuration. */
   removed(): OutputBuffer[] {
-    const { buffers, configured } = this.#destinations
-    return buffers
-      .filter(({ destination }) => !configured.has(destination.address))
-      .map((hosted) => new OutputBuffer(outputOfAddress(hosted.destination.address)!, hosted))
+    return this.#unconfigured().filter(({ name }) => !this.#definitions.has(name))
   }
 
   /** Deletes a buffer of `removed` with its messages. False: there is none. */
@@ -127,19 +128,59 @@ export class OutputBuffers {
       if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.awaitsEvicted())
         this.#start(this.#bufferOf(name, hosted))
     }
-    if (this.#destinations.buffers.length > 0) for (const buffer of this.removed()) this.#closeRemoved(buffer)
+    if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
     if (this.#destinations.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
+  }
+
+  /** Also the former buffers of outputs that read a stream now. */
+  #unconfigured(): OutputBuffer[] {
+    const { buffers, configured } = this.#destinations
+    return buffers
+      .filter(({ destination }) => !configured.has(destination.address))
+      .map((hosted) => new OutputBuffer(outputOfAddress(hosted.destination.address)!, hosted))
+  }
+
+  /** While an output still takes its messages from a stream, its buffer takes none, and belongs on the node of that stream. */
+  #configureBuffers(isReload = false): void {
+    const { cluster } = this.#broker.parts
+    const { hosted, self } = this.#destinations
+    const waiting: unknown[] = []
+    const buffers = new Map<string, BufferStreamDefinition>()
+    for (const one of this.#definitions.values()) {
+      if (one.stream !== undefined) continue
+      const address = bufferAddress(one.name)
+      const node = this.#sources.enderOf(one.name, address)
+      // At a start, the streams may not be known yet.
+      const waits = node !== undefined || (!cluster.ready && this.#sources.isBoundElsewhere(one.name, address))
+      // Only sources on one node are finished in their order.
+      const stays = hosted.has(address) && this.#sources.finishesStream(one.name)
+      const change = waits ? { filters: [], node } : stays ? { node: self } : undefined
+      if (change !== undefined) waiting.push([one.name, change])
+      buffers.set(address, streamDefinition({ ...one, ...change }))
+    }
+    const before = this.#waitingBuffers
+    this.#waitingBuffers = JSON.stringify(waiting)
+    if (isReload || before !== this.#waitingBuffers) this.#destinations.configureBuffers(buffers)
   }
 
   /** In the turn in which a source is created or changed, because messages may follow at once. */
   #followSources(): void {
     const { cluster } = this.#broker.parts
-    if (!cluster.ready || cluster.awaitsEvicted() || this.#definitions.size === 0 || this.#risk() !== undefined) return
+    if (this.#isFollowing || this.#definitions.size === 0) return
+    if (!cluster.ready || cluster.awaitsEvicted() || this.#risk() !== undefined) return
+    // A change of the buffers calls this again.
+    this.#isFollowing = true
+    try {
+      this.#configureBuffers()
+      for (const name of this.#definitions.keys()) this.#sources.leave(name, this.#addressOf(name))
+      this.#configureBuffers()
+    } finally {
+      this.#isFollowing = false
+    }
     for (const name of this.#definitions.keys()) {
-      const address = this.#addressOf(name)
-      this.#sources.leave(name, address)
+      this.#sources.noteSent(name)
       this.#claim(name, this.#hostedOf(name))
-      this.#sources.enter(name, address)
+      this.#sources.enter(name, this.#addressOf(name))
     }
     for (const buffer of this.#running.values()) this.#limit(buffer)
   }
@@ -147,7 +188,7 @@ export class OutputBuffers {
   #claim(name: string, hosted: HostedDestination | undefined): void {
     const isLeft =
       hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.#addressOf(name))
-    const isFinishing = isLeft && this.#sources.hasUnsent(name, hosted)
+    const isFinishing = isLeft && this.#sources.hasWork(name, hosted)
     this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
   }
 
@@ -163,7 +204,12 @@ export class OutputBuffers {
   }
 
   #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
-    const buffer = new OutputBuffer(name, hosted, () => this.#sources.intakesOf(name))
+    const sources = this.#sources
+    const buffer = new OutputBuffer(name, hosted, {
+      give: (record) => isGivenByOther(sources.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
+      gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
+      obstacle: () => sources.obstacleOf(name, this.#addressOf(name)),
+    })
     this.#limit(buffer)
     return buffer
   }
@@ -229,7 +275,11 @@ export class OutputBuffers {
     if (isWanted || hosted.isMoving) return
     if (!this.#definitions.has(name)) this.#sources.leave(name, undefined)
     else if (this.#sources.isBoundElsewhere(name, this.#addressOf(name)) && definition.filters.length > 0) return
-    if (!(destination as BufferStream).hasUnsent) return void this.delete(name)
+    const { log, outputs, hasUnsent } = destination as BufferStream
+    // A database may lose the confirmed messages, so they stay for `keep`.
+    const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
+    if (!hasUnsent && !isKept && !(this.#definitions.has(name) && this.#sources.hasWork(name, hosted)))
+      return void this.delete(name)
     if (definition.filters.length === 0) return
     hosted.update({ definition: { ...definition, filters: [], node: undefined } })
     if (this.#definitions.has(name)) return
@@ -242,12 +292,16 @@ export class OutputBuffers {
   #start(buffer: OutputBuffer): void {
     const { name } = buffer
     const { outputs } = buffer.hosted.destination
-    const { outputNodes } = this.#destinations
+    const { outputNodes, directory } = this.#destinations
     this.#running.set(name, buffer)
     buffer.mayRun = this.#mayRun
     buffer.interrupt = () => this.#stop(buffer)
     outputs.readers.add(buffer)
     buffer.state = this.#states.begin(name, buffer.progress.stream)
+    buffer.losses = new SourceLosses({
+      ...{ name, stream: buffer.progress.stream, state: buffer.state, log: this.#broker.parts.host.log },
+      exists: (address) => directory.nodesOf(address).length > 0,
+    })
     const isNew = !outputs.names.includes(name)
     buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
     // The row tells moves and retention that the stream has this output.

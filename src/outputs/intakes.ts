@@ -9,10 +9,13 @@ import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { topicMatches } from '../mqtt/topic.ts'
 import type { OutputRecord } from './sink.ts'
+import type { OutputProgress } from './source.ts'
 
 /** In the `OutputState`: the last intakes, the oldest first. */
 export const intakesKey = 'intakes'
 export const maxIntakes = 32
+/** By so much the arrival times of one message on two nodes may differ. */
+const nodeSkewMs = 2000
 
 /** A time in which an output has taken its messages from one source, with the same filters. */
 export interface OutputIntake {
@@ -27,17 +30,32 @@ export interface OutputIntake {
   readonly ends?: Readonly<Record<string, number>> | undefined
   /** The next source takes over the pause of the output. */
   readonly isPaused?: boolean | undefined
+  /** The node on which it has begun; empty without a cluster. */
+  readonly node?: string | undefined
+  /** Only in the last intake of a source that the output has finished, and only if a destination stores the position. */
+  readonly sent?: SentFromSource | undefined
+}
+
+/** What databases have got from a former source. Any node can tell from it whether one of them has lost messages. */
+export interface SentFromSource {
+  readonly progress: OutputProgress
+  /** Another stream has the address now. */
+  readonly isGone?: boolean | undefined
+  /** The output must connect from that source again. */
+  readonly isDue?: boolean | undefined
+  /** The place and position for which it has last been due. */
+  readonly dueFor?: string | undefined
 }
 
 /** @param isContinued only the filters of the source have changed */
-export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs: number): OutputIntake {
+export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs: number, node: string): OutputIntake {
   const { destination, state } = hosted
   const log = destination.logs[0]!
   // A stream is read from its oldest message.
   const hasOlder = !isContinued && !(destination instanceof BufferStream) && log.messages > 0
   const fromMs = hasOlder && log.read(log.seek(0), true) !== undefined ? log.atMs : Math.floor(nowMs)
   const { address } = destination
-  return { address, stream: state.id!, filters: filtersOf(address, state.definition), fromMs }
+  return { address, stream: state.id!, filters: filtersOf(address, state.definition), fromMs, node }
 }
 
 /** Whether an intake describes this source as it is now. */
@@ -46,16 +64,29 @@ export function isIntakeOf({ stream, filters }: OutputIntake, { destination, sta
   return stream === state.id && now.length === filters.length && now.every((filter, at) => filter === filters[at])
 }
 
-/** Whether another source gives this message of a stream. The first intake that has it decides, so two sources never rely on each other. */
-export function isGivenByOther(intakes: readonly OutputIntake[], stream: string, record: OutputRecord): boolean {
-  const { offset, atMs, message } = record
-  for (const intake of intakes) {
+/**
+ * Whether another source gives this message of a stream. The first intake that has it decides, so two sources never rely on each other.
+ *
+ * The change to this stream is exact, because both sources are on one node then. Changes before it may have taken place on other nodes,
+ * where only times compare. Near them, a message that was not for the output at its arrival is left out rather than one sent twice.
+ */
+export function isGivenByOther(
+  intakes: readonly OutputIntake[],
+  stream: string,
+  self: string,
+  { offset, atMs, message }: OutputRecord,
+): boolean {
+  const entered = intakes.findLastIndex((one) => one.stream !== stream && offset < (one.ends?.[stream] ?? 0))
+  for (const [at, intake] of intakes.entries()) {
+    const { fromMs, toMs = 0, node = self } = intake
     const end = intake.ends?.[stream]
     if (intake.stream === stream) {
       if (offset < (end ?? Infinity)) return false
-    } else if (atMs >= intake.fromMs && (end === undefined ? atMs < (intake.toMs ?? 0) : offset < end)) {
-      if (intake.filters.some((filter) => topicMatches(filter, message.topic.name))) return true
+      continue
     }
+    const skewMs = node !== self && at <= entered && intake.ends !== undefined ? nodeSkewMs : 0
+    const isWithin = atMs >= fromMs - skewMs && (end === undefined ? atMs < toMs + skewMs : offset < end)
+    if (isWithin && intake.filters.some((filter) => topicMatches(filter, message.topic.name))) return true
   }
   return false
 }

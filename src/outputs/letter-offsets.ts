@@ -21,14 +21,17 @@ export class LetterOffsets {
     return (this.#bits(blockOf(offset)) & bitOf(offset)) !== 0n
   }
 
-  /** @param first the oldest offset that is still stored */
-  add(offsets: readonly number[], first: number): void {
+  /**
+   * @param first the oldest offset that is still stored
+   * @param formerStreams their letters stay, for a refill from them
+   */
+  add(offsets: readonly number[], first: number, formerStreams: readonly string[]): void {
     const blocks = new Map<number, bigint>()
     for (const offset of offsets) {
       const block = blockOf(offset)
       blocks.set(block, (blocks.get(block) ?? this.#bits(block)) | bitOf(offset))
     }
-    if ([...blocks.keys()].some((block) => this.#bits(block) === 0n)) this.#removeBefore(blockOf(first))
+    if ([...blocks.keys()].some((block) => this.#bits(block) === 0n)) this.#removeBefore(blockOf(first), formerStreams)
     for (const [block, bits] of blocks) this.#state.set(lettersKey + this.#prefix + block, bits.toString(16))
   }
 
@@ -36,10 +39,13 @@ export class LetterOffsets {
     return BigInt(`0x${this.#state.get<string>(lettersKey + this.#prefix + block) ?? 0}`)
   }
 
-  #removeBefore(block: number): void {
-    for (const [key] of this.#state.under(lettersKey))
-      if (!key.startsWith(this.#prefix) || Number(key.slice(this.#prefix.length)) < block)
-        this.#state.set(lettersKey + key, undefined)
+  #removeBefore(block: number, formerStreams: readonly string[]): void {
+    for (const [key] of this.#state.under(lettersKey)) {
+      const isNeeded = key.startsWith(this.#prefix)
+        ? Number(key.slice(this.#prefix.length)) >= block
+        : formerStreams.some((stream) => key.startsWith(`${stream}/`))
+      if (!isNeeded) this.#state.set(lettersKey + key, undefined)
+    }
   }
 }
 

@@ -112,7 +112,8 @@ export class LocalOutput implements HostedOutput {
     const { degradation, fields } = reader?.outcomes ?? {}
     const cause = failure ?? (state === 'degraded' ? degradation : undefined)
     const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
-    const warning = [shareWarning(this.buffer.fullOwners), target?.sink.warning].filter(Boolean).join('; ') || undefined
+    const warnings = [shareWarning(this.buffer.fullOwners), this.buffer.others.obstacle(), target?.sink.warning]
+    const warning = warnings.filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
       ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },

@@ -8,9 +8,10 @@ import { Draft } from './draft.ts'
 import { Evidence, type MessageProbe } from './evidence.ts'
 import { LetterGuard } from './letter-guard.ts'
 import { RecentOutcomes } from './outcomes.ts'
-import { periodStart, resume, rewound } from './resume.ts'
-import type { Blocked, OpenResult, Position, Rejection, Retry, SendResult, Sink } from './sink.ts'
+import { fencePosition, isCurrentPlace, resume, rewound } from './resume.ts'
+import type { Blocked, FoundPosition, OpenResult, Position, Rejection, Retry, SendResult, Sink } from './sink.ts'
 import type { OutputSource, OutputProgress } from './source.ts'
+import { UnconfirmedBatch } from './unconfirmed.ts'
 
 /** A run ends after this time or these messages, so that clients do not wait. */
 const slice = { ms: 2, messages: 1024 }
@@ -18,8 +19,8 @@ const slice = { ms: 2, messages: 1024 }
 const lingerMs = 5
 /** Longest wait for the answers to sent batches before a sink is closed. They are sent again otherwise. */
 const graceMs = 2000
-/** That of a reload, for a destination that gets each message once. The next one may be another, which cannot tell what has arrived. */
-const exactGraceMs = 10_000
+/** Time in which a former source takes over for a refill, so that its messages come first. */
+const formerSourceMs = 2000
 /** Dead letters that are written in one step, which must be short. */
 const lettersPerStep = 256
 /** Bounds `OutputProgress.rejected`, which is stored with each batch. */
@@ -58,10 +59,15 @@ export class OutputReader {
   readonly #grace: OneShotTimer
   readonly #due: OneShotTimer
   readonly #evidence: Evidence
+  readonly #unconfirmed: UnconfirmedBatch
   /** Undefined: nothing is sent. */
   #target: Target | undefined = undefined
   #change: { readonly target: Target | undefined; readonly done: (() => void)[] } | undefined = undefined
   #link: 'closed' | 'opening' | 'open' = 'closed'
+  /** That of the link. It is a former one while an unconfirmed batch is settled. */
+  #linked: Sink | undefined = undefined
+  /** The sink to which `attempts` applies. */
+  #attempted: Sink | undefined = undefined
   /** Callbacks of an earlier connection are ignored. */
   #connection = 0
   #sent: Draft[] = []
@@ -93,6 +99,7 @@ export class OutputReader {
     this.#due = new OneShotTimer(host.clock, this.wake)
     this.#evidence = new Evidence(host.clock, source)
     this.#guard = new LetterGuard(source)
+    this.#unconfirmed = new UnconfirmedBatch(host.clock, source)
     this.#grace = new OneShotTimer(host.clock, () => this.#applyChange())
     // The identity of a new stream and the last dead letters must survive a crash before a destination relies on them.
     this.#sync()
@@ -113,8 +120,7 @@ export class OutputReader {
     this.#draft = undefined
     if (this.#sent.length === 0) this.#applyChange()
     else if (!this.#grace.isRunning || target === undefined) {
-      const mayMove = target !== undefined && periodStart(this.#source.progress) !== undefined
-      this.#grace.start(mayMove ? exactGraceMs : graceMs)
+      this.#grace.start(graceMs)
       this.#target?.sink.settle?.()
     }
   }
@@ -135,6 +141,7 @@ export class OutputReader {
   rewind(to: StreamStart): void {
     this.#close()
     this.#source.save(rewound(this.#source, to))
+    this.#unconfirmed.settled()
     this.#forget()
     this.outcomes.reset()
     this.#sync()
@@ -147,14 +154,19 @@ export class OutputReader {
     if (change === undefined) return
     this.#change = undefined
     const wasOpen = this.isOpen
+    if (this.isBusy) this.#unconfirmed.lost()
     this.#close()
+    this.#unconfirmed.rest()
     // A bridge sends its last acknowledgements when the disk has the messages. The next connection must not come before them.
     if (wasOpen && change.target !== undefined) this.#sync()
     this.#grace.stop()
     this.#linger.stop()
     this.#target = change.target
     this.#forget()
-    this.attempts.failure = undefined
+    // A pause does not remove the cause of a block.
+    if (change.target !== undefined && change.target.sink !== this.#attempted) this.attempts.forget()
+    else if (this.attempts.failure?.type !== 'blocked') this.attempts.failure = undefined
+    this.#attempted = change.target?.sink ?? this.#attempted
     this.retry()
     for (const done of change.done) done()
   }
@@ -180,27 +192,57 @@ export class OutputReader {
 
   #open(sink: Sink): void {
     const connection = this.#connection
+    const { progress, losses } = this.#source
     this.#link = 'opening'
+    this.#linked = sink
     sink.open(
-      (result) => connection === this.#connection && this.#opened(result),
+      (result) => connection === this.#connection && this.#opened(sink, result),
       (why) => connection === this.#connection && this.#lost(why),
-      this.#source.progress.stream,
-      this.#source.progress.periods?.at(-1)?.place,
+      progress.stream,
+      { unsettledPlace: this.#unconfirmed.place, formerStreams: losses?.formerStreams },
     )
   }
 
-  #opened(result: OpenResult): void {
-    if (result.type !== 'open') return this.#fail(result)
-    this.#link = 'open'
-    this.wake()
+  #opened(sink: Sink, result: OpenResult): void {
+    const unconfirmed = this.#unconfirmed
+    const isFormer = sink !== this.#target!.sink
+    if (result.type !== 'open') return this.#fail(isFormer ? unconfirmed.failure(result) : result)
+    if (unconfirmed.place !== undefined && !isCurrentPlace(this.#source, result)) {
+      const { sender = sink } = unconfirmed
+      if (sender === sink) return this.#fail(unconfirmed.failure())
+      this.#close()
+      return this.#open(sender)
+    }
     if (resume(this.#source, result, this.#host.log)) {
       this.#forget()
       this.#sync()
     }
+    if (isFormer || result.isUnsettled === true) return this.#fence(sink, result)
+    this.#link = 'open'
+    this.wake()
+    if (this.#source.losses?.checkFormer(result) === true) this.#delay.start(formerSourceMs)
+  }
+
+  /** Ends the use of a former destination, whose position is known now. */
+  #fence(sink: Sink, found: FoundPosition): void {
+    const connection = this.#connection
+    const position = fencePosition(this.#source, found)
+    const done = (result: SendResult): void => {
+      if (connection !== this.#connection) return
+      if (result.type === 'retry' || result.type === 'blocked')
+        return this.#fail({ ...this.#unconfirmed.failure(result), type: result.type })
+      this.#unconfirmed.settled()
+      this.#unconfirmed.rest()
+      this.#close()
+      this.attempts.succeeded()
+      this.wake()
+    }
+    this.#source.whenDurable(() => connection === this.#connection && sink.fence!(position, done))
   }
 
   /** A sink may close its connection because of a failure, whose reason is the one that counts. */
   #lost(why: string): void {
+    if (this.isBusy) this.#unconfirmed.lost()
     if (this.attempts.failure !== undefined && this.#delay.isRunning && !this.#evidence.isUrgent) this.#close()
     else this.#fail({ type: 'retry', why, isBroken: true })
   }
@@ -217,7 +259,7 @@ export class OutputReader {
 
   #close(): void {
     this.#connection++
-    if (this.#link !== 'closed') this.#target!.sink.close()
+    if (this.#link !== 'closed') this.#linked!.close()
     this.#link = 'closed'
     this.#sent = []
     this.#draft = undefined
@@ -323,6 +365,7 @@ export class OutputReader {
   }
 
   #send(draft: Draft): void {
+    if (draft.count > 0 && !this.#unconfirmed.maySend(this.#target!.sink)) return this.#sync()
     this.#draft = undefined
     const last = this.#sent.at(-1)
     const probe = typeof this.#purpose === 'object' ? this.#purpose : undefined
@@ -342,6 +385,7 @@ export class OutputReader {
   }
 
   #answered(draft: Draft, probe: MessageProbe | undefined, result: SendResult): void {
+    if (draft !== this.#sent[0] || (result.type === 'retry' && result.isBroken === true)) this.#unconfirmed.lost()
     if (draft !== this.#sent[0])
       return this.#fail({ type: 'retry', why: 'the answers are out of order', isBroken: true })
     this.#sent.shift()
@@ -349,6 +393,7 @@ export class OutputReader {
     if (result.type === 'confirmed') this.#confirmed(draft, probe, result)
     else if (result.type === 'rejected') this.#rejected(draft, probe, result)
     else this.#failed(draft, probe, result)
+    if (!this.isBusy) this.#unconfirmed.idle()
   }
 
   #confirmed(draft: Draft, probe: MessageProbe | undefined, result: Extract<SendResult, { type: 'confirmed' }>): void {
@@ -452,6 +497,7 @@ export class OutputReader {
     const rejected = before.rejected.length === 0 ? before.rejected : before.rejected.filter((at) => at >= offset)
     const accepted = draft.count - rejections.length
     const progress = { ...before, offset, atMs, rejected, sent: accepted > 0 ? draft.batchEnd : before.sent }
+    if (accepted > 0) this.#unconfirmed.settled()
     if (rejections.length === 0) this.#source.save(progress)
     else this.#reject(rejections, progress)
     this.#countSent(accepted, rejections)

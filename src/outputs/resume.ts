@@ -18,14 +18,66 @@ const maxPeriods = 64
 
 type EndedPeriod = OutputPeriod & { readonly to: number }
 
+type SourceHistory = Pick<OutputSource, 'progress' | 'end' | 'read'>
+
+/** The messages that a destination has lost, and those of them that it cannot get again. */
+export interface RefillSize {
+  readonly missing: number
+  readonly noLongerStored: number
+}
+
+export const lostDataText = 'the destination has lost data; it gets the missing messages that are still stored'
+
 /** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
 export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {
   const { progress } = source
   const storesPosition = found.place !== undefined || found.position !== undefined
-  const resumed = storesPosition ? resumedAt(source, found, log) : withoutPeriod(progress)
+  const fields = { offset: progress.offset, destinationOffset: found.position?.offset }
+  if (found.position !== undefined && !isInHistory(source, found.position))
+    log.warn(fields, 'the position in the destination is from another history of the stream; messages may be repeated')
+  const report = (size: RefillSize): void => {
+    log.warn({ ...fields, ...size }, lostDataText)
+    source.losses?.countGap(size.noLongerStored)
+  }
+  const resumed = storesPosition ? resumedAt(source, found, report) : withoutPeriod(progress)
   if (resumed === progress) return false
   source.save({ ...resumed, rejected: resumed.rejected.filter((offset) => offset >= resumed.offset) })
   return true
+}
+
+/** As `resume`, for a former source of which only the progress is at hand. Undefined: the destination has nothing new for it. */
+export function resumedWithout(
+  progress: OutputProgress,
+  found: FoundPosition,
+): { progress: OutputProgress; size: RefillSize | undefined } | undefined {
+  let size: RefillSize | undefined
+  const resumed = resumedAt({ progress, end: Infinity, read: () => undefined }, found, (one) => (size = one))
+  const renamed = withPlace(progress, found.place ?? '', found.position)
+  if (size !== undefined) return { progress: resumed, size }
+  return renamed === progress ? undefined : { progress: renamed, size }
+}
+
+/** Whether this is the destination of the current period, also under another address. */
+export function isCurrentPlace(source: OutputSource, { place, position }: FoundPosition): boolean {
+  const theirs = position && isInHistory(source, position) ? position : undefined
+  return place !== undefined && currentPeriod(withPlace(source.progress, place, theirs))?.place === place
+}
+
+/** After `resume`: stores a progress whose position differs from the found one, for `Sink.fence`. */
+export function fencePosition(source: OutputSource, found: FoundPosition): Position {
+  const { progress } = source
+  const current = currentPeriod(progress)!
+  if (found.position?.generation === progress.generation) {
+    const { offset } = progress
+    const generation = progress.generation + 1
+    const from = Math.max(offset, current.from)
+    const period = { generation, place: current.place, from, refill: within(current.refill, offset) }
+    const periods = [...endedPeriods(progress), period].slice(-maxPeriods)
+    source.save({ ...progress, generation, sent: offset, periods })
+  }
+  const { stream, generation, offset } = source.progress
+  const last = source.read(Math.max(0, offset - 1), true)
+  return { stream, generation, offset, atMs: last?.offset === offset - 1 ? last.atMs : progress.atMs }
 }
 
 /** The new generation makes the position in the destination an earlier one. */
@@ -40,7 +92,7 @@ export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
   )
   const generation = progress.generation + 1
   const rewind = { generation, end: source.end }
-  return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewind }
+  return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewind, isSending: false }
 }
 
 /** Undefined: the destination stores no position. Otherwise, earlier messages are only sent in a refill. */
@@ -55,22 +107,14 @@ export function nextWanted(progress: Omit<OutputProgress, 'stream'>, offset: num
   return Math.max(offset, current.refill.find(([, to]) => to > offset)?.[0] ?? current.from)
 }
 
-function resumedAt(source: OutputSource, { place = '', position, former }: FoundPosition, log: Log): OutputProgress {
-  let { progress } = source
-  const fields = { offset: progress.offset, destinationOffset: position?.offset }
+function resumedAt(
+  source: SourceHistory,
+  { place = '', position }: FoundPosition,
+  report: (size: RefillSize) => void,
+): OutputProgress {
   const theirs = position && isInHistory(source, position) ? position : undefined
-  if (theirs === undefined && position !== undefined)
-    log.warn(fields, 'the position in the destination is from another history of the stream; messages may be repeated')
-  progress = withPlace(progress, place, theirs)
+  const progress = withPlace(source.progress, place, theirs)
   const current = currentPeriod(progress)
-  // The confirmation of the last batch for the former destination was lost.
-  if (
-    former &&
-    former.generation === current?.generation &&
-    former.offset > progress.offset &&
-    isInHistory(source, former)
-  )
-    progress = { ...progress, offset: former.offset, atMs: former.atMs, sent: former.offset }
   if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
     if (theirs.offset <= progress.offset) return progress
     // This broker has stopped between the commit of the destination and its own.
@@ -89,10 +133,7 @@ function resumedAt(source: OutputSource, { place = '', position, former }: Found
   const offset = refill[0]?.[0] ?? Math.max(from, floor)
   if (refill.length > 0) {
     const first = source.read(0, true)?.offset ?? source.end
-    log.warn(
-      { ...fields, missing: sizeOf(refill), noLongerStored: sizeOf(within(refill, 0, first)) },
-      'the destination has lost data; it gets the missing messages that are still stored',
-    )
+    report({ missing: sizeOf(refill), noLongerStored: sizeOf(within(refill, 0, first)) })
   }
   const isFirst = periods.length === 0 && position === undefined
   const generation = isFirst ? progress.generation : Math.max(progress.generation, position?.generation ?? 0) + 1
@@ -157,7 +198,7 @@ function endedBefore(period: EndedPeriod, end: number): EndedPeriod {
 }
 
 /** A store that was restored from a backup has other messages at the same offsets, or none yet. */
-function isInHistory(source: OutputSource, { stream, generation, offset, atMs }: Position): boolean {
+function isInHistory(source: SourceHistory, { stream, generation, offset, atMs }: Position): boolean {
   const { progress } = source
   if (stream !== progress.stream || generation > progress.generation || offset > source.end) return false
   if (generation === progress.generation && offset >= progress.sent && offset <= progress.offset) return true

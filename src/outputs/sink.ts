@@ -84,8 +84,17 @@ export interface FoundPosition {
   readonly place?: string | undefined
   /** The one that it has stored with the last batch. */
   readonly position?: Position | undefined
-  /** The one at the former place, if that is another one that the sink can read. */
-  readonly former?: Position | undefined
+  /** Those of the former sources of the output. */
+  readonly formerPositions?: readonly Position[] | undefined
+  /** This is the `unsettledPlace`, not the configured one. The connection is only for `fence`. */
+  readonly isUnsettled?: boolean | undefined
+}
+
+/** What a sink that stores the position is asked when it connects. */
+export interface PositionQuery {
+  /** The `place` that may have a batch which it has not confirmed. */
+  readonly unsettledPlace?: string | undefined
+  readonly formerStreams?: readonly string[] | undefined
 }
 
 export type OpenResult = ({ readonly type: 'open' } & FoundPosition) | Retry | Blocked
@@ -139,9 +148,13 @@ export interface Sink {
    * Connects, if this kind has connections. `done` is called once, unless the sink is closed before.
    * @param lost called if the connection ends later; the output then closes the sink and opens it again
    * @param stream as in `Position`
-   * @param formerPlace `place` of the last connection
    */
-  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string, formerPlace?: string): void
+  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string, query?: PositionQuery): void
+  /**
+   * Stores a position without messages, if the stored one is unchanged since `open`. After that, no earlier batch can arrive any more.
+   * A sink that has this runs no batch that was sent behind a failed one, and can be opened after `dispose`.
+   */
+  fence?(position: Position, done: (result: SendResult) => void): void
   /** Also works without `open`, for `Batch.preview`. */
   batch(): Batch
   /** `close` follows soon. A batch of several requests starts no more of them, and may stay unanswered. */

@@ -2,30 +2,37 @@ import { bufferAddress } from '../destinations/address.ts'
 import type { BufferStreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import type { Log } from '../host.ts'
 import { intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
 import type { OutputState, OutputStates } from './states.ts'
 
-/** Within this time all nodes learn of a change. Sources on two nodes overlap by it, so that no message misses both. */
-const overlapMs = 2000
+/** A change of the source that takes longer is reported. It may need the move of a buffer. */
+const patienceMs = 10_000
 /** The end of an intake is also noted in so many streams that the output may read later. */
 const maxOtherStreams = 16
 
 /**
- * Records the intakes of each output. The node of the former source ends an intake, and then the node of the new one begins the next.
- * So nodes that reload at different times never run the output together.
+ * Records the intakes of each output.
+ *
+ * The source changes only on a node that has both, in one turn, so each message is either before or after the change in both. For that,
+ * the buffer of the output goes to the node of the stream. Two streams on different nodes stay where they are, and the output keeps the
+ * former one. So nodes that reload or start at different times never run the output together.
  */
 export class SourceChanges {
   readonly #destinations: Destinations
   readonly #states: OutputStates
   readonly #runningState: (name: string) => OutputState | undefined
-  /** By output: since when its new buffer is known on another node. */
-  readonly #elsewhereSinceMs = new Map<string, number>()
+  readonly #log: Log
+  /** By output: the change that cannot take place yet, and why, once that is reported. */
+  readonly #waiting = new Map<string, { readonly address: string; readonly sinceMs: number; why?: string }>()
 
   constructor(
     destinations: Destinations,
     states: OutputStates,
     runningState: (name: string) => OutputState | undefined,
+    log: Log,
   ) {
+    this.#log = log
     this.#destinations = destinations
     this.#states = states
     this.#runningState = runningState
@@ -63,6 +70,59 @@ export class SourceChanges {
     return logs[0]!.seek(outputs.of(name).offset) < Math.min(end, logs[0]!.end)
   }
 
+  /** Whether the output must run from this source before it continues with a later one. */
+  hasWork(name: string, source: HostedDestination): boolean {
+    const isDue = ({ stream, sent }: OutputIntake): boolean => stream === source.state.id && sent?.isDue === true
+    return this.hasUnsent(name, source) || this.intakesOf(name).some(isDue)
+  }
+
+  /** Whether a former stream on this node is still to be finished. */
+  finishesStream(name: string): boolean {
+    return this.intakesOf(name).some((one) => one.address !== bufferAddress(name) && this.#isUnfinished(name, one))
+  }
+
+  /** Why the output has not changed to the source with this address. */
+  obstacleOf(name: string, address: string): string | undefined {
+    const waiting = this.#waiting.get(name)
+    return waiting?.address === address && this.isBoundElsewhere(name, address) ? waiting.why : undefined
+  }
+
+  /** The node, reachable or not, that must end the intake of another source before that with this address can begin. */
+  enderOf(name: string, address: string): string | undefined {
+    if (!this.isBoundElsewhere(name, address)) return undefined
+    const { directory, outputNodes, self } = this.#destinations
+    const last = this.intakesOf(name).at(-1)!
+    if (this.#sourceOf(last) !== undefined) return self
+    // A buffer moves to a node that has the output.
+    const mayEnd = (node: string): boolean =>
+      (last.address === bufferAddress(name) || outputNodes.nodesOf(name).includes(node)) &&
+      (this.#states.areCopiedTo([node]) || outputNodes.reachable([node]).length === 0)
+    return directory.nodesOf(last.address).find((node) => node !== self && mayEnd(node))
+  }
+
+  /** Notes what databases have got from the finished sources on this node. */
+  noteSent(name: string): void {
+    const before = this.intakesOf(name)
+    let writer: HostedDestination | undefined
+    const intakes = before.map((intake, at): OutputIntake => {
+      const { address, stream, sent } = intake
+      const own = intake.toMs === undefined ? undefined : this.#main(address)
+      if (own === undefined || before.findLastIndex((one) => one.stream === stream) !== at) return intake
+      if (own.state.id !== stream) {
+        if (sent === undefined || sent.isGone === true) return intake
+        writer = own
+        return { ...intake, sent: { progress: sent.progress, isGone: true } }
+      }
+      const { generation, offset, atMs, sent: end, periods = [] } = own.destination.outputs.of(name)
+      const known = sent?.progress
+      const isKnown = known?.generation === generation && known.sent === end && isSame(known.periods, periods)
+      if (isKnown || periods.length === 0 || this.hasWork(name, own)) return intake
+      writer = own
+      return { ...intake, sent: { progress: { stream, generation, offset, atMs, sent: end, rejected: [], periods } } }
+    })
+    if (writer !== undefined) this.#write(name, writer, intakes)
+  }
+
   /** Whether the output still takes its messages from another source than this one. */
   isBoundElsewhere(name: string, address: string): boolean {
     const last = this.intakesOf(name).at(-1)
@@ -77,8 +137,11 @@ export class SourceChanges {
     if (last === undefined || last.toMs !== undefined) return
     const own = this.#main(last.address)
     if (own === undefined || own.state.id !== last.stream) return
-    if (last.address === address ? isIntakeOf(last, own) : !this.#isReady(name, address)) return
-    const { hosted, configured, outputNodes, self } = this.#destinations
+    if (address !== undefined && address !== last.address && this.#main(address) === undefined)
+      return this.#wait(name, own, address)
+    this.#waiting.delete(name)
+    if (last.address === address && isIntakeOf(last, own)) return
+    const { hosted, configured } = this.#destinations
     const others = [...configured].filter(([, { kind }]) => kind === 'stream').map(([one]) => one)
     const sources = [
       ...intakes.map((intake) => intake.address),
@@ -86,10 +149,7 @@ export class SourceChanges {
       ...others.slice(0, maxOtherStreams),
     ].flatMap((one) => hosted.get(one) ?? [])
     const ends = Object.fromEntries(sources.map(({ state, destination }) => [state.id!, destination.logs[0]!.end]))
-    // An unreachable node may hold messages that have not come here.
-    const nodes = outputNodes.nodesOf(name)
-    const isComplete = outputNodes.reachable(nodes).length === nodes.length
-    const toMs = isComplete ? Math.floor(this.#destinations.wall()) - (self === '' ? 0 : overlapMs) : last.fromMs
+    const toMs = Math.floor(this.#destinations.wall())
     const { outputs, logs } = own.destination
     // A source with unsent messages keeps the pause, because the output continues with it.
     const isPaused =
@@ -105,7 +165,7 @@ export class SourceChanges {
 
   /** Begins the intake of the configured source, if it is on this node and the former one has ended. */
   enter(name: string, address: string): void {
-    const { directory, outputNodes, self } = this.#destinations
+    const { outputNodes, self } = this.#destinations
     const own = this.#main(address)
     // Writing the state would interrupt the node that sends.
     if (own === undefined || (outputNodes.finisherOf(name) ?? self) !== self) return
@@ -113,17 +173,15 @@ export class SourceChanges {
     const last = intakes.at(-1)
     if (last !== undefined && last.toMs === undefined) {
       if (last.stream === own.state.id) return
-      const mayEnd = (node: string): boolean =>
-        node === self
-          ? this.#sourceOf(last) !== undefined
-          : outputNodes.nodesOf(name).includes(node) && this.#states.areCopiedTo([node])
-      if (last.address !== address && directory.nodesOf(last.address).some(mayEnd)) return
-      // That source is gone or unreachable, so it is not known what it has.
+      if (this.enderOf(name, address) !== undefined) return
+      // That source is gone, or its node does not have the output. So it is not known what it has.
       intakes = [...intakes.slice(0, -1), { ...last, toMs: last.fromMs }]
     }
     if (last?.isPaused === true) own.destination.outputs.update(name, { isPaused: true })
-    const intake = intakeOf(own, last?.stream === own.state.id, this.#destinations.wall())
-    this.#write(name, own, [...intakes, intake].slice(-maxIntakes))
+    const intake = intakeOf(own, last?.stream === own.state.id, this.#destinations.wall(), self)
+    // The progress of this source changes again.
+    const earlier = intakes.map((one) => (one.stream === intake.stream ? { ...one, sent: undefined } : one))
+    this.#write(name, own, [...earlier, intake].slice(-maxIntakes))
   }
 
   #sourceOf({ address, stream }: OutputIntake): HostedDestination | undefined {
@@ -131,10 +189,11 @@ export class SourceChanges {
     return source?.state.id === stream ? source : undefined
   }
 
-  /** It has ended, and its source on this node has unsent messages from before that. */
+  /** It has ended, and its source on this node has unsent messages from before that, or some that the destination has lost. */
   #isUnfinished(name: string, intake: OutputIntake): boolean {
     const source = this.#sourceOf(intake)
-    return source !== undefined && this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
+    if (source === undefined) return false
+    return intake.sent?.isDue === true || this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
   }
 
   /** Another node has ended the intake of a stream while this one was unreachable, and did not know its end. */
@@ -147,15 +206,26 @@ export class SourceChanges {
     }
   }
 
-  /** A new buffer has no earlier messages, so the former source goes on until it exists. */
-  #isReady(name: string, address: string | undefined): boolean {
-    const { hosted, directory } = this.#destinations
-    const isElsewhere = address === bufferAddress(name) && !hosted.has(address)
-    const sinceMs = this.#elsewhereSinceMs.get(name) ?? this.#destinations.now()
-    const waits = isElsewhere && this.#destinations.now() < sinceMs + overlapMs
-    if (waits && directory.nodesOf(address).length > 0) this.#elsewhereSinceMs.set(name, sinceMs)
-    else this.#elsewhereSinceMs.delete(name)
-    return !waits
+  /** The former source goes on until the configured one is on the same node. */
+  #wait(name: string, own: HostedDestination, address: string): void {
+    const { directory } = this.#destinations
+    const { definition } = own.state
+    const [node] = directory.nodesOf(address)
+    if (definition.kind === 'buffer' && definition.node !== node) own.update({ definition: { ...definition, node } })
+    const nowMs = this.#destinations.now()
+    const known = this.#waiting.get(name)
+    const waiting = known?.address === address ? known : { address, sinceMs: nowMs }
+    this.#waiting.set(name, waiting)
+    const isRefused = definition.kind !== 'buffer' && address !== bufferAddress(name) && node !== undefined
+    if (!isRefused && nowMs < waiting.sinceMs + patienceMs) return
+    const remedy = isRefused
+      ? `${address} is on another node. Give both streams the same node, or change to filter first`
+      : node === undefined
+        ? `no node has ${address} yet`
+        : `${address} is on node ${node}, and the buffer must first move to the stream. Both nodes must be up, and have this output`
+    const why = `it still reads ${own.destination.address}, because ${remedy}`
+    if (why !== waiting.why) this.#log.warn({ output: name, reason: why }, 'the output has not changed its source')
+    waiting.why = why
   }
 
   /** The part of a buffer or stream that takes new messages, if it is on this node. */
@@ -169,4 +239,8 @@ export class SourceChanges {
   #write(name: string, { state }: HostedDestination, intakes: readonly OutputIntake[]): void {
     ;(this.#runningState(name) ?? this.#states.begin(name, state.id!)).set(intakesKey, intakes)
   }
+}
+
+function isSame(one: unknown, other: unknown): boolean {
+  return one === other || JSON.stringify(one) === JSON.stringify(other)
 }

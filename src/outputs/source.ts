@@ -1,9 +1,9 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { OutputRow } from '../destinations/tables.ts'
-import type { OutputRecord, Position, Rejection } from './sink.ts'
+import type { FoundPosition, OutputRecord, Position, Rejection } from './sink.ts'
 
 /** What is stored of the progress of an output. */
-export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind'> {
+export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'isSending'> {
   /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
   /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */
@@ -12,11 +12,22 @@ export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'r
 
 export type { Rejection }
 
+/** What a destination has lost of the messages of an output. */
+export interface OutputLosses {
+  /** The identities of the sources from which the output has read before. */
+  readonly formerStreams: readonly string[]
+  /** Compares the positions of those sources. True: one of them continues first, with what the destination has lost. */
+  checkFormer(found: FoundPosition): boolean
+  /** So many of the lost messages are no longer stored. */
+  countGap(messages: number): void
+}
+
 /** The stream of an output, as its reader uses it. */
 export interface OutputSource {
   readonly progress: OutputProgress
   /** Messages before this offset are durable. */
   readonly end: number
+  readonly losses?: OutputLosses | undefined
   /** False: another node may have taken over, so nothing may be sent. The reader is woken when that changes. */
   mayRun(): boolean
   /**

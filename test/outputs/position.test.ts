@@ -4,20 +4,27 @@ import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Message } from '../../src/mqtt/message.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
 import { Outputs } from '../../src/outputs/outputs.ts'
-import { type Position, RecordError, type Sink } from '../../src/outputs/sink.ts'
+import type { OutputStats } from '../../src/outputs/control.ts'
+import { type Position, RecordError, type SendResult, type Sink } from '../../src/outputs/sink.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
 import type { Machine } from '../cluster/support/machine.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition } from '../sim/outputs.ts'
+import { SimulationRandom } from '../sim/random.ts'
+import { searchSeeds } from '../support/search.ts'
 
 // A story is a list of steps. Messages are numbered from 0, and the result is what each database has in the end.
 //
 //   3, 3u                 publishes three messages to t/a, or to u/a
 //   to:B                  reload. `a` is another address of the database A, S is another schema in it, and W stores no position
-//   filter:u, stream:s    reload. The streams r and s have all topics, and u has u/#
+//   filter:u, stream:s    reload. The streams q, r and s have all topics, and u has u/#
+//   only:b, boot:b        the next reload reaches one node only, or is a restart of it with the changed file. `all` reloads the others
+//   flow:40               publishes 40 messages during the next steps, one each 50 ms, on all nodes in turn
 //   dump, restore         of the current database; `dump:x` names the dump
 //   down, up, mute        of all databases; `mute` loses the answer to the next commit, and then goes down
-//   late, wait            answers take 5 s; six seconds pass
+//   gone:A, back          one database is down; it is up again
+//   stall, land           the next batch has no answer; it reaches the database
+//   late, wait, expire    answers take 5 s; six seconds pass; the time of `keep` passes
 //   slow, fast            a slow database takes one more batch
 //   bad:N, good           message N cannot be converted, or all can again. L in the result are the dead letters
 //   rewind:2, pause, resume, crash, remove
@@ -27,6 +34,13 @@ interface Contents {
   readonly positions: Readonly<Record<string, Position>>
 }
 
+interface StoryConfig {
+  readonly to: string
+  readonly filter?: string
+  readonly stream?: string
+}
+
+const keepSeconds = 300
 const empty: Contents = { rows: [], positions: {} }
 const numberOf = (message: Message): number => Number(Buffer.from(message.payload()))
 
@@ -38,20 +52,27 @@ class Story {
   readonly #outputs = new Map<string, Outputs>()
   readonly #connections = new Set<(why: string) => void>()
   readonly #batch: number
-  #config: { to: string; filter?: string; stream?: string } | undefined = { to: 'A', filter: 't' }
-  #state: 'up' | 'down' | 'mute' | 'late' = 'up'
+  #config: StoryConfig | undefined = { to: 'A', filter: 't' }
+  /** The files of the nodes that have not got the last change. */
+  readonly #oldConfigs = new Map<string, StoryConfig | undefined>()
+  #nextReload: { readonly node: string; readonly restarts: boolean } | undefined = undefined
+  #state: 'up' | 'down' | 'mute' | 'late' | 'stall' = 'up'
+  #gone = ''
+  /** The messages of `flow`, and whether the broker has refused them. */
+  readonly #isRefused = new Map<number, () => boolean>()
+  readonly #stalled: (() => unknown)[] = []
   #batchesLeft = Infinity
   #next = 0
   #bad = NaN
 
-  /** The buffer is on the first node, and the streams are on the last one. */
+  /** The buffer is on the first node, and so is the stream q. The other streams are on the last one. */
   constructor(nodes: string, batch = 2) {
     this.#batch = batch
-    const stream = (name: string, filter: string) =>
-      [`$stream/${name}`, { ...streamDefaults, filter, node: nodes.at(-1) }] as const
+    const stream = (name: string, filter: string, node = nodes.at(-1)) =>
+      [`$stream/${name}`, { ...streamDefaults, filter, node }] as const
     this.cluster = new TestCluster(nodes.split(''), {
       joinsAll: true,
-      destinations: new Map([stream('r', '+/a'), stream('s', '+/a'), stream('u', 'u/#')]),
+      destinations: new Map([stream('q', '+/a', 'a'), stream('r', '+/a'), stream('s', '+/a'), stream('u', 'u/#')]),
       withBroker: (broker, machine) => {
         this.#outputs.set(machine.name, new Outputs(broker))
         this.#configure(machine)
@@ -66,6 +87,7 @@ class Story {
   tell(steps: string): string {
     for (const step of steps.split(' ')) {
       this.#step(...(step.split(':') as [string, string?]))
+      if (/^(flow|only|boot):/.test(step)) continue
       this.cluster.run(this.cluster.machines.size > 1 && step.includes(':') ? 3000 : 250)
       this.#onOutput((output) => output.buffer.isPaused || output.resume())
       this.cluster.run(100)
@@ -77,6 +99,21 @@ class Story {
     const letters = [...deadLetters.numbers()].map((seq) => numberOf(deadLetters.letter(seq)!.message))
     const filled = [...this.#databases, ['L', { rows: letters }] as const].filter(([, { rows }]) => rows.length > 0)
     return filled.map(([name, { rows }]) => name + ranges(rows)).join(', ')
+  }
+
+  get acknowledged(): number[] {
+    return Array.from({ length: this.#next }, (_, at) => at).filter((at) => this.#isRefused.get(at)?.() !== true)
+  }
+
+  get stats(): OutputStats {
+    let stats: OutputStats | undefined
+    this.#onOutput((output) => (stats = output.stats()))
+    return stats!
+  }
+
+  /** Of all databases, in ascending order. */
+  get rows(): number[] {
+    return [...this.#databases.values()].flatMap(({ rows }) => rows).sort((a, b) => a - b)
   }
 
   get #output() {
@@ -107,6 +144,20 @@ class Story {
         return this.#reload({ to: this.#config?.to ?? 'A', [step]: value })
       case 'remove':
         return this.#reload(undefined)
+      case 'only':
+      case 'boot':
+        return (this.#nextReload = { node: value, restarts: step === 'boot' })
+      case 'all':
+        return this.#reload(this.#config)
+      case 'flow':
+        return this.#flow(Number(value))
+      case 'gone':
+      case 'back':
+        return (this.#gone = value)
+      case 'land':
+        return this.#stalled.splice(0).forEach((commit) => commit())
+      case 'expire':
+        return cluster.run(keepSeconds * 1000)
       case 'dump':
         return this.#dumps.set(value, this.#databases.get(database) ?? empty)
       case 'restore':
@@ -122,6 +173,7 @@ class Story {
       case 'down':
       case 'mute':
       case 'late':
+      case 'stall':
         return (this.#state = step)
       case 'wait':
         return cluster.run(6000)
@@ -139,18 +191,41 @@ class Story {
     }
   }
 
-  #reload(config: { to: string } | undefined): void {
+  #flow(count: number): void {
+    const { cluster } = this
+    const clients = [...cluster.machines.keys()].map((node) => cluster.client(node, `flow-${this.#next}-${node}`))
+    for (let at = 0; at < count; at++)
+      cluster.time.after(at * 50, () => {
+        const client = clients[at % clients.length]!
+        const sent = client.publish('t/a', String(this.#next), 1)
+        this.#isRefused.set(this.#next++, () => client.acked.some(({ id, reason }) => id === sent && reason >= 0x80))
+      })
+  }
+
+  #reload(config: StoryConfig | undefined): void {
+    const { cluster } = this
+    const { node, restarts = false } = this.#nextReload ?? {}
+    for (const name of cluster.machines.keys())
+      if (name === (node ?? name)) this.#oldConfigs.delete(name)
+      else if (!this.#oldConfigs.has(name)) this.#oldConfigs.set(name, this.#config)
     this.#config = config
-    for (const machine of this.cluster.machines.values()) machine.process.enter(() => this.#configure(machine))
+    this.#nextReload = undefined
+    if (restarts) {
+      cluster.crash(node!)
+      cluster.restart(node!)
+      return cluster.until(() => this.#output !== undefined)
+    }
+    for (const machine of cluster.machines.values()) machine.process.enter(() => this.#configure(machine))
   }
 
   #configure(machine: Machine): void {
     const outputs = this.#outputs.get(machine.name)!
-    if (this.#config === undefined) return outputs.configure([])
-    const { to, filter, stream } = this.#config
+    const config = this.#oldConfigs.has(machine.name) ? this.#oldConfigs.get(machine.name) : this.#config
+    if (config === undefined) return outputs.configure([])
+    const { to, filter, stream } = config
     const definition: LoadedOutput = {
-      ...bufferDefinition('o', { filters: filter ? [`${filter}/#`] : [], stream, node: 'a' }),
-      ...{ kind: 'model', to, when: undefined, batch: this.#batch, fingerprint: JSON.stringify(this.#config) },
+      ...bufferDefinition('o', { filters: filter ? [`${filter}/#`] : [], stream, node: 'a', keepSeconds }),
+      ...{ kind: 'model', to, when: undefined, batch: this.#batch, fingerprint: JSON.stringify(config) },
       createSink: () => this.#sink(to, machine),
     }
     outputs.configure([definition])
@@ -162,14 +237,30 @@ class Story {
     const answer = <T>(result: T, done: (result: T) => void): void =>
       void this.cluster.time.after(this.#state === 'late' ? 5000 : 2, () => process.enter(() => done(result)))
     let onLost = (_why: string): void => {}
+    const isDown = (): boolean => this.#state === 'down' || this.#gone === name
+    const at = (place: string, stream: string) => this.#databases.get(place.toUpperCase())?.positions[stream]
+    let seen: { place: string; position?: Position | undefined } = { place: to }
+    /** Like PostgreSQL: only if the position is still the one that the connection has seen. */
+    const commit = (session: typeof seen, added: readonly number[], end: Position): SendResult => {
+      const database = session.place.toUpperCase()
+      if (name !== 'W' && at(database, end.stream) !== session.position) return down
+      const { rows, positions } = this.#databases.get(database) ?? empty
+      this.#databases.set(database, { rows: [...rows, ...added], positions: { ...positions, [end.stream]: end } })
+      session.position = end
+      return { type: 'confirmed' }
+    }
+    const fence: Sink['fence'] = (position, done) => answer(isDown() ? down : commit(seen, [], position), done)
     return {
       window: 1,
-      open: (done, lost, stream, formerPlace = to) => {
+      ...(name !== 'W' && { fence }),
+      open: (done, lost, stream, { unsettledPlace = to, formerStreams = [] } = {}) => {
         this.#connections.add((onLost = (why) => process.enter(() => lost(why))))
-        const at = (place: string) => this.#databases.get(place.toUpperCase())?.positions[stream]
-        const former = [formerPlace, to].sort().join() === 'A,S' ? at(formerPlace) : undefined
-        const stored = name === 'W' ? {} : { place: to, position: at(to), former }
-        answer(this.#state === 'down' ? down : ({ type: 'open', ...stored } as const), done)
+        const isUnsettled = [unsettledPlace, to].sort().join() === 'A,S'
+        const place = isUnsettled ? unsettledPlace : to
+        seen = { place, position: at(place, stream) }
+        const formerPositions = formerStreams.flatMap((one) => at(place, one) ?? [])
+        const stored = name === 'W' ? {} : { ...seen, isUnsettled, formerPositions }
+        answer(isDown() ? down : ({ type: 'open', ...stored } as const), done)
       },
       close: () => void this.#connections.delete(onLost),
       batch: () => {
@@ -181,11 +272,14 @@ class Story {
             added.push(numberOf(message))
           },
           send: (end, done) => {
-            if (this.#state === 'down' || this.#batchesLeft-- <= 0) return answer(down, done)
-            const { rows, positions } = this.#databases.get(name) ?? empty
-            this.#databases.set(name, { rows: [...rows, ...added], positions: { ...positions, [end.stream]: end } })
+            if (isDown() || this.#batchesLeft-- <= 0) return answer(down, done)
+            if (this.#state === 'stall') {
+              this.#state = 'up'
+              return void this.#stalled.push(commit.bind(undefined, seen, added, end), () => answer(down, done))
+            }
+            const result = commit(seen, added, end)
             if (this.#state === 'mute') this.#state = 'down'
-            answer(this.#state === 'down' ? down : ({ type: 'confirmed' } as const), done)
+            answer(isDown() ? down : result, done)
           },
           preview: () => [],
         }
@@ -225,6 +319,26 @@ describe('the position in a database', () => {
     ['1 mute 1 to:S up 1 to:A 1', 'A 0-1 3, S 2'],
     ['dump 1 mute 1 to:S up 1 to:A restore', 'A 0-1, S 2'],
     ['1 late 1 up to:B 1 wait', 'A 0-1, B 2'],
+    ['1 mute 1 to:B wait wait up 1', 'A 0-1, B 2'],
+    ['mute 1 to:B to:C up 1 to:A 1', 'A 0 2, C 1'],
+    ['1 mute 1 to:W up 1', 'A 0-1, W 2'],
+    ['1 stall 1 to:B wait wait land 1 to:A 1', 'A 0 3, B 1-2'],
+    ['stall 1 to:B wait wait land 1 to:A 1', 'A 2, B 0-1'],
+    ['1 stall 1 boot:a to:S land 1', 'A 0, S 1-2'],
+    ['1 stall 1 to:a wait land 1', 'A 0-2'],
+    ['1 mute 1 boot:a to:a up 1', 'A 0-2'],
+    ['1 wait boot:a to:B 1', 'A 0, B 1'],
+    ['1 wait down pause 1 resume wait boot:a to:B up', 'A 0, B 1'],
+    ['1 dump stall 1 to:B wait land 1 to:A 1 restore', 'A 0 3, B 1-2'],
+    ['dump 1 stall 1 to:B wait land 1 to:A 1 restore', 'A 0 3, B 1-2'],
+    ['1 dump 2 stream:s 2 restore', 'A 0-4'],
+    ['1 dump 2 stream:s restore 1', 'A 0-3'],
+    ['dump 2 stream:s 2 crash restore restore', 'A 0-3'],
+    ['stream:s 1 dump 2 filter:t 2 restore', 'A 0-4'],
+    ['dump 1 stream:r 1 stream:s 1 filter:t 1 restore', 'A 0-3'],
+    ['dump 1 to:B 1 stream:s 1 to:A 1 restore', 'A 0 3, B 1-2'],
+    ['dump 2 stream:s 1 to:a restore', 'A 0-2'],
+    ['dump bad:1 3 stream:s bad:4 3 good restore', 'A 0 2-3 5, L 1 4'],
     ['dump 1 pause 1 mute resume to:B slow slow to:A fast up 1 restore', 'A 0-2'],
     ['1 dump 2 to:a 1 restore', 'A 0-3'],
     ['dump 2 to:a 1 restore', 'A 0-2'],
@@ -240,6 +354,30 @@ describe('the position in a database', () => {
     expect(story.tell(steps)).toBe(result)
     if (!steps.includes('restore')) expect(story.warnings).toEqual([])
     else if (!steps.includes('restore rewind:1')) expect(story.warnings[0]).toContain('has lost data')
+  })
+
+  test.each([
+    ['1 mute 1 gone:A up to:B 1', 'back', 'A 0-1, B 2'],
+    ['1 mute 1 gone:A up to:B 1', 'rewind:1', 'A 0-1, B 1-2'],
+    ['1 mute 1 boot:a to:B up 1', 'to:A to:B 1', 'A 0-2, B 3'],
+    ['1 mute 1 boot:a to:B up 1 crash', 'rewind:1', 'A 0-1, B 1-2'],
+  ])('an unconfirmed batch holds the change of the database: %s %s', (steps, remedy, result) => {
+    const story = new Story('a')
+    expect(story.tell(steps)).toBe('A 0-1')
+    expect(story.stats).toMatchObject({ state: 'blocked', problem: expect.stringContaining('--to 1') as string })
+    expect([story.tell(remedy), story.stats.state]).toEqual([result, 'running'])
+  })
+
+  test.each([
+    ['a', '1 dump 2 expire 2 restore', 'A 0 3-4'],
+    ['a', '1 dump 2 stream:s expire 2 restore', 'A 0 3-4'],
+    ['a', '1 dump 2 stream:s expire filter:t 2 restore', 'A 0 3-4'],
+    ['ab', '1 dump 2 stream:s expire 2 restore wait', 'A 0 3-4'],
+  ])('lost messages that are no longer stored are counted once, on %s: %s', (nodes, steps, result) => {
+    const story = new Story(nodes)
+    expect([story.tell(steps), story.stats.dropped]).toEqual([result, 2])
+    expect(story.warnings[0]).toContain('has lost data')
+    expect([story.tell('pause resume crash wait'), story.stats.dropped]).toEqual([result, 2])
   })
 
   test('a database that refuses a refill for long does not displace what is known of it', () => {
@@ -274,11 +412,47 @@ describe('a reload of the source', () => {
     ['1 down 1 remove 1 stream:s up', 'A 0-2'],
   ])('%s', (steps, result) => expect(new Story('a').tell(steps)).toBe(result))
 
-  test.each(stories.slice(0, 6))('on two nodes: %s', (steps, result) => {
-    // Time in which the sources overlap is left free of messages.
-    const rows = new Story('ab').tell(steps.replace(/ (stream|filter):/g, ' to:A$&'))
-    expect(rows).toBe(result)
+  test.each<[string, string]>([
+    ...stories,
+    ['flow:100 stream:s wait', 'A 0-99'],
+    ['stream:s flow:100 filter:t wait', 'A 0-99'],
+    ['flow:200 only:b stream:s all wait', 'A 0-199'],
+    ['flow:200 only:a stream:s all wait', 'A 0-199'],
+    ['stream:s flow:200 only:a filter:t all wait', 'A 0-199'],
+    ['stream:s flow:200 only:b filter:t all wait', 'A 0-199'],
+    ['2 boot:a stream:s 2 boot:b all 2', 'A 0-5'],
+    ['stream:s 2 boot:a filter:t 2 boot:b all 2', 'A 0-5'],
+    ['flow:240 stream:q filter:t stream:s wait', 'A 0-239'],
+    ['stream:s 1 dump 2 filter:t wait 2 restore wait', 'A 0-4'],
+  ])('on two nodes: %s', (steps, result) => expect(new Story('ab').tell(steps)).toBe(result))
+
+  test('the change to a stream on another node is refused, and says how to make it', () => {
+    const story = new Story('ab')
+    expect(story.tell('stream:q flow:100 stream:s wait')).toBe('A 0-99')
+    expect(story.stats.warning).toMatch(/still reads \$stream\/q.*change to filter first/)
+    expect(story.tell('flow:200 filter:t stream:s wait')).toBe('A 0-299')
+    expect(story.stats).toMatchObject({ stream: 's', warning: undefined })
   })
+})
+
+searchSeeds('each message arrives once, whatever is reloaded and restored', [2, 8, 300], (seed) => {
+  const random = new SimulationRandom(seed)
+  const nodes = random.pick(['a', 'ab', 'abc'])
+  const node = (): string => random.pick(nodes.split(''))
+  const source = (): string => random.pick(['filter:t', 'filter:t', 'stream:q', 'stream:r', 'stream:s'])
+  const database = (): string => `to:${random.pick(['A', 'a', 'B', 'S'])}`
+  const episodes = [
+    () => `flow:40 ${source()} wait`,
+    () => `flow:80 only:${node()} ${source()} all wait`,
+    () => `2 boot:${node()} ${source()} 2 all wait`,
+    () => `mute 2 ${database()} wait up 1`,
+    () => `stall 1 ${database()} wait land 1`,
+    () => `dump 2 ${source()} 2 wait restore wait`,
+  ]
+  const steps = Array.from({ length: 6 }, () => random.pick(episodes)()).join(' ')
+  const story = new Story(nodes, 10)
+  story.tell(`${steps} wait wait`)
+  expect(story.rows, `${nodes}: ${steps}`).toEqual(story.acknowledged)
 })
 
 test('the state of a deleted output is removed on all nodes, and that of a bridge stays', () => {

@@ -106,6 +106,24 @@ test.each(['refused', 'unconvertible'] as const)('is blocked before dead letters
   expect(world.run(60_000).source.letters).toEqual(range(0, 1000))
 })
 
+test('stays blocked after a resume while the destination refuses everything', () => {
+  const world = new World(1)
+  world.sink.answer = world.sink.failure
+  const { reader } = world
+    .publish(...many(5))
+    .start()
+    .run(60_000)
+  const pause = (): void => [undefined, world.target].forEach((target) => reader.use(target))
+  for (const resume of [() => reader.retry(), pause]) {
+    resume()
+    for (let step = 0; step < 100; step++) expect(world.run(20).reader.attempts.failure?.type).toBe('blocked')
+  }
+  world.sink.answer = undefined
+  reader.retry()
+  expect(world.run(60_000).sink.rows).toHaveLength(5)
+  expect(reader.attempts.failure).toBeUndefined()
+})
+
 test('is not blocked by single bad messages when the dead letters are full', () => {
   const world = new World(1)
   world.source.maxLetters = 0

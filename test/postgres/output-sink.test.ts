@@ -4,7 +4,7 @@ import { Message } from '../../src/mqtt/message.ts'
 import { Topic } from '../../src/mqtt/topic.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { PostgresSink, type PostgresSinkSettings } from '../../src/outputs/postgres/sink.ts'
-import type { Batch, OpenResult, OutputRecord, Position, SendResult } from '../../src/outputs/sink.ts'
+import type { Batch, OpenResult, PositionQuery, OutputRecord, Position, SendResult } from '../../src/outputs/sink.ts'
 import { clock } from '../../src/platform/host.ts'
 import { canMount } from '../support/mounts.ts'
 import { Link } from './link.ts'
@@ -43,10 +43,10 @@ class Writer {
     onTestFinished(() => this.sink.close())
   }
 
-  async open(formerPlace?: string): Promise<OpenResult> {
+  async open(query?: PositionQuery): Promise<OpenResult> {
     this.sink.close()
     const result = await new Promise<OpenResult>((done) => {
-      this.lost = new Promise((lost) => this.sink.open(done, lost, this.#stream, formerPlace))
+      this.lost = new Promise((lost) => this.sink.open(done, lost, this.#stream, query))
     })
     if (result.type === 'open') this.offset = result.position?.offset ?? 0
     return result
@@ -311,10 +311,37 @@ test('a dump that is restored during a connection is noticed, and each schema is
 
   const { place } = (await writer.open()) as { place: string }
   expect(await new Writer(`${url}?application_name=a`, 'u').open()).toMatchObject({ place })
-  const moved = await new Writer(url, 'other.t', { name: 't' }).open(place)
-  expect(moved).toMatchObject({ position: undefined, former: position(1) })
-  expect(moved).not.toMatchObject({ place })
+  const moved = new Writer(url, 'other.t', { name: 't' })
+  expect(await moved.open({ unsettledPlace: place })).toMatchObject({ place, position: position(1), isUnsettled: true })
+  expect(await moved.open()).not.toMatchObject({ place })
 
+  await query('truncate t, godwit_positions')
+  for (const check of checks) check()
+  expect(await writer.lost).toContain('position')
+})
+
+test('no batch of another connection arrives after a fence, and a fence fails after such a batch', async () => {
+  const { url, query } = await startPostgres()
+  const [old, writer] = [await new Writer(url, 't').opened(), await new Writer(url, 't').opened()]
+  const fence = (offset: number): Promise<SendResult> =>
+    new Promise((done) => writer.sink.fence({ ...position(offset), generation: 2 }, done))
+  expect(await old.send('1')).toEqual(confirmed)
+  expect(await fence(0)).toMatchObject(failed('retry', 'position'))
+  await writer.opened()
+  expect(await fence(1)).toEqual(confirmed)
+  expect(await old.send('2')).toMatchObject(failed('retry', 'position'))
+  expect(await query('select from t')).toHaveLength(1)
+})
+
+test('a dump that differs only in the position of a former source is noticed', async () => {
+  const { url, query } = await startPostgres()
+  const checks = new Set<() => void>()
+  const every: Clock['every'] = (ms, tick) =>
+    ms === 10_000 ? (checks.add(tick), () => checks.delete(tick)) : clock.every(ms, tick)
+  expect(await (await new Writer(url, 't').opened()).send('1')).toEqual(confirmed)
+  const writer = new Writer(url, 't', { stream: 'two', clock: { ...clock, every } })
+  const found = await writer.open({ formerStreams: ['one'] })
+  expect(found).toMatchObject({ position: undefined, formerPositions: [position(1)] })
   await query('truncate t, godwit_positions')
   for (const check of checks) check()
   expect(await writer.lost).toContain('position')

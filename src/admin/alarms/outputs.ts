@@ -25,7 +25,8 @@ export class OutputAlarms {
 
   *problems(nowMs: number): Generator<AlarmCause> {
     const before = this.#droppedBefore
-    this.#droppedBefore = new Map()
+    // An output may run on another node for a moment, to refill its destination from a former source.
+    this.#droppedBefore = new Map([...before].filter(([name]) => this.#outputs.configured.has(name)))
     for (const [name, output] of this.#outputs.hosted) {
       const stats = output.stats()
       const names = { output: name }
@@ -33,7 +34,7 @@ export class OutputAlarms {
       this.#droppedBefore.set(name, stats.dropped)
       this.#dropped.add(name, stats.dropped - (before.get(name) ?? stats.dropped), (count) => ({
         ...{ alarm: 'overtaken', names, remedy: roomRemedy },
-        text: `${counted(count, 'message')} removed that output ${name} had not sent`,
+        text: `${counted(count, 'message')} removed that output ${name} had not sent, or that its destination has lost`,
       }))
     }
     yield* this.#dropped.problems(nowMs)

@@ -25,15 +25,17 @@ export async function positionsAt(client: pg.Client, url: PostgresUrl, place: st
   return rows.find(({ name }) => placeOf(url, name) === place)?.name
 }
 
-export async function readPosition(
+/** Those that are stored, in a fixed order. */
+export async function readPositions(
   client: pg.Client,
   table: string,
   output: string,
-  stream: string,
-): Promise<Position | undefined> {
-  const text = `select generation, next_offset as offset, at_ms from ${table} where output = $1 and stream = $2`
-  const [row] = (await client.query<{ generation: number; offset: number; at_ms: string }>(text, [output, stream])).rows
-  return row && { stream, generation: row.generation, offset: row.offset, atMs: Number(row.at_ms) }
+  streams: readonly string[],
+): Promise<Position[]> {
+  const text = `select stream, generation, next_offset as offset, at_ms from ${table}
+    where output = $1 and stream = any($2) order by stream`
+  const { rows } = await client.query<Omit<Position, 'atMs'> & { at_ms: string }>(text, [output, streams])
+  return rows.map(({ stream, generation, offset, at_ms }) => ({ stream, generation, offset, atMs: Number(at_ms) }))
 }
 
 /**

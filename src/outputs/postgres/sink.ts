@@ -11,14 +11,15 @@ import {
   type OpenResult,
   type OutputRecord,
   type Position,
+  type PositionQuery,
   type Rejection,
   type SendResult,
   type Sink,
 } from '../sink.ts'
 import { elementShape } from './default-table.ts'
 import { failureOf, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
-import { insertRows } from './insert.ts'
-import { movePosition, placeOf, positionsAt, positionsName, readPosition } from './positions.ts'
+import { begin, insertRows } from './insert.ts'
+import { movePosition, placeOf, positionsAt, positionsName, readPositions } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
 import { partitionKey, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, type RowFault, RowTrial } from './trial.ts'
@@ -45,6 +46,8 @@ const slowLinkCharactersPerMs = 32
 const checkMs = 10_000
 /** A larger message is not kept as a witness. */
 const witnessCharacters = 2 ** 16
+const notNullViolation = '23502'
+const positionChanged = 'the position in the database has changed'
 const anyType: ColumnType = { kind: 'other', isArray: false }
 
 /** The time from `open` to `close`. */
@@ -54,6 +57,9 @@ interface SinkSession {
   readonly stream: string
   table: TargetTable | undefined
   position: Position | undefined
+  /** A dump from before a change of the source differs only in these, until the new source has sent a batch. */
+  readonly formerStreams: readonly string[]
+  formerPositions: readonly Position[]
   /** Settles when all batches are answered. */
   answered: Promise<void>
   unanswered: number
@@ -88,7 +94,13 @@ export class PostgresSink implements Sink {
     this.#shape = settings.columns ? shapeOf(settings.columns) : settings.each ? elementShape : defaultShape
   }
 
-  open(done: (result: OpenResult) => void, lost: (why: string) => void, stream: string, formerPlace?: string): void {
+  open(
+    done: (result: OpenResult) => void,
+    lost: (why: string) => void,
+    stream: string,
+    query: PositionQuery = {},
+  ): void {
+    const { unsettledPlace, formerStreams = [] } = query
     let primary: PostgresPrimary
     try {
       primary = new PostgresPrimary(this.#settings, this.#clock, ({ client }) => {
@@ -105,18 +117,24 @@ export class PostgresSink implements Sink {
     }
     const session: SinkSession = {
       ...{ primary, connection: primary.connection(), stream, table: undefined, position: undefined },
-      ...{ answered: Promise.resolve(), unanswered: 0, failures: 0 },
+      ...{ answered: Promise.resolve(), unanswered: 0, failures: 0, formerStreams, formerPositions: [] },
       stopChecks: this.#clock.every(checkMs, () => this.#check(session, lost)),
     }
     this.#session = session
     void session.connection
       .run(async ({ client }): Promise<OpenResult> => {
-        const found = await this.#inspect(client, stream)
-        const place = placeOf(primary.url, found.table.positions)
-        const other = formerPlace && formerPlace !== place && (await positionsAt(client, primary.url, formerPlace))
-        const former = other ? await readPosition(client, other, this.#settings.name, stream) : undefined
-        Object.assign(session, found)
-        return { type: 'open', place, position: found.position, former }
+        const own = await this.#prepare(client)
+        const isOther = unsettledPlace !== undefined && unsettledPlace !== placeOf(primary.url, own.positions)
+        const other = isOther ? await positionsAt(client, primary.url, unsettledPlace) : undefined
+        const table = other === undefined ? own : { ...own, positions: other }
+        const found = await this.#positions(client, table, session)
+        Object.assign(session, found, { table })
+        return {
+          type: 'open',
+          place: placeOf(primary.url, table.positions),
+          ...found,
+          isUnsettled: other !== undefined,
+        }
       }, silenceMs)
       .catch(failureOf)
       .then((result) => this.#session === session && done(result))
@@ -160,6 +178,18 @@ export class PostgresSink implements Sink {
     }
   }
 
+  fence(position: Position, done: (result: SendResult) => void): void {
+    const session = this.#session!
+    const move = movePosition(session.table!.positions, this.#settings.name, session.position, position)
+    const failed = (error: pg.DatabaseError): SendResult =>
+      error.code === notNullViolation ? { type: 'retry', why: positionChanged, isBroken: true } : failureOf(error)
+    session.unanswered++
+    void session.connection
+      .run(({ client }) => client.query(`${begin}; ${move}; commit`), silenceMs)
+      .then((): SendResult => ({ type: 'confirmed' }), failed)
+      .then((result) => this.#session === session && done(result))
+  }
+
   close(): void {
     this.#session?.stopChecks()
     void this.#session?.primary.close()
@@ -167,13 +197,16 @@ export class PostgresSink implements Sink {
   }
 
   #check(session: SinkSession, lost: (why: string) => void): void {
-    const { table, stream, connection } = session
+    const { table, connection } = session
     if (table === undefined || session.unanswered > 0) return
-    const isUnchanged = async (client: pg.Client): Promise<boolean> =>
-      isSamePosition(await readPosition(client, table.positions, this.#settings.name, stream), session.position)
+    const isUnchanged = async (client: pg.Client): Promise<boolean> => {
+      const { position, formerPositions } = await this.#positions(client, table, session)
+      const isSameFormer = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
+      return isSameFormer && isSamePosition(position, session.position)
+    }
     void connection
       .run(({ client }) => isUnchanged(client), silenceMs)
-      .then((isSame) => (isSame ? undefined : 'the position in the database has changed'), reasonOf)
+      .then((isSame) => (isSame ? undefined : positionChanged), reasonOf)
       .then((why) => why !== undefined && this.#session === session && lost(why))
   }
 
@@ -212,11 +245,11 @@ export class PostgresSink implements Sink {
       await client.query('rollback')
       const result = error.table === positionsName ? undefined : await this.#judge(client, table, batch, error)
       // Good rows also fail if they are there already, or if the table was altered.
-      const now = await this.#inspect(client, session.stream)
-      if (result === undefined || !isSamePosition(now.position, session.position))
-        return { type: 'retry', why: 'the position in the database has changed', isBroken: true }
-      if (!isSameTable(now.table, table))
-        return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
+      const now = await this.#prepare(client)
+      const { position } = await this.#positions(client, now, session)
+      if (result === undefined || !isSamePosition(position, session.position))
+        return { type: 'retry', why: positionChanged, isBroken: true }
+      if (!isSameTable(now, table)) return { type: 'retry', why: `the table ${table.name} has changed`, isBroken: true }
       return result
     }
     session.position = end
@@ -285,14 +318,20 @@ export class PostgresSink implements Sink {
     return lacking
   }
 
-  async #inspect(client: pg.Client, stream: string): Promise<{ table: TargetTable; position: Position | undefined }> {
-    const table = await prepareTable(
-      client,
-      this.#settings.table,
-      this.#shape,
-      this.#settings.updatesConflicts === true,
-    )
-    return { table, position: await readPosition(client, table.positions, this.#settings.name, stream) }
+  #prepare(client: pg.Client): Promise<TargetTable> {
+    return prepareTable(client, this.#settings.table, this.#shape, this.#settings.updatesConflicts === true)
+  }
+
+  async #positions(
+    client: pg.Client,
+    { positions }: TargetTable,
+    { stream, formerStreams }: SinkSession,
+  ): Promise<Pick<SinkSession, 'position' | 'formerPositions'>> {
+    const all = await readPositions(client, positions, this.#settings.name, [stream, ...formerStreams])
+    return {
+      position: all.find((one) => one.stream === stream),
+      formerPositions: all.filter((one) => one.stream !== stream),
+    }
   }
 }
 
