@@ -137,7 +137,7 @@ test('values of other types get fields of their own, whichever comes first, and 
 test('a text at the start of a new shard does not take the field of the numbers', async () => {
   const server = await Influxd.create()
   const sink = await sinkOf({ to: server.to, timestamp: 'payload.t', fields: { v: 'payload.v' } })
-  for (const record of recordsOf('{"t":1.6e9,"v":1}', '{"t":1.7e9,"v":"n/a"}', '{"t":1.7e9,"v":2}'))
+  for (const record of recordsOf('{"t":1699395200,"v":1}', '{"t":1.7e9,"v":"n/a"}', '{"t":1.7e9,"v":2}'))
     await send(sink, record)
   expect((await server.query('select v from "out"')).map(({ v }) => v)).toEqual([1, 2])
 })

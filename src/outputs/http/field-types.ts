@@ -1,7 +1,30 @@
-import type { FieldKind } from './line-protocol.ts'
+// The first value of a field fixes its type, and InfluxDB drops each point that has another. Such a value goes to a field with its kind
+// as a suffix, such as `temp_text`. Versions 1 and 2 fix the type in each shard, and version 3 in each measurement. An answer does not
+// say in which, so it applies only to its own request, and that is divided until one place remains.
 
-/** Beyond this, all are forgotten, and InfluxDB tells them again. */
+import type { FieldKind } from './line-protocol.ts'
+import type { Point } from './points.ts'
+
+/** A point with the names under which its fields are written. */
+export interface NamedPoint extends Point {
+  readonly fields: readonly PointField[]
+}
+
+type PointField = Point['fields'][number] & { readonly isRenamed?: true }
+
+interface TypeConflict {
+  readonly measurement: string | undefined
+  readonly field: string
+  /** The refused one. */
+  readonly kind: FieldKind
+}
+
+/** Beyond this, all are forgotten. */
 const maxEntries = 100_000
+/** The shortest shard. */
+const hourNs = 3_600_000_000_000n
+/** The longest shard by default. */
+const weekNs = 168 * Number(hourNs)
 
 const kinds: Readonly<Record<string, FieldKind>> = {
   ...{ float: 'number', integer: 'number', unsigned: 'number', uinteger: 'number' },
@@ -15,50 +38,94 @@ const conflictPatterns = [
   /invalid column type for column '(?<field>.*?)', expected iox::column_type::field::(?<stored>\w+), got iox::column_type::field::(?<given>\w+)/g,
 ]
 
+/** @returns the requests to send in place of a refused one; none if the answer names no conflict that another name can solve */
+export function withoutConflicts(points: readonly NamedPoint[], answer: string): (readonly NamedPoint[])[] {
+  let changed = points
+  for (const { measurement, field, kind } of conflictsOf(answer)) {
+    const isRefused = (point: NamedPoint, one: PointField): boolean =>
+      one.name === field && one.kind === kind && point.measurement === (measurement ?? point.measurement)
+    const placeOf = (point: NamedPoint): unknown => (measurement === undefined ? point.measurement : hourOf(point))
+    const places = [
+      ...new Set(changed.filter((point) => point.fields.some((one) => isRefused(point, one))).map(placeOf)),
+    ]
+    if (places.length > 1) {
+      const first = new Set(places.slice(0, places.length >> 1))
+      return [true, false].map((isFirst) => changed.filter((point) => first.has(placeOf(point)) === isFirst))
+    }
+    changed = changed.map((point) => renamed(point, isRefused))
+  }
+  return changed.some((point, at) => point !== points[at]) ? [changed] : []
+}
+
 /**
- * The first value of a field fixes its type, and InfluxDB drops each point that has another. Such a value goes to a field with its kind
- * as a suffix, such as `temp_text`.
+ * Keeps a text from taking the field of the numbers at the start of a new shard. A number counts only for its own week and the next, so
+ * a device with a wrong clock has no effect on the others.
  */
-export class FieldTypes {
-  /** By measurement and field. The empty measurement stands for all. */
-  readonly #refused = new Map<string, Map<string, Set<FieldKind>>>()
+export class NumberFields {
+  /** By measurement, field and week: whether it holds numbers. */
+  readonly #fields = new Map<string, Map<string, Map<number, boolean>>>()
   #size = 0
 
-  isRefused(measurement: string, field: string, kind: FieldKind): boolean {
-    return this.#has(measurement, field, kind) || this.#has('', field, kind)
+  /** The point with other names for its values that are no numbers, in fields of numbers. */
+  reserve(point: NamedPoint): NamedPoint {
+    return renamed(point, ({ measurement }, { name, kind }) => {
+      const weeks = kind === 'number' ? undefined : this.#fields.get(measurement)?.get(name)
+      return weeks !== undefined && holdsNumbers(weeks, weekOf(point)) === true
+    })
   }
 
-  /** InfluxDB fixes the types anew in each shard. There, a text must not come before the numbers. */
-  storedNumber(measurement: string, field: string): void {
-    if (this.#refuse('text', measurement, field)) this.#refuse('flag', measurement, field)
+  stored(point: NamedPoint): void {
+    if (this.#size >= maxEntries) this.#forget()
+    const week = weekOf(point)
+    let fields = this.#fields.get(point.measurement)
+    if (fields === undefined) this.#fields.set(point.measurement, (fields = new Map<string, Map<number, boolean>>()))
+    for (const { name, kind, isRenamed } of point.fields) {
+      if (isRenamed) continue
+      let weeks = fields.get(name)
+      if (weeks === undefined) fields.set(name, (weeks = new Map<number, boolean>()))
+      const isNumber = kind === 'number'
+      // A number among texts may have been the first value of a shard.
+      if (weeks.get(week) === isNumber || (isNumber && holdsNumbers(weeks, week) === false)) continue
+      weeks.set(week, isNumber)
+      this.#size++
+    }
   }
 
-  /** @param answer of InfluxDB to a write @returns whether it names a conflict that was not known */
-  learn(answer: string): boolean {
-    let isNew = false
-    for (const text of textsOf(answer))
-      for (const pattern of conflictPatterns)
-        for (const { groups } of text.matchAll(pattern)) {
-          const { field, measurement = '', given, stored } = groups!
-          const kind = kinds[given!]
-          // Integers against floats are a mistake in the settings, which a second field would hide.
-          if (typeof kind === 'string' && kind !== kinds[stored!] && this.#refuse(kind, measurement, field!))
-            isNew = true
-        }
-    return isNew
+  #forget(): void {
+    this.#fields.clear()
+    this.#size = 0
   }
+}
 
-  #has(measurement: string, field: string, kind: FieldKind): boolean {
-    return this.#refused.get(measurement)?.get(field)?.has(kind) === true
-  }
+function holdsNumbers(weeks: ReadonlyMap<number, boolean>, week: number): boolean | undefined {
+  return weeks.get(week) ?? weeks.get(week - 1)
+}
 
-  #refuse(kind: FieldKind, measurement: string, field: string): boolean {
-    if (this.#has(measurement, field, kind)) return false
-    if (++this.#size % maxEntries === 0) this.#refused.clear()
-    const fields = this.#refused.get(measurement) ?? new Map<string, Set<FieldKind>>()
-    this.#refused.set(measurement, fields.set(field, (fields.get(field) ?? new Set<FieldKind>()).add(kind)))
-    return true
-  }
+const weekOf = ({ time }: NamedPoint): number => Math.floor(Number(time) / weekNs)
+/** Counted from before the year 1678, because the division rounds towards 0. */
+const hourOf = ({ time }: NamedPoint): bigint => (BigInt(time) + 3_000_000n * hourNs) / hourNs
+
+/** The same point if nothing changes. */
+function renamed(point: NamedPoint, isRefused: (point: NamedPoint, field: PointField) => boolean): NamedPoint {
+  // One of two fields with the same name would be lost without an error.
+  const moves = (one: PointField): boolean =>
+    !one.isRenamed && isRefused(point, one) && !point.fields.some(({ name }) => name === `${one.name}_${one.kind}`)
+  if (!point.fields.some(moves)) return point
+  return { ...point, fields: point.fields.map((one) => (moves(one) ? { ...one, isRenamed: true } : one)) }
+}
+
+function conflictsOf(answer: string): TypeConflict[] {
+  const conflicts = new Map<string, TypeConflict>()
+  for (const text of textsOf(answer))
+    for (const pattern of conflictPatterns)
+      for (const { 0: found, groups } of text.matchAll(pattern)) {
+        const { field, measurement, given, stored } = groups!
+        const kind = kinds[given!]
+        // Integers against floats are a mistake in the settings, which a second field would hide.
+        if (typeof kind === 'string' && kind !== kinds[stored!])
+          conflicts.set(found, { measurement, field: field!, kind })
+      }
+  return [...conflicts.values()]
 }
 
 /** The messages in an answer. Others may quote a point, whose texts a client has chosen. */

@@ -28,6 +28,9 @@ export interface Part {
   readonly bytes: number
 }
 
+/** Sends one request. `refusal` is the text of an answer that is no success. */
+export type PostParts<P> = (parts: readonly P[]) => Promise<{ readonly result: SendResult; readonly refusal?: string }>
+
 /** How one kind of destination wants its messages. */
 export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'> {
   readonly each: Splitter | undefined
@@ -37,9 +40,8 @@ export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'>
   /** @throws RecordError */
   part(record: OutputRecord): P
   request(parts: readonly P[]): OutgoingRequest
-  /** Whether a failed request is made and sent again at once. @param count of its repetitions so far */
-  repeats?(answer: string, count: number): boolean
-  confirmed?(parts: readonly P[]): void
+  /** In place of one `post`, for a destination whose answer can ask for other requests. */
+  deliver?(parts: readonly P[], post: PostParts<P>): Promise<SendResult>
 }
 
 interface PlacedPart<P> extends PartPlace, Part {
@@ -180,19 +182,19 @@ export class HttpSink<P extends Part> implements Sink {
 
   async #post(client: HttpClient, parts: readonly P[]): Promise<SendResult> {
     const format = this.#format
-    for (let count = 0; ; count++) {
-      const { body, headers } = format.request(parts)
+    const post: PostParts<P> = async (taken) => {
+      if (client !== this.#client) return { result: { type: 'retry', why: 'the output was closed' } }
+      const { body, headers } = format.request(taken)
       let answer: PostAnswer
       try {
         answer = await client.send(body, { ...headers, ...this.#target.headers })
       } catch (error) {
-        return resultOfError(error as Error)
+        return { result: resultOfError(error as Error) }
       }
       const result = resultOfAnswer(answer, { ...this.#target, failure: format.failure })
-      if (result.type === 'confirmed') format.confirmed?.(parts)
-      else if (client === this.#client && format.repeats?.(Buffer.from(answer.body).toString(), count)) continue
-      return result
+      return result.type === 'confirmed' ? { result } : { result, refusal: Buffer.from(answer.body).toString() }
     }
+    return format.deliver ? format.deliver(parts, post) : (await post(parts)).result
   }
 
   #preview({ headers, body }: OutgoingRequest): string {
