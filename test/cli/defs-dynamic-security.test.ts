@@ -1,4 +1,5 @@
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { Permissions } from '../../src/access/permissions.ts'
@@ -158,4 +159,20 @@ test.each([
   const { err, out } = await godwit(['config', 'convert', pluginConf(new AuthFiles(), {}, lines)])
   expect(err).toMatch(/left out.*make it the only source/)
   expect(out).not.toContain('users.yaml')
+})
+
+test.each([
+  { clients: [], roles: [] },
+  withRole({ acls: [acl('publishClientSend', 'a/#', true)] }, { clients: [{ username: 'x' }] }),
+])('the import creates the users file although no client has a password: %j', async (json) => {
+  const files = new AuthFiles()
+  const { config } = await migrated(files, pluginConf(files, json, listener))
+  const users = join(files.folder, 'users.yaml')
+  const importFile = (flag: string) =>
+    godwit(['defs', 'import', join(files.folder, 'dynamic-security.json'), '-c', config, flag])
+  rmSync(users)
+  await importFile('--dry-run')
+  expect(existsSync(users)).toBe(false)
+  await importFile('--yes')
+  expect((await godwit(['config', 'check', '-c', config])).code).toBe(0)
 })

@@ -1,4 +1,4 @@
-import { statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { changeOwned } from '../../platform/files/owned-file.ts'
 import { affectsClients, showPreview, storeCalls } from '../access/store.ts'
 import { applyChanges, definitionsChange, usersChange } from '../admin/apply.ts'
@@ -10,8 +10,9 @@ import { CliError, Exit, note, usageError, type Io } from '../io.ts'
 import { Progress } from '../progress.ts'
 import { plural } from '../text.ts'
 import { escapeControlsInLines } from '../terminal.ts'
+import { changeUsers } from '../users/file.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
-import { prepareChanges } from './files.ts'
+import { type Installation, prepareChanges } from './files.ts'
 import { compare, filesOf, storedBesideFiles } from './sources.ts'
 import { changeStored, readStored } from './stored.ts'
 
@@ -48,7 +49,10 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   const isWanted = ({ action }: DefinitionChange): boolean => flags.prune === true || action !== 'remove'
   const [ofFiles, ofStore] = [all.ofFiles.filter(isWanted), all.ofStore.filter(isWanted)]
   const changes = ofFiles.concat(ofStore)
-  if (changes.length === 0) return note(io, 'nothing to change')
+  if (changes.length === 0) {
+    if (!flags.dryRun) await createUsersFile(files, io)
+    return note(io, 'nothing to change')
+  }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
   const preview = call && (await changeStored(call, ofStore, true, new Progress(io)))
   const isFelt = preview !== undefined && affectsClients(preview)
@@ -59,6 +63,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
   else if (isFelt) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
   if (write) await withFileFaults('import the definitions', write)
+  await createUsersFile(files, io)
   if (call) await changeStored(call, ofStore, false, new Progress(io))
   note(io, `made ${plural(changes.length, 'change')}`)
   if (!files || !write) return
@@ -69,6 +74,14 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
     ...(sections.length > 0 ? [definitionsChange(files.config, sections)] : []),
   ]
   await applyChanges(parts, flags, io)
+}
+
+/** A broker does not start without the users file that it names, also if all clients log in by certificate. */
+async function createUsersFile(files: Installation | undefined, io: Io): Promise<void> {
+  const file = files?.usersFile
+  if (file === undefined || existsSync(file)) return
+  await withFileFaults(`write ${file}`, () => changeUsers(file, () => {}))
+  note(io, `wrote ${file}, without users`)
 }
 
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }
