@@ -12,6 +12,7 @@ import {
 } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
+import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
 import { type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
@@ -137,6 +138,8 @@ export class SubscribeHandler {
     const { gate } = this.#parts
     const session = from.session!
     from.allowance?.charge(packet.filters)
+    const isBridge = from.bridge || from.producer !== undefined
+    if (isBridge && packet.filters.includes(hideOwnRetainedFilter)) from.getsOwnRetained = true
     let lsn: Lsn = 0
     const filters = packet.filters.map((filter) => prefixedFilter(filter, from))
     session.cancelRetained(new Set(filters.filter((filter) => filter !== undefined)))

@@ -76,6 +76,8 @@ export class Connection<S> implements StreamEvents {
   version: ProtocolVersion = 4
   /** An MQTT 3.x client that has identified itself as a bridge of another broker. */
   bridge = false
+  /** No Local does not apply to the retained messages of its subscriptions. */
+  getsOwnRetained = false
   /** Undefined: the client does not number its messages. */
   producer: ProducerState | undefined = undefined
   username: string | undefined = undefined

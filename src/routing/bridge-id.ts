@@ -21,6 +21,11 @@ const expiryToleranceMs = 10_000
 
 export const retainedCopyId = 'retained'
 export const retainedCopiesProperty = 'retained-copies'
+/**
+ * No Local also hides the retained messages that a bridge has sent, and MQTT 3.1.1 has no option for it. After UNSUBSCRIBE with this
+ * filter, the subscriptions of the connection get them, so that the bridge can compare them. To other brokers it means nothing.
+ */
+export const hideOwnRetainedFilter = '$godwit/hide-own-retained'
 const copyMark = encodeMessageProperties({ userProperties: [[property, retainedCopyId]] }, noPropertyLimits)!
 
 /** The id of a message. Undefined: it has none, or that of another message. */

@@ -247,7 +247,9 @@ export class RetainedFeeds {
   #isDue(feed: RetainedFeed, message: Message, nowMs: number): boolean {
     if (feed.isResumed && this.#mayHaveSent(feed, message)) return false
     // No Local compares client ids, not connections [MQTT-3.8.3-3].
-    if (feed.delivery.own === undefined && isPublishedBy(this.#session.clientId, message)) return false
+    const { clientId, connection } = this.#session
+    const hidesOwn = feed.delivery.own === undefined && connection?.getsOwnRetained !== true
+    if (hidesOwn && isPublishedBy(clientId, message)) return false
     // It may have expired since the search began [MQTT-3.3.2-5].
     return message.expiresAtMs > nowMs
   }

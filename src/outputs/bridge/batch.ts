@@ -52,6 +52,8 @@ export class BatchContext {
   rewoundEnd = (): number => 0
   /** A PUBLISH was given to the link. */
   onWritten = (_message: OutgoingMessage): void => {}
+  /** A retained message was read from the buffer. */
+  onRetained = (_localTopic: string): void => {}
   readonly #rules: readonly BridgeRule[]
   readonly #topics = new Map<string, RemoteTopic | undefined>()
 
@@ -125,6 +127,7 @@ export class BridgeBatch implements Batch {
     this.#used = end
     // QoS 0 is raised, so that the remote broker confirms the message.
     const qos = Math.min(topic.qos, Math.max(1, message.qos)) as QoS
+    if (retain) this.context.onRetained(message.topic.name)
     this.unsettled++
     this.messages.push({
       batch: this,

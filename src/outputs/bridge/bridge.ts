@@ -9,6 +9,7 @@ import { BatchContext, BridgeBatch } from './batch.ts'
 import { type AcceptedLink, BridgeConnector } from './connector.ts'
 import { BridgeConnection } from './connection.ts'
 import { Echoes } from './echoes.ts'
+import { ExportedTopics } from './exported-topics.ts'
 import { maxMessageId } from './link.ts'
 import { LoopMark } from './loop-mark.ts'
 import { batchWindow, BridgeOutgoing } from './outgoing.ts'
@@ -36,6 +37,7 @@ export class Bridge implements Sink {
   readonly #connector: BridgeConnector
   readonly #outgoing: BridgeOutgoing
   #retained: RetainedCopy | undefined = undefined
+  #exported: ExportedTopics | undefined = undefined
   readonly #memory = new RetainedMemory()
   readonly #echoes = new Echoes()
   #connection: BridgeConnection | undefined = undefined
@@ -56,10 +58,19 @@ export class Bridge implements Sink {
     // Brokers from one disk image have the same stream. The remote broker keeps a mark for each, by their client ids.
     const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
     this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => {
+      const { done } = batch
+      batch.done = (result) => {
+        if (result.type === 'confirmed') {
+          this.#exported!.settled(batch.messages)
+          this.#echoes.settled(batch.messages)
+        }
+        done(result)
+      }
       this.#connection?.watch(batch)
       this.#outgoing.add(batch, { ...end, stream: end.stream + clone })
     })
     this.#batches.onWritten = (message) => this.#connection?.written(message)
+    this.#batches.onRetained = (topic) => this.#exported?.add(topic)
     this.#batches.rewoundEnd = () => rewoundEnd(context)
   }
 
@@ -77,6 +88,7 @@ export class Bridge implements Sink {
     const outgoing = this.#outgoing
     this.#retained ??= new RetainedCopy(this.#settings, this.#mark, this.#context)
     this.#retained.step()
+    this.#exported ??= new ExportedTopics(this.#settings, this.#mark, this.#context)
     this.#publishState('0')
     this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
     this.#connector.connect(
@@ -109,6 +121,7 @@ export class Bridge implements Sink {
     this.#stopTicks = undefined
     this.#connector.cancel()
     this.#outgoing.detach()
+    this.#exported?.disconnected()
     if (connection === undefined) return
     connection.link.ignoreInput()
     // Without DISCONNECT, the remote broker publishes the will, which is the state.
@@ -126,6 +139,7 @@ export class Bridge implements Sink {
     if (hasConnected && !connack.sessionPresent && keepsSession && settings.in.length > 0)
       log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
     this.#retained!.connected(accepted)
+    this.#exported!.connected(accepted)
     this.#outgoing.attach(accepted)
     this.#hasCaughtUp = false
     const shared = { mark: this.#mark, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
@@ -142,6 +156,7 @@ export class Bridge implements Sink {
     const nowMs = this.#host.clock.now()
     const { timeoutMs } = this.#outgoing
     this.#retained!.step()
+    this.#exported!.step()
     this.#connector.tick(nowMs)
     const connection = this.#connection
     if (connection === undefined) return

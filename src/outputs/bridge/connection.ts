@@ -10,7 +10,7 @@ import { Lull } from './lull.ts'
 import type { BridgeOutgoing } from './outgoing.ts'
 import type { RetainedMemory } from './retained-memory.ts'
 import { RetainedSync } from './retained-sync.ts'
-import { type BridgeSettings, mayOverlap, ruleFor } from './settings.ts'
+import { type BridgeSettings, mayOverlap } from './settings.ts'
 import { BridgeKey } from './state.ts'
 import { BridgeSubscriptions } from './subscriptions.ts'
 
@@ -63,6 +63,8 @@ export class BridgeConnection {
     const subscriptions = (this.subscriptions = new BridgeSubscriptions(accepted, settings, state, context.host.log))
     const sync = (this.#sync = new RetainedSync(accepted, { ...parts, lull, imported, subscriptions }))
     subscriptions.events = sync
+    const mayBeGodwit = accepted.isGodwit || this.link.version === 4
+    if (this.#overlaps && mayBeGodwit && !accepted.isPlain) subscriptions.askForOwnRetained()
     this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync })
   }
 
@@ -76,14 +78,15 @@ export class BridgeConnection {
   }
 
   /** A PUBLISH was given to the link. */
-  written({ batch, topic, localTopic, retain, payloadStart, end }: OutgoingMessage): void {
+  written({ batch, offset, qos, topic, localTopic, retain, payloadStart, end }: OutgoingMessage): void {
     if (!this.#overlaps) return
-    const { settings, echoes, context } = this.#parts
+    const { echoes, context } = this.#parts
     const payload = batch.bytes.subarray(payloadStart, end)
     if (retain) this.#sync.sent(localTopic, payload)
-    if (!this.#accepted.isPlain || !(this.#wasSubscribed || this.#maySubscribe)) return
+    if (!this.#accepted.isPlain) return
     const remote = Buffer.from(topic).toString()
-    if (ruleFor(settings.in, remote) !== undefined) echoes.expect(remote, payload, context.host.clock.now())
+    const echoQos = Math.min(qos, this.subscriptions.qosOf(remote))
+    if (echoQos >= 0) echoes.expect(remote, payload, echoQos > 0 ? offset : undefined, context.host.clock.now())
   }
 
   /** Call it before a batch is sent. Only a godwit tells reliably which messages it has accepted. */

@@ -1,69 +1,112 @@
 import { checksum } from '../../platform/files/checksum.ts'
 import type { Lull } from './lull.ts'
 
-/** Least time for which an echo is expected. */
-const minWaitMs = 1000
+/** Least time for which an echo is expected after the last acknowledgement: of a broker whose echoes come with it, and of others. */
+const waitMs = { prompt: 100, other: 1000 }
+/** An echo within this time counts as prompt. */
+const promptMs = 50
 /** Without a lull, an echo is expected for one or two such periods of being connected. */
 const periodMs = 60_000
 const maxEchoes = 500_000
+const maxSilentTopics = 100_000
 
 /**
  * The messages that the remote broker will send back, because MQTT 3.1.1 has no No Local. Each one that was sent removes one incoming
- * message with its topic and payload. If another client has published that one, the echo takes its place.
+ * message with its topic and payload. If another client has published that one, the echo takes its place. If no echo follows, it is
+ * lost, so an echo that is in doubt is not expected. That causes no loop: the bridge does not send what it has received.
  */
 export class Echoes {
   /** Counts by `keyOf`. */
   #older = new Map<string, number>()
   #newer = new Map<string, number>()
+  /** Those with QoS 0, which end with their connection. */
+  readonly #unqueued = new Map<string, number>()
+  /** Of the unconfirmed messages that are counted. One that is sent again may or may not have arrived before. */
+  readonly #offsets = new Set<number>()
+  /** Remote topics whose last echo has not come, as if an ACL denies them. */
+  readonly #silent = new Set<string>()
+  /** An echo may be missing because of a limit of the remote session, which says nothing about its topic. */
+  #spansOutage = false
+  /** Undefined: no echo has come yet. */
+  #isPrompt: boolean | undefined = undefined
   #sentMs = 0
+  #tickMs = 0
   #periodEndMs = 0
 
   /** Echoes wait in the remote session while the bridge is disconnected. */
   connected(hasSession: boolean, nowMs: number): void {
     if (!hasSession) this.#clear()
+    this.#unqueued.clear()
+    this.#spansOutage = !this.#isEmpty
     this.#sentMs = nowMs
     this.#periodEndMs = nowMs + periodMs
   }
 
-  expect(topic: string, payload: Uint8Array, nowMs: number): void {
-    const key = keyOf(topic, payload)
-    if (this.#newer.size >= maxEchoes) this.#nextPeriod(nowMs)
-    this.#newer.set(key, (this.#newer.get(key) ?? 0) + 1)
+  /** @param offset undefined: the echo has QoS 0 */
+  expect(topic: string, payload: Uint8Array, offset: number | undefined, nowMs: number): void {
     this.#sentMs = nowMs
+    if (offset !== undefined && this.#offsets.has(offset)) return
+    if (offset !== undefined) this.#offsets.add(offset)
+    if (this.#newer.size >= maxEchoes) this.#nextPeriod(nowMs)
+    if (this.#unqueued.size >= maxEchoes) this.#unqueued.clear()
+    const counts = offset === undefined ? this.#unqueued : this.#newer
+    const key = keyOf(topic, payload)
+    counts.set(key, (counts.get(key) ?? 0) + 1)
+  }
+
+  /** These messages are not sent again. */
+  settled(messages: readonly { readonly offset: number }[]): void {
+    if (this.#offsets.size > 0) for (const { offset } of messages) this.#offsets.delete(offset)
   }
 
   /** Whether an incoming message is an echo. It is not expected again. */
   take(topic: string, payload: Uint8Array): boolean {
-    if (this.#older.size + this.#newer.size === 0) return false
+    if (this.#isEmpty) return false
     const key = keyOf(topic, payload)
-    const counts = this.#older.has(key) ? this.#older : this.#newer
+    const counts = this.#older.has(key) ? this.#older : this.#newer.has(key) ? this.#newer : this.#unqueued
     const count = counts.get(key)
     if (count === undefined) return false
     if (count === 1) counts.delete(key)
     else counts.set(key, count - 1)
-    return true
+    // The echo that was missed may have been late.
+    const wasSilent = this.#silent.delete(topic)
+    this.#isPrompt = this.#isPrompt !== false && !wasSilent && this.#tickMs - this.#sentMs < promptMs
+    return !wasSilent
   }
 
   /** Forgets the echoes that will not come, as those of denied messages. @param isSending messages are in flight */
   tick(nowMs: number, lull: Lull, isSending: boolean): void {
+    this.#tickMs = nowMs
     if (nowMs >= this.#periodEndMs) this.#nextPeriod(nowMs)
-    if (this.#older.size + this.#newer.size === 0) return
-    if (isSending) this.#sentMs = nowMs
-    else if (lull.reached(this.#sentMs + minWaitMs, nowMs)) this.#clear()
+    if (this.#isEmpty) this.#spansOutage = false
+    else if (isSending) this.#sentMs = nowMs
+    else if (lull.reached(this.#sentMs + (this.#isPrompt === true ? waitMs.prompt : waitMs.other), nowMs)) {
+      if (!this.#spansOutage) for (const counts of [this.#older, this.#newer, this.#unqueued]) this.#missed(counts)
+      this.#clear()
+    }
+  }
+
+  get #isEmpty(): boolean {
+    return this.#older.size + this.#newer.size + this.#unqueued.size === 0
+  }
+
+  #missed(counts: ReadonlyMap<string, number>): void {
+    for (const key of counts.keys())
+      if (this.#silent.size < maxSilentTopics && key.length <= 1024) this.#silent.add(key.slice(key.indexOf(' ') + 1))
   }
 
   #nextPeriod(nowMs: number): void {
+    if (!this.#spansOutage) this.#missed(this.#older)
     this.#older = this.#newer
     this.#newer = new Map()
     this.#periodEndMs = nowMs + periodMs
   }
 
   #clear(): void {
-    this.#older.clear()
-    this.#newer.clear()
+    for (const known of [this.#older, this.#newer, this.#unqueued, this.#offsets]) known.clear()
   }
 }
 
 function keyOf(topic: string, payload: Uint8Array): string {
-  return `${checksum(payload, 0, payload.length, 0)} ${payload.length} ${topic}`
+  return `${checksum(payload, 0, payload.length, 0)}-${payload.length} ${topic}`
 }

@@ -9,6 +9,10 @@ export class RetainedReplay {
   changedMs = 0
   /** A message was equal to the local one, so the backlog before the retained messages has passed. */
   hasBegun = false
+  /** A round trip after the last subscription has found nothing more to come. */
+  isPastMarker = false
+  /** How many messages have counted before that, and after it. */
+  readonly results = { early: 0, late: 0 }
   /** No backlog waited in the remote session, so the first message of a topic after SUBACK is its retained one, if it has one. */
   readonly #isDrained: boolean
   /** True: it is answered. */
@@ -24,6 +28,7 @@ export class RetainedReplay {
 
   subscribing(filter: string): void {
     this.#filters.set(filter, false)
+    this.isPastMarker = false
   }
 
   answered(filter: string, isGranted: boolean, nowMs: number): void {
@@ -54,6 +59,7 @@ export class RetainedReplay {
     const count = this.#counts.get(topic)
     const isResult = (count ?? 0) < (isKnown ? sent : this.#isDrained || !isQueued ? answered : 0)
     if (count === undefined) this.changedMs = nowMs
+    if (isResult) this.results[this.isPastMarker ? 'late' : 'early']++
     this.hasBegun ||= isResult && isKnown
     this.#counts.set(topic, (count ?? 0) + (isResult ? 1 : 0))
     return isResult

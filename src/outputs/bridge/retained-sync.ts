@@ -41,7 +41,7 @@ interface CheckedTopic {
 }
 
 /** Brokers that look for retained messages in the background get this time for the next one. */
-const waitMs = { replay: 1000, check: 200 }
+const waitMs = { replay: 1000, check: 200, marker: 50 }
 /** Longest wait for the next one on a connection that has no lull: after the first one, and before it. */
 const busyWaitMs = { begun: 5000, notBegun: 60_000 }
 const stepTopics = 1000
@@ -74,6 +74,8 @@ export class RetainedSync implements SubscriptionEvents {
   /** The checksum of the last retained message that this connection has sent before its first SUBSCRIBE, by local topic. */
   readonly #sentBefore = new Map<string, number>()
   readonly #sentSince = new Set<string>()
+  /** Local topics whose message was missing there, and is in the buffer again. */
+  readonly #repaired = new Set<string>()
   /** Local topics that an incoming message has changed, or was kept from changing. */
   readonly #received = new Map<string, RetainedVerdict>()
 
@@ -161,7 +163,10 @@ export class RetainedSync implements SubscriptionEvents {
     const isOwn = local !== undefined && !this.#parts.mark.wasEverOn(local) && isTwoWay(this.#parts.settings, name)
     const isEqual = local !== undefined && isCopyOf(local, message)
     const isEarlierOwn = isOwn && this.#sentBefore.get(name) === payloadChecksum(message.payload())
-    const isCounted = replay.take(remoteTopic, isEqual || isMarked, message.qos > 0, this.#nowMs)
+    // Without the bridge flag, only the result of a subscription has the retain flag.
+    const isTooLate =
+      isEqual && !isMarked && !this.#accepted.isPlain && replay.isPastMarker && this.#parts.memory.isPrompt
+    const isCounted = replay.take(remoteTopic, isEqual || isMarked, message.qos > 0, this.#nowMs) && !isTooLate
     if (!(this.#marksCopies ? hasCopyMark(message) : isCounted)) return isMarked ? 'known' : 'live'
     replay.packetIds.set(remoteTopic, packetId)
     if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
@@ -176,6 +181,7 @@ export class RetainedSync implements SubscriptionEvents {
   #hasShownOwn(topic: string): void {
     const { memory, context } = this.#parts
     memory.readable.set(topic, true)
+    memory.hidden.delete(topic)
     const { state } = context.buffer!
     if (this.#hidesOwn && state.get(BridgeKey.showsOwn) !== true) state.set(BridgeKey.showsOwn, true)
   }
@@ -190,7 +196,7 @@ export class RetainedSync implements SubscriptionEvents {
       .filter(({ group }) => group === undefined)
       .map((rule) => [rule, retained.matching(rule.target as TopicFilter, this.#nowMs, 100)] as const)
     const replay = yield* this.#endOfReplay(waitMs.replay)
-    for (const { end } = context.buffer!; context.buffer!.progress.offset < end;) yield
+    yield* this.#bufferSent()
     const restores = state.get<boolean>(BridgeKey.restores) === true
     const checked: CheckedTopic[] = []
     const doubtful = new Set<string>()
@@ -210,6 +216,7 @@ export class RetainedSync implements SubscriptionEvents {
       }
     while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), doubtful)
     state.set(BridgeKey.restores, undefined)
+    yield* this.#checkRepaired()
     this.#phase = 'done'
     for (const topics of [this.#sentBefore, this.#sentSince, this.#received]) topics.clear()
   }
@@ -228,15 +235,21 @@ export class RetainedSync implements SubscriptionEvents {
   *#endOfReplay(leastMs: number): Generator<void, RetainedReplay | undefined> {
     const replay = this.#replay
     if (replay === undefined) return undefined
-    const { lull } = this.#parts
+    const { lull, memory } = this.#parts
     for (let isOver = false; !isOver;) {
       yield
       const busyMs = replay.hasBegun ? busyWaitMs.begun : busyWaitMs.notBegun
       // Messages that wait for a full recipient have not been seen yet.
       if (lull.isBlocked()) replay.changedMs = this.#nowMs
-      isOver = lull.reached(replay.changedMs + leastMs, this.#nowMs) || this.#nowMs > replay.changedMs + busyMs
+      const isQuiet = lull.reached(replay.changedMs + (replay.isPastMarker ? leastMs : waitMs.marker), this.#nowMs)
+      // A late message is only doubled. A deletion must not rely on the marker, so the wait goes on.
+      isOver = (isQuiet && replay.isPastMarker) || this.#nowMs > replay.changedMs + busyMs
+      replay.isPastMarker ||= isQuiet
+      if (replay.isPastMarker && memory.isPrompt) memory.openReplay = undefined
     }
-    this.#parts.memory.openReplay = this.#replay = undefined
+    const { early, late } = replay.results
+    if (early + late > 0) memory.isPrompt = replay.isPastMarker && late === 0
+    memory.openReplay = this.#replay = undefined
     return replay
   }
 
@@ -254,13 +267,14 @@ export class RetainedSync implements SubscriptionEvents {
     if (mark.wasEverOn(local)) return true
     if (!isTwoWay(settings, topic) || this.#sentBefore.has(topic)) return false
     if (restores || memory.readable.has(topic) || this.#wasEmptied(topic)) return true
-    return !memory.repeated.has(topic) && (!this.#hidesOwn || context.buffer!.state.get(BridgeKey.showsOwn) === true)
+    return !memory.hidden.has(topic) && !(this.#hidesOwn && context.buffer!.state.get(BridgeKey.showsOwn) === false)
   }
 
-  *#check(topics: readonly CheckedTopic[], doubtful: ReadonlySet<string>): Generator<void, void> {
-    const { settings, subscriptions, memory, mark } = this.#parts
+  /** @returns the local messages at the start of the check, and whether the remote broker has one */
+  *#ask(topics: readonly CheckedTopic[]): Generator<void, (readonly [local: Message, isThere: boolean])[]> {
+    const { settings, subscriptions, memory } = this.#parts
     const readable = topics.filter(({ remote }) => subscriptions.includes(remote))
-    if (readable.length === 0 || memory.unansweredChecks >= maxUnansweredChecks) return
+    if (readable.length === 0 || memory.unansweredChecks >= maxUnansweredChecks) return []
     const before = readable.map(({ local }) => this.#retained(local))
     for (const { local } of readable) this.#received.delete(local)
     memory.unansweredChecks++
@@ -272,22 +286,67 @@ export class RetainedSync implements SubscriptionEvents {
     const replay = yield* this.#endOfReplay(waitMs.check)
     const granted = subscriptions.endCheck()
     while (subscriptions.isWaiting) yield
-    for (const [at, { local: topic, remote }] of readable.entries()) {
-      const local = this.#retained(topic)
-      if (local === undefined || before[at] === undefined || !isCopyOf(before[at], local) || !granted[at]) continue
+    return readable.flatMap(({ remote }, at) =>
+      before[at] !== undefined && granted[at] ? [[before[at], replay!.has(remote)] as const] : [],
+    )
+  }
+
+  #isCurrent(message: Message): boolean {
+    const local = this.#retained(message.topic.name)
+    return local !== undefined && isCopyOf(message, local)
+  }
+
+  *#check(topics: readonly CheckedTopic[], doubtful: ReadonlySet<string>): Generator<void, void> {
+    const { memory, mark } = this.#parts
+    for (const [before, isThere] of yield* this.#ask(topics)) {
+      if (!this.#isCurrent(before)) continue
+      const topic = before.topic.name
+      const local = this.#retained(topic)!
       const isSent = this.#sentBefore.has(topic) || this.#sentSince.has(topic)
-      if (replay!.has(remote)) {
+      if (isThere) {
         // The remote broker still has an earlier message of the bridge, so the last one has not arrived.
         if (this.#received.get(topic) === 'outdated' && !isSent) yield* this.#sendAgain(topic)
       } else if (mark.wasEverOn(local)) yield* isSent ? this.#sendAgain(topic) : this.#delete(local)
       else if (doubtful.has(topic) || isSent) continue
-      else yield* memory.readable.has(topic) || this.#wasEmptied(topic) ? this.#delete(local) : this.#sendAgain(topic)
+      else if (memory.readable.has(topic) || this.#wasEmptied(topic)) yield* this.#delete(local)
+      else {
+        this.#repaired.add(topic)
+        yield* this.#sendAgain(topic)
+      }
     }
   }
 
+  /** Tells a message that was deleted there from one that the remote broker hides, which must not be sent at each connect. */
+  *#checkRepaired(): Generator<void, void> {
+    const { context, subscriptions, memory } = this.#parts
+    const { state } = context.buffer!
+    const topics = [...this.#repaired].flatMap((topic) => this.#checkedTopic(topic))
+    this.#repaired.clear()
+    if (topics.length > 0) yield* this.#bufferSent()
+    let isAnyHidden = false
+    while (topics.length > 0)
+      for (const [local, isThere] of yield* this.#ask(topics.splice(0, subscriptions.maxChecks))) {
+        const topic = local.topic.name
+        if (isThere || !this.#isCurrent(local) || this.#wasEmptied(topic)) continue
+        memory.hidden.set(topic, (isAnyHidden = true))
+      }
+    if (isAnyHidden && this.#hidesOwn && state.get(BridgeKey.showsOwn) === undefined)
+      state.set(BridgeKey.showsOwn, false)
+  }
+
+  /** Waits until the remote broker has answered all that is in the buffer now. */
+  *#bufferSent(): Generator<void, void> {
+    const { buffer, broker } = this.#parts.context
+    const { store } = broker!.parts
+    let isDurable = false
+    store.whenDurable(store.sync(), () => (isDurable = true))
+    do yield
+    while (!isDurable)
+    for (const { end } = buffer!; buffer!.progress.offset < end;) yield
+  }
+
   *#sendAgain(topic: string): Generator<void, void> {
-    const { context, memory } = this.#parts
-    memory.repeated.set(topic, true)
+    const { context } = this.#parts
     for (let local; (local = this.#retained(topic)) !== undefined && !context.buffer!.add(retainedCopyOf(local));) yield
   }
 
@@ -301,8 +360,7 @@ export class RetainedSync implements SubscriptionEvents {
     memory.delivered.delete(topic.name)
     while (!context.buffer!.mayRun() || context.broker!.admission.submit('bridge', deletion) !== undefined) {
       yield
-      const now = this.#retained(topic.name)
-      if (now === undefined || !isCopyOf(local, now)) return
+      if (!this.#isCurrent(local)) return
     }
   }
 

@@ -11,14 +11,18 @@ export const BridgeKey = {
   id: 'id',
   /** The filters that the remote session may have. */
   subscribed: 'subscribed',
+  /** Those of them that a SUBACK has granted. Earlier releases have not stored them. */
+  granted: 'granted',
   /** `CopiedFilters` */
   retained: 'retained',
   /** `CopyBasis` */
   copyBasis: 'copy-basis',
   /** True: the remote broker may have lost its data, so missing retained messages of `both` are sent to it, and not deleted here. */
   restores: 'restores',
-  /** True: in spite of the bridge flag, a subscription gets the retained messages that the bridge has sent. */
+  /** Whether, in spite of the bridge flag, a subscription gets the retained messages that the bridge has sent. Undefined: not known. */
   showsOwn: 'shows-own',
+  /** With a number: some topics of `ExportedTopics`. */
+  exported: 'exported/',
   /** `Rewind` */
   rewind: 'rewind',
   /** With a packet id: the `incomingChecksum` of a QoS 2 message that waits for PUBREL. */

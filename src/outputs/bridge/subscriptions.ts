@@ -1,6 +1,7 @@
 import type { Log } from '../../host.ts'
 import { reasonName } from '../../mqtt/reason.ts'
 import { type QoS, topicMatches } from '../../mqtt/topic.ts'
+import { hideOwnRetainedFilter } from '../../routing/bridge-id.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
@@ -52,6 +53,8 @@ export class BridgeSubscriptions {
   readonly #wanted = new Map<string, QoS>()
   /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */
   #todo: string[]
+  /** Filters that the remote session has when it gets the next packet, as far as the bridge knows. */
+  readonly #active: Set<string>
   #sentMs: number | undefined = undefined
   readonly #refused = new Map<string, number>()
   #retryAtMs = 0
@@ -67,9 +70,17 @@ export class BridgeSubscriptions {
       this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
     this.#removeCovered()
     const stored = state.get<string[]>(BridgeKey.subscribed)
+    const granted = connack.sessionPresent ? (state.get<string[]>(BridgeKey.granted) ?? stored ?? []) : []
+    this.#active = new Set(granted.filter((filter) => this.#wanted.has(filter)))
+    this.#saveGranted()
     // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
     this.#todo = [...new Set([...this.#wanted.keys(), ...(connack.sessionPresent ? (stored ?? []) : [])])]
     if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) state.set(BridgeKey.subscribed, [...this.#todo])
+  }
+
+  /** Call it before the first `tick`. */
+  askForOwnRetained(): void {
+    this.#todo.unshift(hideOwnRetainedFilter)
   }
 
   get isAnswered(): boolean {
@@ -84,6 +95,14 @@ export class BridgeSubscriptions {
   /** Whether a subscription that was granted gives the retained message of a topic. */
   includes(topic: string): boolean {
     return [...this.#wanted.keys()].some((filter) => !this.#refused.has(filter) && topicMatches(filter, topic))
+  }
+
+  /** The QoS with which a message that is sent now comes back. -1: it does not, or may go to another member of a group. */
+  qosOf(topic: string): number {
+    let highest = -1
+    for (const [filter, qos] of this.#wanted)
+      if (this.#active.has(filter) && topicMatches(filter, topic)) highest = Math.max(highest, qos)
+    return highest
   }
 
   /** Subscribes to topics that the filters include, to get their retained messages. Call `endCheck` when these have come. */
@@ -135,13 +154,24 @@ export class BridgeSubscriptions {
         BridgeKey.subscribed,
         this.#state.get<string[]>(BridgeKey.subscribed)!.filter((stored) => stored !== filter),
       )
-    else if (reason < 0x80) this.#refused.delete(filter)
-    else {
+    else if (reason < 0x80) {
+      this.#refused.delete(filter)
+      this.#active.add(filter)
+    } else {
       if (!this.#refused.has(filter))
         this.#log.warn({ filter, reason: reasonName(reason) }, 'the remote broker has refused a subscription')
       this.#refused.set(filter, reason)
+      this.#active.delete(filter)
     }
+    this.#saveGranted()
     this.#sendNext(nowMs)
+  }
+
+  /** Call it while no SUBSCRIBE waits for its answer. */
+  #saveGranted(): void {
+    const granted = [...this.#active]
+    if (JSON.stringify(this.#state.get(BridgeKey.granted)) !== JSON.stringify(granted))
+      this.#state.set(BridgeKey.granted, granted)
   }
 
   #checkAnswered(check: RunningCheck, reason: number): void {
@@ -193,6 +223,7 @@ export class BridgeSubscriptions {
     const qos = this.#wanted.get(topic)
     this.#sentMs = nowMs
     if (qos === undefined) return this.#link.send({ cmd: 'unsubscribe', messageId: packetId, unsubscriptions: [topic] })
+    if (!this.#refused.has(topic)) this.#active.add(topic)
     // No Local is an error for a shared subscription [MQTT-3.8.3-4].
     this.#subscribe(packetId, topic, qos, !topic.startsWith('$share/'))
   }
