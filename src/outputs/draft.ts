@@ -91,7 +91,10 @@ export class Draft {
     this.end.offset = record.offset + 1
     this.end.atMs = record.atMs
     if (isLeftOut || record.isDone === true) return
-    if (record.message.expiresAtMs <= nowMs) return void this.expired++
+    if (record.message.expiresAtMs <= nowMs) {
+      this.batch.expired?.(record)
+      return void this.expired++
+    }
     outcomes?.examine(record)
     if (when === undefined || !isLarge(record)) return this.#judged(record, judge(when, record))
     record.message.keep()

@@ -126,6 +126,8 @@ export interface Batch {
    * @throws RecordError, also in those steps, and is unchanged then
    */
   add(record: OutputRecord): Iterator<void> | void
+  /** In place of `add`, for a message that has expired in the buffer. */
+  expired?(record: OutputRecord): void
   /**
    * Call it once, with at least one message. `done` is called once and in a later turn, unless the sink is closed before.
    * @param end the position after this batch

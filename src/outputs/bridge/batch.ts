@@ -145,6 +145,10 @@ export class BridgeBatch implements Batch {
     })
   }
 
+  expired({ message }: OutputRecord): void {
+    if (message.retain) this.context.onRetained(message.topic.name)
+  }
+
   send(end: Position, done: (result: SendResult) => void): void {
     this.done = done
     this.context.send(this, end)

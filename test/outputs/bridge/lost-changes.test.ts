@@ -35,6 +35,15 @@ describe.each(Object.entries(variants))('`out` with %s', (_, variant) => {
     expect(got().filter((line) => line.startsWith('t/a'))).toEqual(['t/a '])
   })
 
+  test('an update that has expired in the buffer also deletes the message of another client', () => {
+    const pair = setUp()
+    pair.cut()
+    pair.publish('here', 't/foreign', 'new', 1, { expiry: 1 })
+    pair.world.run(2000)
+    pair.reconnect()
+    expect(pair.retained('there')).toEqual(['t/a old', 't/b old'])
+  })
+
   test('a message that expires after it was sent is removed there; an ordinary deletion is not repeated', () => {
     const pair = setUp()
     const got = pair.watch('there')
