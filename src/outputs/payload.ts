@@ -32,6 +32,7 @@ export interface PayloadJson {
 
 /** The readings of a payload. Each is made once, and can pause. */
 export class Payload {
+  readonly bytes: Buffer
   readonly #isTooLarge: boolean
   #decoded: PayloadText | undefined
   #decoding: Iterator<void, PayloadText> | undefined
@@ -41,7 +42,7 @@ export class Payload {
 
   /** @param bytes must not change before the first reading is made */
   constructor(bytes: Uint8Array) {
-    const buffer = asBuffer(bytes)
+    const buffer = (this.bytes = asBuffer(bytes))
     this.#decoded = decodeAtOnce(buffer)
     this.#decoding = this.#decoded === undefined ? decodeInSteps(buffer) : undefined
     this.#isTooLarge = bytes.length > maxJsonBytes
@@ -127,7 +128,6 @@ let last: { readonly message: object; readonly payload: Payload } | undefined
 const keptPayloads = new WeakMap<object, Payload>()
 /** Outputs share a large payload while one of them has it, because its value may need 30 times its size. */
 let recentLarge: WeakRef<Payload>[] = []
-const largeBytes = new WeakMap<Payload, Buffer>()
 const maxRecentLarge = 8
 
 /** The same object for all expressions and elements of a message. */
@@ -150,11 +150,9 @@ export function payloadOf(record: Pick<OutputRecord, 'message' | 'element'>): Pa
 function sharedPayload(bytes: Uint8Array): Payload {
   for (const reference of recentLarge) {
     const known = reference.deref()
-    if (known !== undefined && largeBytes.get(known)!.equals(bytes)) return known
+    if (known?.bytes.equals(bytes) === true) return known
   }
-  const copy = Buffer.from(bytes)
-  const payload = new Payload(copy)
-  largeBytes.set(payload, copy)
+  const payload = new Payload(Buffer.from(bytes))
   recentLarge = [new WeakRef(payload), ...recentLarge.slice(0, maxRecentLarge - 1)]
   return payload
 }

@@ -17,6 +17,8 @@ export class OutputPositions {
   readonly readers = new Set<PositionHolder>()
   readonly #rows: Table<OutputRow>
   readonly #prefix: string
+  /** An output reads its row for each message, and a new key would be copied and hashed each time. */
+  #last: { readonly name?: string; readonly key: string } = { key: '' }
 
   constructor(rows: Table<OutputRow>, address: string) {
     this.#rows = rows
@@ -29,7 +31,8 @@ export class OutputPositions {
   }
 
   of(name: string): OutputRow {
-    return this.#rows.get(this.#prefix + name) ?? unread
+    if (name !== this.#last.name) this.#last = { name, key: this.#prefix + name }
+    return this.#rows.get(this.#last.key) ?? unread
   }
 
   update(name: string, changes: Partial<OutputRow>): void {

@@ -21,7 +21,7 @@ interface RowInsertion {
   readonly skipsConflicts: boolean
   /** The last statement of the transaction. It is sent with COMMIT, so a client that hangs never holds its locks. */
   readonly last: string
-  readonly clock?: TurnClock
+  readonly clock: TurnClock
 }
 
 /** Inserts the rows in one transaction. After an error, the caller rolls back. */

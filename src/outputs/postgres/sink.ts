@@ -4,12 +4,13 @@
 import type pg from 'pg'
 import type { Clock } from '../../host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
-import { convert, type Splitter } from '../each.ts'
+import { convert, type ElementConversion, type Splitter } from '../each.ts'
 import type { Expression } from '../expression.ts'
+import { toJson } from '../json.ts'
+import { acrossTurns, mapList, someOf } from '../pausable.ts'
 import {
   type Batch,
   type OpenResult,
-  type OutputRecord,
   type Position,
   type PositionQuery,
   type Rejection,
@@ -147,34 +148,36 @@ export class PostgresSink implements Sink {
     const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
     const batch: BatchRows = { rows, offsets: [], counts: [], sample: undefined }
-    const keep = (offset: number, lines: readonly string[]): void => {
-      const before = rows.characters
-      for (const line of lines) rows.add(line)
-      batch.offsets.push(offset)
-      batch.counts.push(lines.length)
-      if (rows.characters - before <= witnessCharacters) batch.sample = { offset, lines }
-    }
-    const part = (record: OutputRecord): string => {
-      const row = shape.row(record, types)
-      return copyLine(table?.key ? upsertRow(row, record, table, table.key) : row)
+    let keptCharacters = 0
+    const addRow = (line: string): void => rows.add(line)
+    const conversion: ElementConversion<string> = {
+      each,
+      part(record) {
+        const row = shape.row(record, types)
+        return copyLine(table?.key ? upsertRow(row, record, table, table.key) : row)
+      },
+      sizeOf: (line) => line.length,
+      keep(parts, record) {
+        const { offset } = record
+        const lines = inUpsertOrder(parts, record, table?.key)
+        someOf(lines, addRow)
+        batch.offsets.push(offset)
+        batch.counts.push(lines.length)
+        if (rows.characters - keptCharacters <= witnessCharacters) batch.sample = { offset, lines }
+        keptCharacters = rows.characters
+      },
     }
     return {
       get isFull() {
         return rows.characters >= batchCharacters
       },
-      add: (record) =>
-        convert(record, {
-          each,
-          part,
-          sizeOf: (line) => line.length,
-          keep: (lines) => keep(record.offset, inUpsertOrder(lines, record, table?.key)),
-        }),
+      add: (record) => convert(record, conversion),
       send: (end, done) => this.#run(batch, (client, session) => this.#commit(client, session, batch, end), done),
       test: (done) => this.#run(batch, (client, session) => this.#test(client, session.table!, batch), done),
       preview: () =>
-        rows
-          .cells()
-          .map((row) => JSON.stringify(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]])))),
+        mapList(rows.cells(), (row) =>
+          toJson(Object.fromEntries(shape.columns.map(({ name }, at) => [name, row[at]!]))),
+        ),
     }
   }
 
@@ -239,7 +242,7 @@ export class PostgresSink implements Sink {
     const table = session.table!
     const last = movePosition(table.positions, name, session.position, end)
     try {
-      await insertRows(client, { table, rows: batch.rows, skipsConflicts, last })
+      await insertRows(client, { table, rows: batch.rows, skipsConflicts, last, clock: this.#clock })
     } catch (error) {
       if (!mayBeOfRow(error)) throw error
       await client.query('rollback')
@@ -260,7 +263,8 @@ export class PostgresSink implements Sink {
   }
 
   async #test(client: pg.Client, table: TargetTable, batch: BatchRows): Promise<SendResult> {
-    const found = await new RowTrial(client, table, this.#settings.skipsConflicts).findGood(messagesOf(batch))
+    const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
+    const found = await trial.findGood(await this.#messagesOf(batch))
     if ('error' in found) return { type: 'retry', ...rejectionOf(found), symptom: 'refused' }
     this.#witness = { table, message: () => found }
     return { type: 'confirmed' }
@@ -269,8 +273,8 @@ export class PostgresSink implements Sink {
   /** Finds out whether messages have caused an error, and which. */
   async #judge(client: pg.Client, table: TargetTable, batch: BatchRows, error: pg.DatabaseError): Promise<SendResult> {
     const known = this.#witness && isSameTable(this.#witness.table, table) ? this.#witness.message() : undefined
-    const trial = new RowTrial(client, table, this.#settings.skipsConflicts)
-    const { faults, bad, lacksWitness } = await trial.findBad(messagesOf(batch), known)
+    const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
+    const { faults, bad, lacksWitness } = await trial.findBad(await this.#messagesOf(batch), known)
     const unpartitioned = await this.#lackingPartition(client, table, faults)
     const named = bad.filter(({ message }) => !unpartitioned.has(message)).map(rejectionOf)
     if (named.length > 0) return { type: 'rejected', why: named[0]!.why, summary: named[0]!.summary, named }
@@ -293,6 +297,12 @@ export class PostgresSink implements Sink {
     }
     const isLikelyBad = lacksWitness && isOfContent(first) && first.error.code?.startsWith('P0') !== true
     return { type: 'retry', why, summary, symptom: 'refused', isLikelyBad }
+  }
+
+  async #messagesOf({ rows, offsets, counts }: BatchRows): Promise<MessageRows[]> {
+    const cells = await acrossTurns(this.#clock, () => rows.cells())
+    let end = 0
+    return offsets.map((offset, at) => ({ offset, rows: cells.slice(end, (end += counts[at]!)) }))
   }
 
   /** The messages that lack a partition which any message would need, such as that for a new month. */
@@ -333,12 +343,6 @@ export class PostgresSink implements Sink {
       formerPositions: all.filter((one) => one.stream !== stream),
     }
   }
-}
-
-function messagesOf({ rows, offsets, counts }: BatchRows): MessageRows[] {
-  const cells = rows.cells()
-  let end = 0
-  return offsets.map((offset, at) => ({ offset, rows: cells.slice(end, (end += counts[at]!)) }))
 }
 
 function messageOf(offset: number, lines: readonly string[]): MessageRows {

@@ -40,11 +40,11 @@ export const defaultShape: RowShape = {
     { name: 'payload', definition: 'jsonb', isArrivalTime: false },
     { name: 'payload_bytes', definition: 'bytea', isArrivalTime: false },
   ],
-  row: (record) => defaultRow(record, payloadOf(record), record.message.payload()),
+  row: (record) => defaultRow(record, payloadOf(record)),
 }
 
-/** JSON that needed a repair is also kept as it was published. */
-export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, bytes: Uint8Array): Cell[] {
+/** JSON that needed a repair is also kept as it was published. @param bytes those of `payload`, if the message has others */
+export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, bytes?: Uint8Array): Cell[] {
   let found: PayloadJson | undefined
   try {
     found = payload.json('jsonb')
@@ -52,7 +52,12 @@ export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, by
     if (!(error instanceof RecordError)) throw error
   }
   const json = found?.fits ? found.json : null
-  return [timeOf(atMs), message.topic.shown, json, json === null || found!.isRepaired ? hexOf(asBuffer(bytes)) : null]
+  return [
+    timeOf(atMs),
+    message.topic.shown,
+    json,
+    json === null || found!.isRepaired ? hexOf(asBuffer(bytes ?? message.payload())) : null,
+  ]
 }
 
 /** By the type in CEL. */
