@@ -167,7 +167,8 @@ export interface DiskFile {
   readNow(into: Uint8Array, position: number): number
   /** Truncates the file, and makes that durable. Blocks. */
   truncate(size: number): void
-  close(): void
+  /** @param blocks its descriptor is free when this returns, unless a call is in progress */
+  close(blocks?: boolean): void
 }
 
 /** The index of a store is damaged or missing, and its data cannot be restored from the log. The message says where. */

@@ -142,7 +142,7 @@ export class WatchedDisk implements Disk {
       sync: (done) => file.sync(done),
       read: (into, position, done) => file.read(into, position, done),
       readNow: (into, position) => file.readNow(into, position),
-      close: () => file.close(),
+      close: (blocks) => file.close(blocks),
     }
   }
 

@@ -186,10 +186,10 @@ class NodeFile implements DiskFile {
     this.size = size
   }
 
-  close(): void {
+  close(blocks = false): void {
     if (this.#closed) return
     this.#closed = true
-    if (this.#pending === 0) this.#close()
+    if (this.#pending === 0) this.#close(blocks)
   }
 
   #begin(): void {
@@ -202,10 +202,11 @@ class NodeFile implements DiskFile {
     if (--this.#pending === 0 && this.#closed) this.#close()
   }
 
-  // Asynchronous: closing a removed file frees its pages, which takes 10 ms for a log segment.
-  #close(): void {
+  // Asynchronous by default: closing a removed file frees its pages, which takes 10 ms for a log segment.
+  #close(blocks = false): void {
     countStoreFile(-1)
-    close(this.#descriptor, () => undefined)
+    if (blocks) attempt(() => closeSync(this.#descriptor))
+    else close(this.#descriptor, () => undefined)
   }
 
   #assertOpen(): void {

@@ -167,11 +167,7 @@ export class GroupCommit {
       this.#folderDirty = false
       return this.#disk.syncFolder('', this.#onFolderSynced)
     }
-    try {
-      this.#segments.truncateReplaced()
-    } catch (error) {
-      return this.fail(error as DiskError)
-    }
+    this.#segments.truncateReplaced()
     this.durable = this.written
     this.#batchSynced()
   }

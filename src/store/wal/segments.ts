@@ -150,19 +150,16 @@ export class Segments {
     segment.isDraft = false
   }
 
-  /** Truncates the file whose end was copied, once the name of the new file is synced. Blocks. @throws DiskError */
+  /** Truncates the file whose end was copied, once the name of the new file is synced. Blocks. */
   truncateReplaced(): void {
     const segment = this.#toTruncate
     if (segment === undefined) return
     this.#toTruncate = undefined
-    const file = this.use(segment)
     try {
-      file.truncate(segment.end - segment.first)
+      this.withFile(segment, (file) => file.truncate(segment.end - segment.first))
     } catch {
       // The rest of the file only takes space. This may also be a late error of a write before the start, whose data is
       // in the new file.
-    } finally {
-      this.release(segment)
     }
   }
 
@@ -178,7 +175,7 @@ export class Segments {
   withFile<T>(segment: Segment, read: (file: DiskFile) => T): T {
     let file: DiskFile
     try {
-      file = this.use(segment)
+      file = this.#useNow(segment)
     } catch (error) {
       // The caller cannot wait, and would take the messages for lost.
       if (lacksDescriptors(error as DiskError) && this.#disk.withSpareFile)
@@ -192,6 +189,19 @@ export class Segments {
     }
   }
 
+  /** As `use`. If no descriptor is free, it takes that of an idle file, and of the next one if another thread was faster. */
+  #useNow(segment: Segment): DiskFile {
+    for (;;) {
+      try {
+        return this.use(segment)
+      } catch (error) {
+        const idle = this.#open.find(({ users }) => users === 0)
+        if (idle === undefined || !lacksDescriptors(error as DiskError)) throw error
+        this.#close(idle, true)
+      }
+    }
+  }
+
   release(segment: Segment): void {
     if (--segment.users === 0 && segment.isRemoved) this.#close(segment)
   }
@@ -200,7 +210,23 @@ export class Segments {
   remove(segment: Segment): void {
     this.#disk.remove(segment.name)
     this.#all.splice(this.#all.indexOf(segment), 1)
+    if (segment.file) this.#replaceOpen(segment)
     this.#drop(segment)
+  }
+
+  /** Opens another file in place of a removed one. Otherwise a log with closed files could be left without idle ones for `#useNow`. */
+  #replaceOpen(removed: Segment): void {
+    const closed = this.#all.find(({ file }) => file === undefined)
+    // The newest segments may have no file yet, and the tail before them is open.
+    if (closed === undefined || closed.first > this.#open.reduce((most, { first }) => Math.max(most, first), 0)) return
+    // It is the first to be closed.
+    this.#open.unshift(...this.#open.splice(this.#open.indexOf(removed), 1))
+    try {
+      this.#useNow(closed)
+      this.release(closed)
+    } catch {
+      // Its first read tries again, and reports the error.
+    }
   }
 
   close(): void {
@@ -222,11 +248,11 @@ export class Segments {
     if (idle && idle !== segment) this.#close(idle)
   }
 
-  #close(segment: Segment): void {
+  #close(segment: Segment, blocks = false): void {
     const at = this.#open.indexOf(segment)
     if (at < 0) return
     this.#open.splice(at, 1)
-    segment.file?.close()
+    segment.file?.close(blocks)
     segment.file = undefined
   }
 }
