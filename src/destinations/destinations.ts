@@ -203,7 +203,7 @@ export class Destinations {
     // Another part may go on using offsets.
     if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
-    if (hosted?.state.isRetired === false && outputOfAddress(address) === undefined) this.formerHosts.deleted(address)
+    if (hosted?.state.isRetired === false) this.formerHosts.deleted(address)
     hosted?.delete()
     this.#context.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)

@@ -10,8 +10,8 @@ const maxDeleted = 10_000
 const attemptMs = 1000
 
 /**
- * A node that has not heard of a deletion goes on storing messages for the node that had the queue or stream. Until all nodes have
- * heard of it and have sent these messages, only that node may create the destination again, so the new one gets them in order.
+ * A node that has not heard of a deletion goes on storing messages for the node that had the queue, stream or buffer. Until all nodes
+ * have heard of it and have sent these messages, only that node may create the destination again, so the new one gets them in order.
  * It moves afterwards if its settings name another node.
  *
  *   announced, and a row of `early-messages`   ADDRESS
