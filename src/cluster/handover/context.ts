@@ -120,6 +120,7 @@ export class HandoverContext {
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,
+      clock: parts.clock,
       notes: this.notes,
       members: () => nodes.all(),
       directSince: this.directSince,

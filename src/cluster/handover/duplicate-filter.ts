@@ -1,3 +1,4 @@
+import { finish, type SliceClock, Slices, type Steps } from '../../access/steps.ts'
 import type { Message } from '../../mqtt/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
@@ -17,12 +18,16 @@ interface FilteredSession {
 export interface DuplicateFilterParts {
   readonly self: NodeId
   readonly store: Store
+  readonly clock: SliceClock
   readonly notes: NoteTable<ReceivedNote>
   /** All other nodes of the cluster, reachable or not. */
   readonly members: () => Iterable<NodeId>
   /** See `HandoverContext.directSince`. */
   readonly directSince: Map<Session, ReadonlyMap<NodeId, number>>
 }
+
+/** A merge reads so many entries of a queue at once, before a connected client can acknowledge them. The rest follows in slices. */
+const entriesAtOnce = 1000
 
 /**
  * Drops second copies of messages. A session can get two after a handover or a merge: one from the node where the message was published,
@@ -31,6 +36,8 @@ export interface DuplicateFilterParts {
 export class DuplicateFilter {
   readonly #parts: DuplicateFilterParts
   readonly #sessions = new Map<Session, FilteredSession>()
+  /** What is left of reading the queue of a session for a merge. */
+  readonly #reading = new Map<Session, Steps<void>>()
   /** Nodes that were asked to confirm that all earlier messages have arrived. */
   readonly #queriedNodes = new Set<NodeId>()
 
@@ -44,6 +51,7 @@ export class DuplicateFilter {
     const { received, directSince } = ReceivedMessages.recover(notes)
     if (directSince.size > 0) this.#parts.directSince.set(session, directSince)
     this.#add(session, received)
+    finish(this.#recordQueue(session))
   }
 
   has(session: Session): boolean {
@@ -60,7 +68,12 @@ export class DuplicateFilter {
    * @param before other messages that were received elsewhere
    */
   begin(session: Session, floors: Iterable<LastReceived> = [], before: ReceivedSummary = nothingReceived): void {
-    if (this.#sessions.has(session)) return
+    if (this.#sessions.has(session)) return this.#finishReading(session)
+    this.#create(session, floors, before)
+    finish(this.#recordQueue(session))
+  }
+
+  #create(session: Session, floors: Iterable<LastReceived>, before: ReceivedSummary): void {
     const { notes, directSince } = this.#parts
     const received = new ReceivedMessages(floors, before)
     if (session.persistent && session.number !== 0) received.keep(new SessionNotes(notes, session.number))
@@ -68,13 +81,43 @@ export class DuplicateFilter {
     this.#add(session, received)
   }
 
-  /** The same if another session may be merged with this one: then messages that come directly may be repeated, too. */
+  /**
+   * The same if another session may be merged with this one: then messages that come directly may be repeated, too. Only that merge
+   * repeats messages of the queue, so a long one is read in slices, and the merge waits while `isReading`.
+   */
   beginForMerge(session: Session): void {
-    this.begin(session)
+    const isNew = !this.#sessions.has(session)
+    if (isNew) this.#create(session, [], nothingReceived)
     const { received } = this.#sessions.get(session)!
     if (received.recordsDirect) return
     received.recordDirect()
-    if (this.#parts.directSince.has(session)) this.#recordQueue(session)
+    if (!isNew && !this.#parts.directSince.has(session)) return
+    const steps = this.#recordQueue(session)
+    for (let count = 0; count < entriesAtOnce; count++) if (steps.next().done) return
+    this.#reading.set(session, steps)
+    this.#readLater(session, steps)
+  }
+
+  isReading(session: Session): boolean {
+    return this.#reading.has(session)
+  }
+
+  #readLater(session: Session, steps: Steps<void>): void {
+    const { clock } = this.#parts
+    clock.endOfTurn(() => {
+      const slices = new Slices(clock, 1)
+      while (this.#reading.get(session) === steps) {
+        if (steps.next().done) this.#reading.delete(session)
+        else if (slices.isOver()) return this.#readLater(session, steps)
+      }
+    })
+  }
+
+  /** For those that cannot wait. Blocks. */
+  #finishReading(session: Session): void {
+    const steps = this.#reading.get(session)
+    this.#reading.delete(session)
+    if (steps) finish(steps)
   }
 
   /**
@@ -99,10 +142,9 @@ export class DuplicateFilter {
 
   #add(session: Session, received: ReceivedMessages): void {
     this.#sessions.set(session, { received, pendingNodes: new Set(this.#parts.members()) })
-    this.#recordQueue(session)
     // Shared subscriptions have one copy only. A copy with QoS 0 may be lost, so it does not replace another one.
     session.deliveryFilter = (message, { group, qos }) =>
-      group !== undefined || (!this.hadBeforeImport(session, message) && (qos === 0 || this.accept(session, message)))
+      group !== undefined || (!this.hadBeforeImport(session, message) && (qos === 0 || this.#record(session, message)))
   }
 
   /** Did the session receive the message on another node, by a subscription that is not shared? */
@@ -115,7 +157,12 @@ export class DuplicateFilter {
    * Records a message. False if it is a duplicate.
    * @param group the shared subscription of this copy: the session may get another one by its other subscriptions
    */
-  accept(session: Session, { qos, serial, origin = this.#parts.self }: Message, group?: string): boolean {
+  accept(session: Session, message: Message, group?: string): boolean {
+    this.#finishReading(session)
+    return this.#record(session, message, group)
+  }
+
+  #record(session: Session, { qos, serial, origin = this.#parts.self }: Message, group?: string): boolean {
     const received = this.#sessions.get(session)?.received
     if (received === undefined || qos === 0 || serial === 0) return true
     received.makeRoomFor(session.pending)
@@ -135,6 +182,7 @@ export class DuplicateFilter {
 
   /** Everything that is recorded for the session, for the node that it moves to. */
   summaryOf(session: Session): ReceivedSummary {
+    this.#finishReading(session)
     const received = this.#sessions.get(session)?.received
     return received ? { ranges: received.ranges(), runs: received.runs() } : nothingReceived
   }
@@ -145,7 +193,7 @@ export class DuplicateFilter {
   }
 
   isPending(session: Session): boolean {
-    return (this.#sessions.get(session)?.pendingNodes.size ?? 0) > 0
+    return this.isReading(session) || (this.#sessions.get(session)?.pendingNodes.size ?? 0) > 0
   }
 
   /**
@@ -180,13 +228,16 @@ export class DuplicateFilter {
     received.noteDirectSince(node, serial)
   }
 
-  #recordQueue(session: Session): void {
+  /** Yields after each entry. Later ones are recorded when they are added. */
+  *#recordQueue(session: Session): Steps<void> {
     const { number, outbox } = session
     if (outbox === undefined) return
-    for (let seq = outbox.head; seq < outbox.next; seq++) {
+    const { next } = outbox
+    for (let seq = outbox.head; seq < next && session.outbox === outbox; seq = Math.max(seq + 1, outbox.head)) {
       const lsn = outbox.lsnOf(seq)
       const copy = lsn === 0 ? outbox.messageAt(seq) : this.#parts.store.readNow(lsn, number, seq)
-      if (copy) this.accept(session, copy.message, groupOf('options' in copy ? copy.options : copy))
+      if (copy) this.#record(session, copy.message, groupOf('options' in copy ? copy.options : copy))
+      yield
     }
   }
 
@@ -194,6 +245,7 @@ export class DuplicateFilter {
     const filtered = this.#sessions.get(session)
     if (filtered === undefined) return
     this.#sessions.delete(session)
+    this.#reading.delete(session)
     filtered.received.end()
     session.deliveryFilter = undefined
   }

@@ -184,6 +184,7 @@ export class SessionMerger {
     if (epoch === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isRelayed) this.#context.filterRelayed(session, epoch)
     else this.#context.duplicates.beginForMerge(session)
+    if (this.#context.duplicates.isReading(session)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
     const offer: OfferedSession = {
       from,
