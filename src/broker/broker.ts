@@ -20,19 +20,17 @@ import { isTenantTopic } from '../mqtt/tenant-name.ts'
 import { parseFilter, type QoS, type Topic } from '../mqtt/topic.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
-import { unpackGrant } from '../routing/delivery.ts'
 import { isInternalSession, type StoredSessions } from '../services/stored/stored-sessions.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
-import { convertPropertyEntry } from '../sessions/format-4.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import type { Durability, Lsn, Recovered, RecoveredSession, StateSource } from '../store/port.ts'
+import type { Durability, Lsn, Recovered } from '../store/port.ts'
 import { isReserved } from '../publish/admission/address.ts'
 import type { Admission } from '../publish/admission/admission.ts'
+import { AcknowledgementHandler } from './acknowledgement-handler.ts'
 import { ClientAuthentication, type LogInCounts } from './connect/authentication.ts'
 import type { PolicySet } from '../services/access/authorization.ts'
 import type { Client } from '../services/client.ts'
@@ -50,6 +48,7 @@ import { PublishHandler } from '../publish/publish-handler.ts'
 import { noRates } from '../services/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Destinations } from '../destinations/destinations.ts'
+import { restoreState, stateSourceOf } from './stored-state.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
 import { type SysStats, SysTopics } from './monitoring/sys.ts'
 import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
@@ -73,6 +72,7 @@ export interface OwnMessage {
  *
  *   CONNECT      connect.ts, authentication.ts
  *   SUBSCRIBE    subscribe-handler.ts
+ *   PUBACK …     acknowledgement-handler.ts
  *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publish-handler.ts, ack-gate.ts
  */
 export class Broker implements ConnectionEvents<Session>, BrokerSide {
@@ -99,6 +99,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #publishing: PublishHandler
   readonly #router: MessageRouter
   readonly #subscribing: SubscribeHandler
+  readonly #acknowledgements: AcknowledgementHandler
   readonly #wills: Wills
   readonly #presence: Presence
   readonly #sys: SysTopics
@@ -147,6 +148,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
     publishing.extendDeadlines = (client, seconds) => consuming.feedsOf(client)?.extend(seconds) === true
     this.#subscribing = new SubscribeHandler(parts, consuming)
+    this.#acknowledgements = new AcknowledgementHandler(parts, consuming)
     const presence = (this.#presence = new Presence(parts, admission))
     presence.configure(options.presence)
     const revocation = (this.revocation = new Revocation(parts, { admission, bans, wills }))
@@ -157,7 +159,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.#sys = new SysTopics((topic, payload) =>
       router.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
     )
-    store.setStateSource(this.#stateSource())
+    store.setStateSource(stateSourceOf(parts))
     parts.cluster.setBroker(this)
     // After the listener of the gate: acknowledgements that waited for the store leave before messages that did.
     store.onProgress(() => sessions.pumpDurable())
@@ -195,66 +197,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
   }
 
-  #stateSource(): StateSource {
-    const { sessions, stored, retained } = this.parts
-    return {
-      session: (number) => sessions.session(number) ?? stored.byNumber.get(number),
-      retained: (topic) => {
-        const tombstone = retained.tombstone(topic)
-        return tombstone ? clearingMessage(this.#context.topics.named(topic), tombstone.stamp) : retained.get(topic)
-      },
-      retainedTopics: () => retained.persistentTopics(),
-      moved: (number, seq, lsn) => {
-        sessions.moved(number, seq, lsn)
-        stored.byNumber.get(number)?.moved(seq, lsn)
-      },
-    }
-  }
-
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
-    const { cluster, pastBans } = this.parts
-    pastBans.restore(recovered)
-    const internal: RecoveredSession[] = []
-    // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
-    const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
-    if (!cluster.alone) cluster.restore([...all].filter(isInternalSession))
-    for (const stored of all) {
-      if (isInternalSession(stored)) {
-        internal.push(stored)
-        continue
-      }
-      const session = this.sessions.restore(stored)
-      for (const [filter, packed] of [...session.subscriptions]) this.#resubscribe(session, filter, packed)
-      cluster.sessionBegan(session)
-    }
-    for (const message of recovered.retained) this.retained.restore(message)
-    this.sessions.completeRestore(this.retained)
-    const ofCluster = this.stored.restore(internal)
-    if (cluster.alone) this.#keepForCluster(ofCluster)
-  }
-
-  /** A node that was started without its cluster keeps the cluster's sessions until it joins again. */
-  #keepForCluster(sessions: readonly RecoveredSession[]): void {
-    const { host } = this.parts
-    for (const session of sessions) this.stored.keep(session)
-    const messages = sessions.reduce((sum, { queue }) => sum + queue.next - queue.head, 0)
-    if (messages > 0)
-      host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
-  }
-
-  #resubscribe(session: Session, filter: string, packed: number): void {
-    if (convertPropertyEntry(session, filter, this.sessions)) return
-    const parsed = parseFilter(filter)
-    // Older releases accepted subscriptions to topics of tenants.
-    if (session.tenant !== undefined || !isTenantTopic(parsed.filter))
-      return void this.tree.subscribe(session, parsed, unpackGrant(packed))
-    session.unsubscribe(filter)
-    this.parts.store.unsubscribed(session.number, filter)
-    this.parts.host.log.warn(
-      { client: clientIdOf(session.clientId), filter },
-      'a subscription to topics of tenants is dropped',
-    )
+    restoreState(this.parts, recovered)
   }
 
   // ── a connection, from its begin to its end ────────────────────────────────────────────────────────────────────
@@ -309,33 +254,15 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   puback(from: Client, packetId: number, reason: number): void {
-    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
-    if (this.consuming.feedsOf(from)?.puback(packetId, reason) === true) return
-    from.session!.puback(packetId, reason)
+    this.#acknowledgements.puback(from, packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number): void {
-    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBREC', packetId, reason)
-    if (this.consuming.feedsOf(from)?.pubrec(packetId, reason) === true) return
-    // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
-    const lsn = from.session!.pubrec(packetId, reason)
-    if (reason >= 0x80) return
-    // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
-    if (lsn === 0 && from.heldAcks === 0) from.sender.pubrel(packetId)
-    else
-      this.parts.gate.sendWhenDurable(
-        from,
-        Math.max(0, lsn),
-        pubrel,
-        packetId,
-        lsn < 0 ? Reason.packetIdNotFound : Reason.success,
-      )
+    this.#acknowledgements.pubrec(from, packetId, reason)
   }
 
   pubcomp(from: Client, packetId: number): void {
-    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
-    from.session!.pubcomp(packetId)
-    this.consuming.feedsOf(from)?.wake()
+    this.#acknowledgements.pubcomp(from, packetId)
   }
 
   disconnect(from: Client, packet: DisconnectPacket): void {
@@ -594,8 +521,4 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     this.destinations.stop()
     this.parts.absentDestinations.stop()
   }
-}
-
-function pubrel(client: Client, packetId: number, reason: number): void {
-  client.sender.pubrel(packetId, reason)
 }

@@ -1,0 +1,73 @@
+import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { parseFilter } from '../mqtt/topic.ts'
+import { clearingMessage } from '../retain/tombstones.ts'
+import { isInternalSession } from '../services/stored/stored-sessions.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import { convertPropertyEntry } from '../sessions/format-4.ts'
+import { unpackGrant } from '../routing/delivery.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Recovered, RecoveredSession, StateSource } from '../store/port.ts'
+import type { BrokerParts } from './parts.ts'
+
+/** What the store reads for a checkpoint, and tells about moved records. */
+export function stateSourceOf(parts: BrokerParts): StateSource {
+  const { sessions, stored, retained } = parts
+  return {
+    session: (number) => sessions.session(number) ?? stored.byNumber.get(number),
+    retained: (topic) => {
+      const tombstone = retained.tombstone(topic)
+      return tombstone ? clearingMessage(parts.topics.named(topic), tombstone.stamp) : retained.get(topic)
+    },
+    retainedTopics: () => retained.persistentTopics(),
+    moved: (number, seq, lsn) => {
+      sessions.moved(number, seq, lsn)
+      stored.byNumber.get(number)?.moved(seq, lsn)
+    },
+  }
+}
+
+/** Rebuilds sessions, subscriptions and retained messages from what the store has recovered. */
+export function restoreState(parts: BrokerParts, recovered: Recovered): void {
+  const { cluster, pastBans } = parts
+  pastBans.restore(recovered)
+  const internal: RecoveredSession[] = []
+  // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
+  const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
+  if (!cluster.alone) cluster.restore([...all].filter(isInternalSession))
+  for (const stored of all) {
+    if (isInternalSession(stored)) {
+      internal.push(stored)
+      continue
+    }
+    const session = parts.sessions.restore(stored)
+    for (const [filter, packed] of [...session.subscriptions]) resubscribe(parts, session, filter, packed)
+    cluster.sessionBegan(session)
+  }
+  for (const message of recovered.retained) parts.retained.restore(message)
+  parts.sessions.completeRestore(parts.retained)
+  const ofCluster = parts.stored.restore(internal)
+  if (cluster.alone) keepForCluster(parts, ofCluster)
+}
+
+/** A node that was started without its cluster keeps the cluster's sessions until it joins again. */
+function keepForCluster(parts: BrokerParts, sessions: readonly RecoveredSession[]): void {
+  const { host } = parts
+  for (const session of sessions) parts.stored.keep(session)
+  const messages = sessions.reduce((sum, { queue }) => sum + queue.next - queue.head, 0)
+  if (messages > 0)
+    host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
+}
+
+function resubscribe(parts: BrokerParts, session: Session, filter: string, packed: number): void {
+  if (convertPropertyEntry(session, filter, parts.sessions)) return
+  const parsed = parseFilter(filter)
+  // Older releases accepted subscriptions to topics of tenants.
+  if (session.tenant !== undefined || !isTenantTopic(parsed.filter))
+    return void parts.tree.subscribe(session, parsed, unpackGrant(packed))
+  session.unsubscribe(filter)
+  parts.store.unsubscribed(session.number, filter)
+  parts.host.log.warn(
+    { client: clientIdOf(session.clientId), filter },
+    'a subscription to topics of tenants is dropped',
+  )
+}
