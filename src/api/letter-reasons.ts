@@ -1,13 +1,5 @@
-// The dashboard uses this file too, so it imports nothing.
+// The dashboard uses this file too, so it imports no schemas.
+import { keptLosses } from '../sessions/losses.ts'
 
 /** Why a message can become a dead letter. */
-export const letterReasons = [
-  'too-many-attempts',
-  'output-rejected',
-  'queue-full',
-  'expired',
-  'too-large',
-  'refused-by-client',
-  'session-ended',
-  'not-allowed',
-] as const
+export const letterReasons = ['too-many-attempts', 'output-rejected', ...keptLosses] as const

@@ -7,7 +7,7 @@ import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { MessageLoss } from '../sessions/losses.ts'
+import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
 import { anonymous, ownerOf, type Quota } from '../store/quotas.ts'
@@ -84,15 +84,7 @@ const names = {
 export const deadLetterProperties: readonly string[] = Object.values(names)
 const ownNames: ReadonlySet<string> = new Set(deadLetterProperties)
 
-/** Other losses concern QoS 0, are intended (a purge), or have no readable message. */
-const keptLosses: ReadonlySet<string> = new Set<MessageLoss>([
-  'queue-full',
-  'expired',
-  'too-large',
-  'refused-by-client',
-  'session-ended',
-  'not-allowed',
-])
+const keptReasons: ReadonlySet<string> = new Set(keptLosses)
 
 /**
  * QoS 1 and 2 deliveries that were lost. Each is published, and kept until an operator replays or removes it.
@@ -152,7 +144,7 @@ export class DeadLetters extends StoredMessages {
 
   /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
   lost(loss: string, key: string, message: Message | undefined): boolean {
-    if (message === undefined || !keptLosses.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
+    if (message === undefined || !keptReasons.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     const letter = this.#letter(loss, clientIdOf(key), message, undefined)
     this.onLetter?.(loss, key, false)

@@ -1,3 +1,15 @@
+// The dashboard uses this file too, so it imports nothing.
+
+/** The losses of a session that become dead letters. The others concern QoS 0, are intended (a purge), or have no readable message. */
+export const keptLosses = [
+  'queue-full',
+  'expired',
+  'too-large',
+  'refused-by-client',
+  'session-ended',
+  'not-allowed',
+] as const satisfies readonly MessageLoss[]
+
 /** Why a copy of a message did not reach a subscriber. */
 export const losses = [
   'offline',

@@ -52,13 +52,16 @@ function withoutDescriptors() {
   return { testLog, descriptors, lsns, unread }
 }
 
-test.each([0, 5])('a blocking read takes the descriptor of another segment; another thread takes it first %i times', (times) => {
-  const { testLog, descriptors, lsns, unread } = withoutDescriptors()
-  descriptors.toSteal = times
-  expect(unread([...lsns, ...lsns])).toEqual([])
-  testLog.turns.run()
-  expect([testLog.faults, testLog.damage]).toEqual([[], []])
-})
+test.each([0, 5])(
+  'a blocking read takes the descriptor of another segment; another thread takes it first %i times',
+  (times) => {
+    const { testLog, descriptors, lsns, unread } = withoutDescriptors()
+    descriptors.toSteal = times
+    expect(unread([...lsns, ...lsns])).toEqual([])
+    testLog.turns.run()
+    expect([testLog.faults, testLog.damage]).toEqual([[], []])
+  },
+)
 
 test('the descriptors of removed segments remain for blocking reads of the others', () => {
   const { testLog, lsns, unread } = withoutDescriptors()
