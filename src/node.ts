@@ -8,6 +8,7 @@ import { AdminApi } from './admin/api.ts'
 import { noOtherNodes } from './admin/across-nodes.ts'
 import { clusterControl, otherNodes } from './admin/cluster-control.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
+import { DeletedUserSessions } from './admin/deleted-users.ts'
 import { createDashboard, type Dashboard } from './admin/dashboard/dashboard.ts'
 import { logInLink } from './admin/dashboard/link.ts'
 import { type AdminOptions, type OpenAdmin, openAdmin } from './admin/listener.ts'
@@ -230,6 +231,7 @@ class BrokerNode implements RunningNode {
   readonly #delays: LoopDelays
   #admin: OpenAdmin | undefined
   #api: AdminApi | undefined
+  #deletedUsers: DeletedUserSessions | undefined
   #dashboard: Dashboard | undefined
   #accessInUse: AccessInUse
   #leave = () => {}
@@ -353,6 +355,7 @@ class BrokerNode implements RunningNode {
       if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
       // The other nodes of a cluster also ask nodes that have no admin listener.
       this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
+      this.#deletedUsers = this.#parts.cluster && new DeletedUserSessions(this.broker.parts, () => this.api)
       // Last, so that a start that fails deletes nobody.
       void caughtUp.then(() => {
         this.#fileUsers.start()
@@ -561,6 +564,7 @@ class BrokerNode implements RunningNode {
     await this.#parts.replication?.stopStandIns()
     this.#sync?.stop()
     this.#fileUsers.stop()
+    this.#deletedUsers?.stop()
     this.broker.revocation.stop()
     await cluster?.close()
     this.broker.stop()

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { format } from '../../src/store/index/format.ts'
+import { passwordLine } from '../node/kit.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
 import { Load } from '../support/load.ts'
 import { main, root, run, temporary } from '../support/program.ts'
@@ -86,6 +87,45 @@ test.skipIf(!hasReleases)(
     expect(await upgraded.ask('/v1/cluster/drain', 'POST', {})).toMatchObject({
       unmoved: ['$output/copy: no reachable node has a release that can take it'],
     })
+  },
+)
+
+test.skipIf(!hasReleases)(
+  'a new user of a file inherits no session on a node of 5f7f5628',
+  { timeout: 300_000 },
+  async () => {
+    const folder = temporary()
+    const [config, passwords] = [join(folder, 'godwit.yaml'), join(folder, 'passwd')]
+    const write = (users: readonly string[]) =>
+      writeFileSync(passwords, users.map((user) => passwordLine(user, 'x')).join(''), { mode: 0o600 })
+    // As a pattern, the first name would match the second.
+    const users = ['l*', 'lamp']
+    write(users)
+    writeFileSync(config, JSON.stringify({ auth: { mosquitto: { password_file: passwords } } }))
+    const place = { host: '127.0.0.1', commandPrefix: [] }
+    const old = { ...place, main: await buildRelease('5f7f5628') }
+    const cluster = await Cluster.start(['old', 'new'], (name) => (name === 'old' ? old : place), ['--config', config])
+    const reload = async (names: readonly string[]) => {
+      write(names)
+      for (const node of cluster.nodes) await node.ask('/v1/config/reload', 'POST', {})
+    }
+    const isResumed = async (node: string, username: string): Promise<boolean> => {
+      const client = connect(cluster.node(node).url, { clientId: username, username, password: 'x', clean: false })
+      onTestFinished(() => void client.end(true))
+      const isPresent = await new Promise<boolean>((resolve) =>
+        client.once('connect', ({ sessionPresent }) => resolve(sessionPresent)),
+      )
+      await client.endAsync()
+      return isPresent
+    }
+    for (const user of users) expect(await isResumed('old', user)).toBe(false)
+
+    await reload(['lamp'])
+    await expect
+      .poll(() => cluster.node('old').ask('/v1/sessions'), { timeout: 10_000 })
+      .toMatchObject({ items: [{ user: 'lamp' }] })
+    await reload(users)
+    expect([await isResumed('old', 'l*'), await isResumed('new', 'lamp')]).toEqual([false, true])
   },
 )
 

@@ -30,6 +30,7 @@ export class Accounts {
   readonly #users: Collection<object>
   readonly #removals: Collection<FileRemoval>
   readonly #collections: Collections
+  #removedHere: (user: string) => void = () => {}
 
   constructor(collections: Collections) {
     this.#collections = collections
@@ -80,6 +81,7 @@ export class Accounts {
   /** Ends the account of a user who was removed from the files. */
   remove(user: string): void {
     this.#removals.set(user, { removed: true, ...(this.earlierNodes().length > 0 && { duringUpgrade: true }) })
+    this.#removedHere(user)
   }
 
   /** Deletes a stored user that a file hides. What it has left belongs to the user of the file. */
@@ -96,6 +98,19 @@ export class Accounts {
   onEnd(listener: () => void): void {
     this.#users.onChange((user) => this.#users.wasDeleted(user) && listener())
     this.#removals.onChange(listener)
+  }
+
+  /** Called when a user is deleted now: a stored one on any node, or one of this node's files. There is one listener. */
+  onDeleted(listener: (user: string) => void): void {
+    this.#removedHere = listener
+    this.#users.onChange((user, _value, before) => {
+      if (before && this.#collections.isCurrent && !this.exists(user) && this.#users.wasDeleted(user)) listener(user)
+    })
+  }
+
+  /** Whether the store or a file of this node has a user with the name. */
+  exists(user: string): boolean {
+    return this.#users.has(user) || this.isInFiles(user) === true
   }
 
   #afterMove(user: string, account: string): string {
