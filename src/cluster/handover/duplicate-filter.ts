@@ -26,8 +26,8 @@ export interface DuplicateFilterParts {
   readonly directSince: Map<Session, ReadonlyMap<NodeId, number>>
 }
 
-/** A merge reads so many entries of a queue at once, before a connected client can acknowledge them. The rest follows in slices. */
-const entriesAtOnce = 1000
+/** A merge reads a queue for so long at once, before a connected client can acknowledge its oldest entries. The rest follows in slices. */
+const firstReadMs = 20
 
 /**
  * Drops second copies of messages. A session can get two after a handover or a merge: one from the node where the message was published,
@@ -93,7 +93,9 @@ export class DuplicateFilter {
     received.recordDirect()
     if (!isNew && !this.#parts.directSince.has(session)) return
     const steps = this.#recordQueue(session)
-    for (let count = 0; count < entriesAtOnce; count++) if (steps.next().done) return
+    const { clock } = this.#parts
+    const untilMs = clock.now() + firstReadMs
+    while (clock.now() < untilMs) if (steps.next().done) return
     this.#reading.set(session, steps)
     this.#readLater(session, steps)
   }

@@ -32,11 +32,15 @@ function parted() {
   const session = sessions.get('s')!
   const [readNow, now] = [store.readNow.bind(store), clock.now.bind(clock)]
   const reads = { all: 0, inTurn: 0, most: 0 }
+  const step = cluster.time.step.bind(cluster.time)
+  cluster.time.step = () => {
+    reads.inTurn = 0
+    return step()
+  }
   vi.spyOn(clock, 'now').mockImplementation(() => now() + reads.all / 10)
   vi.spyOn(store, 'readNow').mockImplementation((lsn, number, seq) => {
     reads.all++
-    if (reads.inTurn++ === 0) clock.endOfTurn(() => (reads.inTurn = 0))
-    reads.most = Math.max(reads.most, reads.inTurn)
+    reads.most = Math.max(reads.most, ++reads.inTurn)
     return readNow(lsn, number, seq)
   })
   return { cluster, store, clock, session, reads }
@@ -54,7 +58,7 @@ test.each([false, true])('a merge reads a long queue in several turns, and doubl
     cluster.restart('a')
   }
   cluster.run(15_000)
-  expect(reads.most).toBeLessThan(1500)
+  expect(reads.most).toBeLessThan(500)
   expect(cluster.machine('b').broker.sessions.get('s')).toBeUndefined()
   const client = cluster.client('a', 's', { clean: false, expirySeconds: 10_000 })
   cluster.run(10_000)
