@@ -61,7 +61,9 @@ const summary = z.object({
   retries: counter('Attempts that have failed'),
   deadLetters: counter('Messages that can never be sent'),
   expired: counter('Messages that have expired before they were sent'),
-  dropped: int.describe('Messages that a limit has removed before they were sent, since the output exists.'),
+  dropped: int.describe(
+    'Messages that a limit has removed before they were sent, or before a database that had lost them could get them again, since the output exists.',
+  ),
 })
 export type OutputSummary = z.output<typeof summary>
 

@@ -111,8 +111,9 @@ export class LocalOutput implements HostedOutput {
     const state = this.#state()
     const { degradation, fields } = reader?.outcomes ?? {}
     const cause = failure ?? (state === 'degraded' ? degradation : undefined)
-    const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#buffers.stoppedBy : undefined)
-    const warnings = [shareWarning(this.buffer.fullOwners), this.buffer.others.obstacle(), target?.sink.warning]
+    const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#stoppedBy : undefined)
+    const obstacle = this.isRunning ? this.buffer.others.obstacle() : undefined
+    const warnings = [shareWarning(this.buffer.fullOwners), obstacle, target?.sink.warning]
     const warning = warnings.filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
@@ -123,10 +124,14 @@ export class LocalOutput implements HostedOutput {
     }
   }
 
+  get #stoppedBy(): string | undefined {
+    return this.#buffers.stoppedBy ?? (this.isRunning ? undefined : this.buffer.others.obstacle())
+  }
+
   #state(): OutputStats['state'] {
     if (this.#definition === undefined) return 'removed'
     if (this.buffer.isPaused) return 'paused'
-    if (this.#buffers.stoppedBy !== undefined) return 'blocked'
+    if (this.#stoppedBy !== undefined) return 'blocked'
     const reader = this.#running?.reader
     const failure = reader?.attempts.failure
     if (failure !== undefined) return failure.type === 'blocked' ? 'blocked' : 'retrying'

@@ -83,6 +83,9 @@ export class SourceChanges {
 
   /** Why the output has not changed to the source with this address. */
   obstacleOf(name: string, address: string): string | undefined {
+    const node = this.enderOf(name, address)
+    if (node !== undefined && this.#destinations.outputNodes.reachable([node]).length === 0)
+      return `its former source is on node ${node}, which is not reachable. Start that node, or evict it`
     const waiting = this.#waiting.get(name)
     return waiting?.address === address && this.isBoundElsewhere(name, address) ? waiting.why : undefined
   }

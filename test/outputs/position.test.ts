@@ -106,9 +106,14 @@ class Story {
   }
 
   get stats(): OutputStats {
+    return this.statsOn(this.#output!.machine.name)!
+  }
+
+  /** As a node shows it, also while the output does not run there. */
+  statsOn(node: string): OutputStats | undefined {
     let stats: OutputStats | undefined
-    this.#onOutput((output) => (stats = output.stats()))
-    return stats!
+    this.cluster.machine(node).process.enter(() => (stats = this.#outputs.get(node)!.hosted.get('o')?.stats()))
+    return stats
   }
 
   /** Of all databases, in ascending order. */
@@ -425,6 +430,18 @@ describe('a reload of the source', () => {
     ['flow:240 stream:q filter:t stream:s wait', 'A 0-239'],
     ['stream:s 1 dump 2 filter:t wait 2 restore wait', 'A 0-4'],
   ])('on two nodes: %s', (steps, result) => expect(new Story('ab').tell(steps)).toBe(result))
+
+  test('the change waits for the node of the former source, and says so', () => {
+    const story = new Story('abc')
+    const { cluster } = story
+    story.tell('2')
+    cluster.crash('a')
+    story.tell('stream:s wait wait wait')
+    cluster.publish(cluster.client('b', 'other'), 't/a', ['100', '101'])
+    expect(story.statsOn('c')).toMatchObject({ state: 'blocked', problem: expect.stringContaining('node a') as string })
+    cluster.restart('a')
+    expect(story.tell('wait wait 1')).toBe('A 0-1 100-101 2')
+  })
 
   test('the change to a stream on another node is refused, and says how to make it', () => {
     const story = new Story('ab')

@@ -29,7 +29,12 @@ const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) =
   [counter, 'retries_total', (one) => one.retries, 'Attempts that have failed.'],
   [counter, 'dead_letters_total', (one) => one.deadLetters, 'Messages that can never be sent.'],
   [counter, 'expired_total', (one) => one.expired, 'Messages that have expired before they were sent.'],
-  [counter, 'dropped_total', (one) => one.dropped, 'Messages that a limit has removed before they were sent.'],
+  [
+    counter,
+    'dropped_total',
+    (one) => one.dropped,
+    'Messages that a limit has removed before they were sent or refilled.',
+  ],
 ]
 
 /** Metrics of a node that runs outputs or bridges. Only the configuration creates them, so their labels need no limit. */
