@@ -49,7 +49,11 @@ test.each<[object, string, string[]]>([
     ['out,key=a,topic=plant/7 value=1 1700000000123000000', 'out,key=c,topic=plant/7 x=2 1700000000123000000'],
   ],
   [{ ...kinds.influxdb, tags: {}, measurement: 'key' }, '{"a":1}', ['a v=2 1700000000123000000']],
-  [{ ...kinds.influxdb, tags: {} }, '[1,2]', ['out v=2 1700000000123000000', 'out v=3 1700000000123001000']],
+  [
+    { ...kinds.influxdb, tags: {} },
+    '[1,2]',
+    ['out v=2 1700000000123000000', 'out,godwit_repeat=1 v=3 1700000000123001000'],
+  ],
   [
     { ...kinds.webhook, batch: 2 },
     '[1,2,3]',

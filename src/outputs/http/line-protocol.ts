@@ -63,7 +63,7 @@ export function fieldOf(name: string, value: Scalar, isInteger: boolean): Field 
 
 /** InfluxDB stores nanoseconds in 64 bits, which end in the year 2262. */
 const maxMs = 9_223_372_036_853
-/** Their nanoseconds are 1,000 apart, which leaves room for the neighbouring messages. */
+/** Each has a series of its own. Their nanoseconds are 1,000 apart, so that the time gives their order. */
 const maxRepeats = 1000
 
 /**

@@ -72,7 +72,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   return assemble(measurement, tags, fields, (series) => {
     const ms = timeOf(record, settings.timestamp)
     const repeats = record.element ? countRepeats(record, `${series} ${Math.floor(ms)}`) : 0
-    return timestampOf(ms, record.firstOffset ?? record.offset, repeats)
+    return { time: timestampOf(ms, record.firstOffset ?? record.offset, repeats), repeats }
   })
 }
 
@@ -82,11 +82,11 @@ function linePoint(record: OutputRecord, settings: PointSettings, precision: Pre
   for (const name of fields.keys()) checkName(name)
   const sorted = new Map([...tags].sort(([a], [b]) => (a < b ? -1 : 1)))
   return assemble(measurement, sorted, fields, (series) => {
-    if (time !== undefined) return String(time)
+    if (time !== undefined) return { time: String(time), repeats: 0 }
     // Lines with different fields are one point, as in a request without times.
     const repeats = Math.max(...[...fields.keys()].map((name) => countRepeats(record, `${series}\n${name}`)))
     for (const name of fields.keys()) record.element!.shared.set(`${series}\n${name}`, repeats + 1)
-    return timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats)
+    return { time: timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats), repeats }
   })
 }
 
@@ -101,7 +101,7 @@ function assemble(
   measurement: string,
   tags: ReadonlyMap<string, string>,
   values: ReadonlyMap<string, Field>,
-  timeOf: (series: string) => string,
+  placeOf: (series: string) => { readonly time: string; readonly repeats: number },
 ): Point {
   if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
   let series = measurementOf(measurement)
@@ -109,7 +109,9 @@ function assemble(
     const what = `the tag ${JSON.stringify(name.slice(0, 100))}`
     series += `,${nameOf(name, what)}=${nameOf(text, what)}`
   }
-  const time = timeOf(series)
+  const { time, repeats } = placeOf(series)
+  // Each nanosecond belongs to some offset, so in the same series this point could replace that of another message.
+  if (repeats > 0) series += `,godwit_repeat=${repeats}`
   let bytes = Buffer.byteLength(series) + time.length + 2
   const fields = []
   for (const [name, { kind, text }] of values) {

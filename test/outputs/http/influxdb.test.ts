@@ -91,7 +91,7 @@ test.each<[string, object, string]>([
   [
     'air t=1\nair h=2\nair t=3',
     { precision: 's' },
-    `air t=1 ${arrival}\nair h=2 ${arrival}\nair t=3 1700000000123001001`,
+    `air t=1 ${arrival}\nair h=2 ${arrival}\nair,godwit_repeat=1 t=3 1700000000123001001`,
   ],
   ['air,by=admin t=1 5', { tags: { by: 'user' } }, 'air,by=ann t=1 5'],
   ['air s="a\nb c=1" 5\na\\ b,c\\==\\, d\\ =1 6', {}, 'air s="a\nb c=1" 5\na\\ b,c\\==\\, d\\ =1 6'],
@@ -115,6 +115,17 @@ test.each([
 ])('bad line %#', async (line, why) => {
   const written = lineOf({ lines: 'text', precision: 's' }, recordOf(`air t=1\n${line}`))
   await expect(written).rejects.toThrow(new RegExp(`^line 2.*${why}`))
+})
+
+test.each([
+  [{ each: 'payload' }, '[1,2,3]'],
+  [{ each: 'payload', timestamp: '1600000000' }, '[1,2,3]'],
+  [{ lines: 'text' }, 'air t=1\nair t=2\nair t=3'],
+])('with %j, no two messages give a point with one series and time', async (settings, payload) => {
+  const sink = await sinkOf({ to: 'influxdb://127.0.0.1/iot', ...settings })
+  const records = [0, 1, 2, 1000, 2000, 500_000, 999_000].map((offset) => recordOf(payload, { offset }))
+  const lines = batchOf(sink, records).preview()[0]!.split('\n\n')[1]!.trimEnd().split('\n')
+  expect(new Set(lines.map((line) => line.replace(/ .* /, ' '))).size).toBe(3 * records.length)
 })
 
 test('a type conflict in the words of version 3 renames the field', async () => {
