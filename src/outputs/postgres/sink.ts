@@ -86,6 +86,8 @@ export class PostgresSink implements Sink {
   #session: SinkSession | undefined = undefined
   /** The latest message that the table has taken. Trying it again shows whether the table still takes any. */
   #witness: { readonly table: TargetTable; message(): MessageRows } | undefined = undefined
+  /** That of the first message that has failed since the last commit. */
+  #neededWrite = 0
   /** Failures in a row that a trial could not repeat. */
   #unexplained = 0
 
@@ -256,7 +258,7 @@ export class PostgresSink implements Sink {
       return result
     }
     session.position = end
-    this.#unexplained = 0
+    this.#unexplained = this.#neededWrite = 0
     const { sample } = batch
     if (sample !== undefined) this.#witness = { table, message: () => messageOf(sample.offset, sample.lines) }
     return { type: 'confirmed' }
@@ -264,7 +266,9 @@ export class PostgresSink implements Sink {
 
   async #test(client: pg.Client, table: TargetTable, batch: BatchRows): Promise<SendResult> {
     const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
-    const found = await trial.findGood(await this.#messagesOf(batch))
+    const found = await trial.findGood(await this.#messagesOf(batch), this.#neededWrite)
+    if (found === undefined)
+      return { type: 'retry', why: 'no later row fires the same triggers as the one that fails', symptom: 'refused' }
     if ('error' in found) return { type: 'retry', ...rejectionOf(found), symptom: 'refused' }
     this.#witness = { table, message: () => found }
     return { type: 'confirmed' }
@@ -275,6 +279,7 @@ export class PostgresSink implements Sink {
     const known = this.#witness && isSameTable(this.#witness.table, table) ? this.#witness.message() : undefined
     const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
     const { faults, bad, lacksWitness } = await trial.findBad(await this.#messagesOf(batch), known)
+    this.#neededWrite = faults[0]?.neededWrite ?? 0
     const unpartitioned = await this.#lackingPartition(client, table, faults)
     const named = bad.filter(({ message }) => !unpartitioned.has(message)).map(rejectionOf)
     if (named.length > 0) return { type: 'rejected', why: named[0]!.why, summary: named[0]!.summary, named }

@@ -14,6 +14,10 @@ export interface TargetTable {
   /** In the order of the shape. */
   readonly columns: readonly string[]
   readonly types: readonly ColumnType[]
+  /** For each column: the name of its type, if that is composite. */
+  readonly composites: readonly (string | null)[]
+  /** It may have a trigger that fires for a new row, and not for one with a stored key. */
+  readonly hasAfterInsert: boolean
   /** COPY does not work with views and row-level security, and ignores rules. */
   readonly takesCopy: boolean
   /** Only with `onConflict: update`. */
@@ -23,7 +27,9 @@ export interface TargetTable {
 interface CatalogColumn extends ColumnType {
   readonly column: string
   readonly isRequired: boolean
+  readonly composite: string | null
   // The same in all rows.
+  readonly hasAfterInsert: boolean
   readonly name: string
   readonly schema: string
   readonly takesCopy: boolean
@@ -35,6 +41,9 @@ const catalogColumns = `
   select format('%I.%I', nspname, relname) as name, quote_ident(nspname) as schema, attname as column,
     relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
     exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
+    relkind = 'v' or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 5
+      and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "hasAfterInsert",
+    case when t.typcategory = 'C' then format('%s.%I', t.typnamespace::regnamespace, t.typname) end as composite,
     t.typcategory = 'A' as "isArray",
     case when e.typoutput::text = 'json_out' then 'json'
       when e.typoutput::text = 'jsonb_out' then 'jsonb'
@@ -95,7 +104,7 @@ export async function partitionKey(client: pg.Client, schema: string, table: str
 }
 
 function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable {
-  const { name, schema, takesCopy } = found[0]!
+  const { name, schema, takesCopy, hasAfterInsert } = found[0]!
   const named = (wanted: string): CatalogColumn | undefined => found.find(({ column }) => column === wanted)
   const filled = shape.columns.map(({ name: wanted }) => {
     const column = named(wanted) ?? named(wanted.toLowerCase())
@@ -111,6 +120,8 @@ function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable 
     positions: `${schema}.${positionsName}`,
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
     types: filled.map(({ kind, isArray }) => ({ kind, isArray })),
+    composites: filled.map(({ composite }) => composite),
+    hasAfterInsert,
     takesCopy,
   }
 }

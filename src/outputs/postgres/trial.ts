@@ -2,6 +2,8 @@
 // letters are durable before the position moves past them.
 //
 //   each message alone ─▶ a witness: a message that the table takes ─▶ the failed ones again ─▶ those that fail again are bad
+//
+// With `onConflict`, a row with a stored key fires other triggers than a new one. So the trial also notes how each row was written.
 
 import pg from 'pg'
 import { acrossTurns, joinList, once, type TurnClock } from '../pausable.ts'
@@ -9,7 +11,7 @@ import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'
 import type { TargetTable } from './table.ts'
-import { upsertClause } from './upsert.ts'
+import { upsertClause, variableOf } from './upsert.ts'
 import type { Cell } from './values.ts'
 
 export interface MessageRows {
@@ -17,11 +19,25 @@ export interface MessageRows {
   readonly rows: readonly (readonly Cell[])[]
 }
 
+/** Bits for what the rows of a message have done. A row that was left out has none. */
+const inserts = 1
+const updates = 2
+
 export interface RowFault {
   readonly message: MessageRows
   readonly error: pg.DatabaseError
   /** The column whose type has refused the value. */
   readonly column: string | undefined
+  /** What the row was about to do. */
+  readonly write: number
+  /** What a witness must have done; 0 if any will do. */
+  readonly neededWrite: number
+}
+
+interface TrialRun {
+  readonly faults: RowFault[]
+  /** For each message that the table has taken. */
+  readonly writes: number[]
 }
 
 export interface TrialResult {
@@ -40,8 +56,12 @@ type ReportedFault = [
   schema: string,
   table: string,
   name: string,
+  write: number,
+  isInFunction: boolean,
 ]
 
+/** The context of an error begins with the statement that has failed. Without this mark, it is one of a trigger or another function. */
+const ownMark = '/* godwit */'
 const duplicate = /^(23505|23P01)$/
 /** These are checked before a duplicate key is found. Foreign keys and some triggers come later. */
 const beforeDuplicate = /^(22|23502|23514|23505|23P01|54)/
@@ -61,23 +81,29 @@ export class RowTrial {
     this.#skipsConflicts = skipsConflicts
   }
 
-  /** The first message that the table takes, or else the first fault. */
-  findGood(messages: readonly MessageRows[]): Promise<MessageRows | RowFault> {
+  /**
+   * The first message that the table takes, or else the first fault, if there is one.
+   * @param neededWrite of the fault that needs a witness
+   */
+  findGood(messages: readonly MessageRows[], neededWrite: number): Promise<MessageRows | RowFault | undefined> {
     return this.#rolledBack(async () => {
-      const faults = await this.#insert(messages, true)
-      return messages[faults.length] ?? faults[0]!
+      const { faults, writes } = await this.#insert(messages, neededWrite)
+      const isFound = writes.some((write) => includes(write, neededWrite))
+      return isFound ? messages[faults.length + writes.length - 1] : faults[0]
     })
   }
 
   /** @param known a message that the table has taken before; the witness if the batch has none */
   findBad(messages: readonly MessageRows[], known: MessageRows | undefined): Promise<TrialResult> {
     return this.#rolledBack(async () => {
-      const faults = await this.#insert(messages, false)
+      const { faults, writes } = await this.#insert(messages)
       const failed = new Set(faults.map(({ message }) => message))
       const good = messages.findLast((message) => !failed.has(message))
       const witness = good ?? known
       if (faults.length === 0) return { faults, bad: [], lacksWitness: false }
-      const [refusal] = witness === undefined ? [] : await this.#insert([witness], false)
+      const repeated = witness && (await this.#insert([witness]))
+      const refusal = repeated?.faults[0]
+      const written = good ? writes.reduce((all, write) => all | write) : (repeated?.writes[0] ?? 0)
       const isDuplicate = refusal !== undefined && (await this.#isDuplicate(refusal))
       const isTaken = witness !== undefined && refusal === undefined
       const isLater = witness !== undefined && witness.offset > messages.at(-1)!.offset
@@ -87,25 +113,25 @@ export class RowTrial {
       for (const fault of faults) {
         const { code = '' } = fault.error
         const { offset } = fault.message
+        const isEarly = fault.column !== undefined || beforeDuplicate.test(code)
+        const isComparable = includes(written, fault.neededWrite)
         // A type or a constraint has refused it between two rows that it has taken, so a second attempt would only cost time.
-        if (
-          good &&
-          firstGood!.offset < offset &&
-          offset < good.offset &&
-          (fault.column !== undefined || beforeDuplicate.test(code))
-        ) {
+        if (good && firstGood!.offset < offset && offset < good.offset && isEarly && isComparable) {
           certain.push(fault)
           continue
         }
-        // An earlier message shows less: a trigger may lack the table for a new month.
+        // An earlier message shows less: a trigger may lack the table for a new month. And with `onConflict`, it meets its own row.
+        const isAlike = includes(written, fault.write) || !(this.#table.hasAfterInsert || code === '23503')
         const isProved =
           good !== undefined
-            ? isTaken || isDuplicate
-            : (isTaken && (isLater || isOfContent(fault) || code === '42501')) ||
-              (isDuplicate && (fault.column !== undefined || beforeDuplicate.test(code)))
+            ? (isTaken || isDuplicate) && isComparable
+            : (isTaken &&
+                isComparable &&
+                (isLater || isEarly || code === '42501' || (isAlike && isOfContent(fault)))) ||
+              (isDuplicate && isEarly)
         if (isProved || (await this.#isDuplicate(fault))) accused.push(fault.message)
       }
-      const again = accused.length === 0 ? [] : await this.#insert(accused, false)
+      const again = accused.length === 0 ? [] : (await this.#insert(accused)).faults
       const bad = [...certain, ...again].sort((one, other) => one.message.offset - other.message.offset)
       return { faults, bad, lacksWitness: witness === undefined }
     })
@@ -134,59 +160,85 @@ export class RowTrial {
     return result
   }
 
-  async #insert(messages: readonly MessageRows[], stopsAtGood: boolean): Promise<RowFault[]> {
+  /** @param lastWrite it stops after the first message that has done this */
+  async #insert(messages: readonly MessageRows[], lastWrite?: number): Promise<TrialRun> {
     const client = this.#client
     const all = await acrossTurns(this.#clock, () => joinList(messages, encoded))
     // DO takes no parameters. With Base64, a character that the database lacks fails only its own message.
     await client.query(`select set_config('godwit.rows', $1, true) is null`, [all])
-    const statements = `do ${pg.escapeLiteral(this.#block(stopsAtGood))}; select current_setting('godwit.faults') as faults`
+    const statements = `do ${pg.escapeLiteral(this.#block(lastWrite))}; select current_setting('godwit.faults') as faults`
     const [, { rows }] = (await client.query(statements)) as unknown as [unknown, pg.QueryResult<{ faults: string }>]
-    return (JSON.parse(rows[0]!.faults) as ReportedFault[]).map(
-      ([at, column, code, text, schema, table, constraint]) => ({
-        message: messages[at]!,
-        error: Object.assign(new pg.DatabaseError(text, 0, 'error'), { code, schema, table, constraint, where: '' }),
-        column: column === null ? undefined : this.#table.columns[column]!.slice(1, -1).replaceAll('""', '"'),
-      }),
-    )
+    const [faults, writes] = JSON.parse(rows[0]!.faults) as [ReportedFault[], number[]]
+    return { faults: faults.map((fault) => this.#faultOf(fault, messages)), writes }
   }
 
-  #block(stopsAtGood: boolean): string {
+  #faultOf(reported: ReportedFault, messages: readonly MessageRows[]): RowFault {
+    const [at, column, code, text, schema, table, constraint, write, isInFunction] = reported
+    const { columns, key, hasAfterInsert } = this.#table
+    const error = Object.assign(new pg.DatabaseError(text, 0, 'error'), { code, schema, table, constraint, where: '' })
+    const mayBeOwnTrigger = column === null && isInFunction && (write === updates || hasAfterInsert)
+    // A table of latest values may get no new key for years, so any written row counts against an error that names the content.
+    const needsSame = mayBeOwnTrigger && (key ? !isCausedByContent(error) : this.#skipsConflicts)
+    const name = column === null ? undefined : columns[column]!.slice(1, -1).replaceAll('""', '"')
+    return { message: messages[at]!, error, column: name, write, neededWrite: needsSame ? write : 0 }
+  }
+
+  /** Statements that write the row in the variables. `found` then tells whether it was written. */
+  #write(): string {
     const { name, columns, key, takesCopy } = this.#table
-    const conflict = key ? upsertClause(this.#table, key) : this.#skipsConflicts ? 'on conflict do nothing' : ''
     // COPY writes identity columns too.
-    const overriding = takesCopy && conflict === '' ? 'overriding system value' : ''
-    // Nested, so that the handler knows the column. Unlike a cast, an assignment refuses a text that is too long.
-    const variables = columns.map(
-      (column, at) =>
-        `godwit_column := ${at}; declare godwit_${at} ${name}.${column}%type := godwit_row[${at + 1}]; begin`,
-    )
+    const overriding = takesCopy && !key && !this.#skipsConflicts ? 'overriding system value' : ''
+    const insert = `insert ${ownMark} into ${name} as stored (${columns.join()}) ${overriding}
+      values (${columns.map((_, at) => `godwit_${at}`).join()})`
+    if (!key) return `${insert} ${this.#skipsConflicts ? 'on conflict do nothing' : ''};`
+    // An error does not tell whether the row was new. The exception undoes what triggers have done in the first attempt.
+    return `begin
+        ${insert} on conflict (${key.columns.map((at) => columns[at]).join()}) do nothing;
+        if not found then raise sqlstate 'GW001'; end if;
+      exception when sqlstate 'GW001' then
+        godwit_write := ${updates};
+        ${insert} ${upsertClause(this.#table, key)};
+      end;`
+  }
+
+  #block(lastWrite: number | undefined): string {
+    const { columns } = this.#table
+    // Nested, so that the handler knows the column.
+    const variables = columns.map((_, at) => `godwit_column := ${at}; declare ${variableOf(this.#table, at)} begin`)
     return `#variable_conflict use_column
       declare godwit_message text; godwit_row text[]; godwit_at int := 0; godwit_column int; godwit_faults json[] := '{}';
-        godwit_schema text; godwit_table text; godwit_name text;
+        godwit_schema text; godwit_table text; godwit_name text; godwit_context text;
+        godwit_write int; godwit_written int; godwit_writes int[] := '{}';
       begin
         foreach godwit_message in array string_to_array(current_setting('godwit.rows'), ',') loop
           begin
-            godwit_column := null;
+            godwit_column := null; godwit_write := ${inserts}; godwit_written := 0;
             foreach godwit_row slice 1 in array convert_from(decode(godwit_message, 'base64'), 'UTF8')::text[] loop
+              godwit_write := ${inserts};
               ${variables.join(' ')}
               godwit_column := null;
-              insert into ${name} as stored (${columns.join()}) ${overriding}
-                values (${columns.map((_, at) => `godwit_${at}`).join()}) ${conflict};
+              ${this.#write()}
+              if found then godwit_written := godwit_written | godwit_write; end if;
               ${'end; '.repeat(columns.length)}
             end loop;
-            exit when ${stopsAtGood};
+            godwit_writes := array_append(godwit_writes, godwit_written);
+            ${lastWrite === undefined ? '' : `exit when godwit_written & ${lastWrite} = ${lastWrite};`}
           exception when others or assert_failure then
             if sqlstate ~ '${passingCodes.source}' then raise; end if;
-            get stacked diagnostics godwit_schema = schema_name, godwit_table = table_name, godwit_name = constraint_name;
+            get stacked diagnostics godwit_schema = schema_name, godwit_table = table_name, godwit_name = constraint_name,
+              godwit_context = pg_exception_context;
             godwit_faults := array_append(godwit_faults,
-              json_build_array(godwit_at, godwit_column, sqlstate, left(sqlerrm, 301), godwit_schema, godwit_table, godwit_name));
+              json_build_array(godwit_at, godwit_column, sqlstate, left(sqlerrm, 301), godwit_schema, godwit_table, godwit_name,
+                godwit_write, strpos(split_part(godwit_context, chr(10), 1), '${ownMark}') = 0));
           end;
           godwit_at := godwit_at + 1;
         end loop;
-        perform set_config('godwit.faults', array_to_json(godwit_faults)::text, true);
+        perform set_config('godwit.faults', json_build_array(godwit_faults, godwit_writes)::text, true);
       end`
   }
 }
+
+const includes = (writes: number, needed: number): boolean => (writes & needed) === needed
 
 /** A hint only: a constraint or a trigger can refuse all rows. */
 export function isOfContent({ error, column }: RowFault): boolean {

@@ -67,6 +67,13 @@ export function inUpsertOrder(lines: string[], record: OutputRecord, key: Upsert
   return key?.age?.isArrivalTime && record.firstOffset !== undefined ? lines.toReversed() : lines
 }
 
+/** Declares the variable `godwit_AT` with the value of a column from the array `godwit_row`. */
+export function variableOf({ name, columns, composites }: TargetTable, at: number): string {
+  // Unlike a cast, an assignment refuses a text that is too long. But PL/pgSQL assigns no text to a variable of a composite type.
+  const cast = composites[at] === null ? '' : `::${composites[at]}`
+  return `godwit_${at} ${name}.${columns[at]}%type := godwit_row[${at + 1}]${cast};`
+}
+
 /** For an INSERT with the alias `stored`, in a block with the array `godwit_row` from `upsertRow`. */
 export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
   const changes = columns.flatMap((column, at) => (key.columns.includes(at) ? [] : `${column} = excluded.${column}`))
@@ -81,8 +88,7 @@ export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
 /** @param rows the array literal of rows from `upsertRow` */
 export async function upsertRows(client: pg.Client, table: TargetTable, key: UpsertKey, rows: Buffer): Promise<void> {
   const { name, columns } = table
-  // Unlike a cast, an assignment refuses a text that is too long for its column.
-  const variables = columns.map((column, at) => `godwit_${at} ${name}.${column}%type := godwit_row[${at + 1}];`)
+  const variables = columns.map((_, at) => variableOf(table, at))
   const block = `declare godwit_row text[]; begin
     foreach godwit_row slice 1 in array current_setting('godwit.rows')::text[] loop
       declare ${variables.join(' ')} begin
