@@ -6,7 +6,7 @@
 //   end of an outage  1 ✗  2 ✓  1 ✓                     a witness counts only if the suspect fails after it too
 
 import type { Clock } from '../host.ts'
-import type { Blocked, Retry } from './sink.ts'
+import type { Blocked, OutputRecord, Retry } from './sink.ts'
 import type { OutputSource } from './source.ts'
 
 /** A suspect is tried for at least this time after its first witness. A single one may have met a gap in an outage. */
@@ -29,14 +29,22 @@ const searchSpan = 16_384
 /** The share of failures by chance is that among about so many requests. */
 const recentRequests = 200
 
+/** A long run of bad messages mostly has one of these in common, so a witness is searched among the others. */
+const traits: readonly ((record: OutputRecord) => string)[] = [
+  ({ message }) => message.topic.shown,
+  ({ client }) => client,
+  ({ user }) => user,
+]
+
 /** One request: the first messages in the offsets [from, to) that are to be sent. */
 export interface MessageProbe {
   /** `again`: a suspect. `next`: the message after those that were tried. `far`: a later one, which does not become a suspect. */
   readonly type: 'again' | 'next' | 'far'
   readonly from: number
   readonly to: number
-  /** Messages with these topics are left out. */
-  readonly otherThan?: ReadonlySet<string>
+  /** The index in `traits` of the search that it advances. Undefined: all. */
+  readonly trait?: number
+  readonly leavesOut?: (record: OutputRecord) => boolean
 }
 
 export type EvidenceStep =
@@ -47,6 +55,7 @@ export type EvidenceStep =
 interface Suspect {
   readonly offset: number
   readonly topic: string
+  readonly traits: readonly string[]
   failure: Retry | Blocked
   failures: number
   /** That of its last failure. */
@@ -74,9 +83,10 @@ export class Evidence {
   #isDry = false
   /** All messages before it were tried. */
   #next = 0
-  #far = 0
+  /** Where the search for a witness goes on, for each of the `traits`. */
+  #far = traits.map(() => 0)
   #reach = reach.first
-  #round = { number: 0, startMs: 0, probes: 0, hasFarFailed: false }
+  #round = { number: 0, startMs: 0, probes: 0, farFailures: 0 }
   /** Rounds in a row in which nothing was accepted, and those of them that have tried later messages. */
   #fruitless = { rounds: 0, probing: 0 }
   /** Rounds that try only the first message. */
@@ -127,7 +137,8 @@ export class Evidence {
   open(offset: number, failure: Retry | Blocked, failures: number, isDry: boolean): void {
     this.#isDry = isDry
     if (!this.#expectsBad) this.#reach = reach.first
-    this.#next = this.#far = offset + 1
+    this.#next = offset + 1
+    this.#far.fill(offset + 1)
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
     this.#needsTwoWitnesses = false
@@ -190,7 +201,7 @@ export class Evidence {
     if (!this.#isDry) this.#advance(probe, offset + 1)
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
-    this.#round = { ...this.#round, startMs: this.#clock.now(), probes: 0, hasFarFailed: false }
+    this.#round = { ...this.#round, startMs: this.#clock.now(), probes: 0, farFailures: 0 }
   }
 
   /**
@@ -203,7 +214,7 @@ export class Evidence {
     this.#advance(probe, end)
     if (probe.type !== 'again') this.#round.probes++
     if (probe.type === 'far') {
-      this.#round.hasFarFailed = true
+      this.#round.farFailures++
       return false
     }
     const suspect = this.#suspects.find((one) => one.offset === offset) ?? this.#add(offset, failure)
@@ -232,15 +243,16 @@ export class Evidence {
   }
 
   #add(offset: number, failure: Retry | Blocked): Suspect {
-    const topic = this.#source.read(offset, true)?.message.topic.shown ?? ''
-    const suspect = { offset, topic, failure, failures: 0, ...untried }
+    const record = this.#source.read(offset, true)
+    const values = traits.map((trait) => (record ? trait(record) : ''))
+    const suspect = { offset, topic: values[0]!, traits: values, failure, failures: 0, ...untried }
     this.#suspects.splice(this.#suspects.findLastIndex((one) => one.offset < offset) + 1, 0, suspect)
     return suspect
   }
 
-  #advance({ type }: MessageProbe, end: number): void {
+  #advance({ type, trait }: MessageProbe, end: number): void {
     if (type === 'next') this.#next = end
-    if (type !== 'again') this.#far = Math.max(this.#far, end)
+    if (type !== 'again') this.#far = this.#far.map((far, at) => (at === (trait ?? at) ? Math.max(far, end) : far))
   }
 
   /** So many failures are no chance, given how often accepted messages have failed. */
@@ -278,22 +290,33 @@ export class Evidence {
   #probe(nowMs: number): MessageProbe | undefined {
     const { end, progress } = this.#source
     const first = this.#suspects[0]!
-    const { startMs, probes, hasFarFailed } = this.#round
+    const { startMs, probes } = this.#round
     const isLate = nowMs > startMs + roundMs
     const isNeeded = first.witnesses < 2 && !first.isWitnessed
     if (this.#plainRounds > 0 || (isLate && probes > 0)) return undefined
-    if (this.#isDry) return isNeeded && this.#far < end ? { type: 'far', from: this.#far, to: end } : undefined
+    if (this.#isDry) return isNeeded && this.#far[0]! < end ? { type: 'far', from: this.#far[0]!, to: end } : undefined
     if (this.#next >= end || (!isNeeded && progress.rejected.length >= maxDoneAhead)) return undefined
     const unproved = this.#suspects.reduce((sum, one) => sum + Number(one.witnesses === 0), 0)
     if (unproved < this.#reach && this.#suspects.length < reach.most) return this.#nextProbe(nowMs)
-    if (hasFarFailed || this.#reach < reach.inOutage) return undefined
-    // A long run of bad messages mostly comes from one device. Otherwise the newest message is the best guess.
-    if (this.#far < end && nowMs < startMs + roundMs / 2) {
-      const otherThan = new Set(this.#suspects.map(({ topic }) => topic))
-      return { type: 'far', from: this.#far, to: Math.min(end, this.#far + searchSpan), otherThan }
+    return this.#reach < reach.inOutage ? undefined : this.#farProbe(nowMs)
+  }
+
+  /** A round has one failing request for each trait, and one for the newest message. It may end earlier, so the traits take turns. */
+  #farProbe(nowMs: number): MessageProbe | undefined {
+    const { end } = this.#source
+    const round = this.#round
+    for (; round.farFailures < traits.length && nowMs < round.startMs + roundMs / 2; round.farFailures++) {
+      const trait = (round.number + round.farFailures) % traits.length
+      const from = this.#far[trait]!
+      if (from >= end) continue
+      const failing = new Set(this.#suspects.map((suspect) => suspect.traits[trait]))
+      const leavesOut = (record: OutputRecord): boolean => failing.has(traits[trait]!(record))
+      return { type: 'far', from, to: Math.min(end, from + searchSpan), trait, leavesOut }
     }
-    this.#round.hasFarFailed = true
-    return first.failure.symptom === 'late' ? undefined : { type: 'far', from: end - 1, to: end }
+    if (round.farFailures > traits.length) return undefined
+    round.farFailures = traits.length + 1
+    const isSlow = this.#suspects[0]!.failure.symptom === 'late'
+    return isSlow ? undefined : { type: 'far', from: end - 1, to: end, trait: traits.length }
   }
 
   #nextProbe(nowMs: number): MessageProbe | undefined {
@@ -306,16 +329,16 @@ export class Evidence {
   }
 
   #beginRound(): void {
-    this.#round = { number: this.#round.number + 1, startMs: this.#clock.now(), probes: 0, hasFarFailed: false }
+    this.#round = { number: this.#round.number + 1, startMs: this.#clock.now(), probes: 0, farFailures: 0 }
     // What has failed during an outage may be accepted now.
-    if (this.#far >= this.#source.end) this.#far = this.#next
+    this.#far = this.#far.map((far) => (far >= this.#source.end ? this.#next : far))
   }
 
   #endRound(nowMs: number): EvidenceStep {
     const { end } = this.#source
     const { startMs, probes } = this.#round
     const fruitless = this.#fruitless
-    const hasTriedAll = this.#far >= end
+    const hasTriedAll = this.#far[0]! >= end
     // While requests hang, an outage ends during one of them. That should mostly be the first message.
     const isSlow = !this.#isDry && probes > 0 && nowMs > startMs + roundMs
     this.#plainRounds = isSlow ? 2 : Math.max(0, this.#plainRounds - 1)

@@ -316,7 +316,7 @@ export class OutputReader {
     const purpose = this.#purpose
     const { size, to } = this.#bounds
     const done = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
-    const topics = typeof purpose === 'object' ? purpose.otherThan : undefined
+    const leavesOut = typeof purpose === 'object' ? purpose.leavesOut : undefined
     const startMs = clock.now()
     for (let step = 1; ; step++) {
       if (!draft.continue()) {
@@ -328,11 +328,7 @@ export class OutputReader {
           else if (record === undefined && draft.count > 0) this.#linger.start(lingerMs)
           return true
         }
-        draft.add(
-          record,
-          done?.has(record.offset) === true || topics?.has(record.message.topic.shown) === true,
-          startMs,
-        )
+        draft.add(record, done?.has(record.offset) === true || leavesOut?.(record) === true, startMs)
       }
       if (step >= slice.messages || clock.now() >= startMs + slice.ms) return false
     }

@@ -123,6 +123,18 @@ test('another topic passes a long run of bad messages', slow, () => {
   expect(world.sink.rows).toEqual([3000, 3001])
 })
 
+test.each(['user', 'client'] as const)('another %s passes bad messages on many topics', slow, (field) => {
+  const world = worldOf('webhook')
+  for (let topic = 0; topic < 300; topic++) {
+    world.topic = `bad/${topic}`
+    Object.assign(world.publish('failing').source.records.at(-1)!, { client: `c${topic}`, user: 'eve', [field]: 'eve' })
+    if (topic !== 250) continue
+    world.topic = 'good'
+    Object.assign(world.publish('good').source.records.at(-1)!, { client: 'c0', user: 'eve', [field]: 'ann' })
+  }
+  expect(world.start().run(30_000).sink.rows).toEqual([251])
+})
+
 test('with every second message bad, the good ones keep flowing', slow, () => {
   const world = worldOf('webhook')
   for (let pair = 0; pair < 300; pair++) world.publish('failing', 'good')
