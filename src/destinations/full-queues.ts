@@ -1,3 +1,4 @@
+import type { Message } from '../mqtt/message.ts'
 import { parseSenderNote } from '../mqtt/sender-note.ts'
 import { topicMatches } from '../mqtt/topic.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
@@ -26,6 +27,8 @@ export class FullQueues {
   any = false
   /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
   dropsAll = false
+  /** True while a message is admitted that may exceed the shares of its user. */
+  ignoresShares = false
   readonly rooms = new BufferRooms()
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */
@@ -65,7 +68,17 @@ export class FullQueues {
    */
   matching(topic: string, sender?: string): string | undefined {
     const address = addressIn(this.#queues, topic, sender)
-    if (address !== undefined || this.#shares.size === 0) return address
+    return address !== undefined || this.ignoresShares ? address : this.#usedUpShare(topic, sender)
+  }
+
+  /** Whether a buffer would refuse the message only for its user. It must have its `sender`. */
+  exceedsShare(message: Message): boolean {
+    if (this.#usedUpShare(message.topic.name, message.sender) !== undefined) return true
+    return message.bytes > this.rooms.smallBytes && this.rooms.refusal(message, true) !== undefined
+  }
+
+  #usedUpShare(topic: string, sender: string | undefined): string | undefined {
+    if (this.#shares.size === 0) return undefined
     const { user } = parseSenderNote(sender)
     const shares = this.#shares.get(user)
     const buffer = shares && addressIn(shares, topic, sender)

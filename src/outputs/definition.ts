@@ -19,7 +19,7 @@ export interface BufferDefinition {
   readonly node: string | undefined
 }
 
-type SinkBufferMembers = 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'
+type SinkBufferMembers = 'hosted' | 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'
 
 export interface SinkContext {
   /** Its log adds the name of the output to each line. */

@@ -1,8 +1,9 @@
 import type { Broker } from '../broker/broker.ts'
+import { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import { senderNote } from '../mqtt/sender-note.ts'
+import { parseSenderNote, senderNote } from '../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { type QoS, type Topic, TopicTable } from '../mqtt/topic.ts'
 import { userPropertyOf } from '../mqtt/user-properties.ts'
@@ -49,6 +50,8 @@ interface Republished {
 
 /** Outputs that all read each other's topics would otherwise multiply a message without a useful limit. */
 const maxHops = 8
+/** Outputs that feed each other would otherwise refuse a user for ever. */
+const maxHoldMs = 600_000
 const batchBytes = 1024 * 1024
 /** Most elements that are published in one turn, which also ends after `batchBytes`. */
 const turnElements = 500
@@ -254,7 +257,7 @@ export class TopicSink implements Sink {
       if (last !== undefined && compareProgress(after, last) <= 0 && atMs <= last.atMs) continue
       latestMs = Math.max(latestMs, atMs)
       refusal = store.atomically(() => {
-        const refused = message ? broker.admission.submit('output', message) : this.#countLoop()
+        const refused = message ? this.#submit(broker, message) : this.#countLoop()
         if (refused === undefined) positions.set(key, { generation, ...after, atMs: latestMs })
         return refused
       })
@@ -265,6 +268,22 @@ export class TopicSink implements Sink {
     this.#lsn = store.sync()
     if (refusal === undefined) return { type: 'confirmed' }
     return { type: refusal.reason === Reason.quotaExceeded ? 'retry' : 'blocked', why: refusal.message }
+  }
+
+  /**
+   * Waiting for the share of one user would stop the messages of all. So its accepted messages exceed the share, and the buffer of this
+   * output refuses further ones. A source that cannot refuse them has to wait.
+   */
+  #submit({ admission, parts: { fullQueues } }: Broker, message: Message): MqttError | undefined {
+    const refusal = admission.submit('output', message)
+    if (refusal?.reason !== Reason.quotaExceeded || !fullQueues.exceedsShare(message)) return refusal
+    const source = this.#context.buffer?.hosted.destination
+    if (!(source instanceof BufferStream) || source.definition.overflow !== 'reject') return refusal
+    const { clock } = this.#context.host
+    const endMs = clock.now() + maxHoldMs
+    const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)
+    source.shares.hold(parseSenderNote(message.sender).user, lasts)
+    return admission.submitPastShares(message)
   }
 
   #countLoop(): undefined {

@@ -367,7 +367,7 @@ export class MessageRouter {
     const queue =
       fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name, message.sender) : undefined
     if (queue !== undefined) return `${queue} is full`
-    if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0) {
+    if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0 && !fullQueues.ignoresShares) {
       this.#parts.senders.note(message, publisher)
       const noRoom = fullQueues.rooms.refusal(message, publisher === undefined)
       if (noRoom !== undefined) return noRoom

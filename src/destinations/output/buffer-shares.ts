@@ -57,6 +57,8 @@ export class BufferShares {
   readonly #full = new Map<string, { readonly share: Share; readonly bytes: number }>()
   /** By user: the size of what did not fit beside its unsent messages. */
   readonly #refusedBytes = new Map<string, number>()
+  /** Users that are refused for another reason than their share, each with the check whether that still holds. */
+  readonly #held = new Map<string, () => boolean>()
   readonly #older: MessageSpan[] = []
   readonly #newer: MessageSpan[] = []
   /** The offsets that are not read yet. Undefined: nothing is counted. */
@@ -80,7 +82,7 @@ export class BufferShares {
 
   /** The owners whose share is used up, or too full for their messages. */
   get fullOwners(): string[] {
-    const users = new Set([...this.#full.keys(), ...this.#refusedBytes.keys()])
+    const users = new Set([...this.#full.keys(), ...this.#refusedBytes.keys(), ...this.#held.keys()])
     return Array.from(users, (user) => ownerOf(undefined, user || undefined))
   }
 
@@ -102,6 +104,20 @@ export class BufferShares {
       sizeOf(message) > this.#smallBytes &&
       !this.admits(this.#userOf(message), sizeOf(message), false)
     )
+  }
+
+  /** Treats the share of a user as used up, until `review` finds `lasts` false. */
+  hold(user: string, lasts: () => boolean): void {
+    if (!this.#held.has(user) && !this.#full.has(user)) this.onFull(user, true)
+    this.#held.set(user, lasts)
+  }
+
+  #endHolds(all: boolean): void {
+    for (const [user, lasts] of this.#held) {
+      if (!all && lasts()) continue
+      this.#held.delete(user)
+      if (!this.#full.has(user)) this.onFull(user, false)
+    }
   }
 
   /** Whether so much fits in the share of a user. @param waits as in `BufferRooms.refusal` */
@@ -157,19 +173,25 @@ export class BufferShares {
   review(): void {
     const log = this.#log
     this.#isReviewed = true
+    this.#endHolds(false)
     const percent = this.#quota.percentOf(anonymous)
     const leastBytes = (this.#limit() * percent * countedFrom) / 100
     this.#bytesUntilReview = percent === 100 ? Infinity : leastBytes / 2
     // A power of two, because the limit follows the free space of the disk.
     this.#smallBytes = percent === 100 ? Infinity : 2 ** Math.floor(Math.log2(Math.max(leastSmallBytes, leastBytes)))
-    if (percent === 100 || log.bytes < leastBytes) return this.reset()
+    if (percent === 100 || log.bytes < leastBytes) return this.#stopCounting()
     const { bytes } = log.sizeFrom(this.#confirmed)
     if (bytes >= leastBytes) this.#unread ??= { next: this.#confirmed, end: log.end }
-    else if (bytes < leastBytes / 2) this.reset()
+    else if (bytes < leastBytes / 2) this.#stopCounting()
   }
 
-  /** Forgets all counts. The next `review` begins again. */
+  /** Forgets all counts and holds. The next `review` begins again. */
   reset(): void {
+    this.#endHolds(true)
+    this.#stopCounting()
+  }
+
+  #stopCounting(): void {
     if (this.#unread === undefined) return
     this.#unread = undefined
     this.#bytesUntilReview = 0
@@ -241,7 +263,7 @@ export class BufferShares {
       const excess = bytes > this.#smallBytes ? Math.min(bytes, Math.max(0, share.used - share.limit)) : 0
       this.excessBytes = Math.min(this.excessBytes + excess, maxExcessBytes)
       this.#full.set(user, { share: this.#quota.take(share.owner, 0), bytes: share.used - excess })
-      this.onFull(user, true)
+      if (!this.#held.has(user)) this.onFull(user, true)
     }
   }
 
@@ -279,7 +301,7 @@ export class BufferShares {
       if (share.used > 0 && share.isFull) continue
       this.#full.delete(user)
       this.#quota.release(share.owner, 0)
-      this.onFull(user, false)
+      if (!this.#held.has(user)) this.onFull(user, false)
     }
   }
 

@@ -167,6 +167,17 @@ export class Admission {
     return undefined
   }
 
+  /** `submit` for a message of an output: buffers take it beyond the share of its user. */
+  submitPastShares(message: Message): MqttError | undefined {
+    const { fullQueues } = this.#parts
+    fullQueues.ignoresShares = true
+    try {
+      return this.submit('output', message)
+    } finally {
+      fullQueues.ignoresShares = false
+    }
+  }
+
   /** The form in which a delayed message is kept, or why it is refused. */
   delayable(message: Message, publisher: StoredPublisher | undefined, durability: Durability): Message | MqttError {
     const { delayed, store } = this.#parts
