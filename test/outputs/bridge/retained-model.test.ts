@@ -6,7 +6,7 @@ import { variants } from './reconnects.ts'
 import { both, type Side, SimulatedPair } from './simulated-pair.ts'
 
 for (const [name, variant] of Object.entries(variants))
-  searchSeeds(`${name}: with \`both\`, retained messages are equal after a reconnect`, [2, 25, 500], (seed, print) => {
+  searchSeeds(`${name}: with \`both\`, retained messages are equal after a reconnect`, [2, 15, 500], (seed, print) => {
     const random = new SimulationRandom(seed)
     const pick = <T>(...choices: T[]): T => choices[random.below(choices.length)]!
     const settings = { ...variant, ...both(pick(0, 1, 1, 2)), cleanStart: random.chance(0.1) }
@@ -42,4 +42,11 @@ for (const [name, variant] of Object.entries(variants))
       pair.reconnect()
       expect(pair.retained('here')).toEqual(pair.retained('there'))
     }
+    // Without a session, the bridge cannot rely on the data of the remote broker.
+    if (settings.cleanStart) return
+    const [here, there] = [pair.watch('here'), pair.watch('there')]
+    log('cut without a change')
+    pair.cut()
+    pair.reconnect()
+    expect([here(), there()]).toEqual([[], []])
   })
