@@ -18,7 +18,7 @@ const maxPeriods = 64
 
 type EndedPeriod = OutputPeriod & { readonly to: number }
 
-type SourceHistory = Pick<OutputSource, 'progress' | 'end' | 'read'>
+type SourceHistory = Pick<OutputSource, 'progress' | 'end' | 'read' | 'offsetOf'>
 
 /** The messages that a destination has lost, and those of them that it cannot get again. */
 export interface RefillSize {
@@ -51,7 +51,8 @@ export function resumedWithout(
   found: FoundPosition,
 ): { progress: OutputProgress; size: RefillSize | undefined } | undefined {
   let size: RefillSize | undefined
-  const resumed = resumedAt({ progress, end: Infinity, read: () => undefined }, found, (one) => (size = one))
+  const source = { progress, end: Infinity, read: () => undefined, offsetOf: () => Infinity }
+  const resumed = resumedAt(source, found, (one) => (size = one))
   const renamed = withPlace(progress, found.place ?? '', found.position)
   if (size !== undefined) return { progress: resumed, size }
   return renamed === progress ? undefined : { progress: renamed, size }
@@ -123,8 +124,10 @@ function resumedAt(
 
   const periods = endedPeriods(progress)
   const from = Math.max(progress.offset, current?.from ?? 0)
-  // Nothing is known of a destination with a foreign position.
-  const lacks = theirs === position ? missingIn(periods, place, theirs) : { ranges: [], floor: 0 }
+  const lacks =
+    theirs === position
+      ? missingIn(periods, place, theirs)
+      : { ranges: missingInOtherHistory(source, periods, place, position!), floor: 0 }
   const refill = within(lacks.ranges, 0, from)
   const floor = from < (periods.at(-1)?.to ?? 0) ? 0 : lacks.floor
   const isPlanned = current?.place === place && String(within(current.refill, progress.sent)) === String(refill)
@@ -175,6 +178,22 @@ function missingIn(
   return { ranges: merged(ranges), floor }
 }
 
+/**
+ * A backup of the store was restored, and the destination is in a state from between that backup and its restore. The offsets do not
+ * compare. But it cannot have what was sent in a later generation, or has arrived after its last message.
+ */
+function missingInOtherHistory(
+  source: SourceHistory,
+  periods: readonly EndedPeriod[],
+  place: string,
+  { stream, generation, atMs }: Position,
+): OffsetRange[] {
+  if (stream !== source.progress.stream) return []
+  const newer = source.offsetOf({ atMs: atMs + 1 })
+  const own = periods.filter((period) => period.place === place)
+  return merged(own.flatMap((one) => within([[one.from, one.to]], one.generation > generation ? 0 : newer)))
+}
+
 /** A destination without a position does not get the refill of another one. */
 function withoutPeriod(progress: OutputProgress): OutputProgress {
   const current = currentPeriod(progress)
@@ -201,7 +220,9 @@ function endedBefore(period: EndedPeriod, end: number): EndedPeriod {
 function isInHistory(source: SourceHistory, { stream, generation, offset, atMs }: Position): boolean {
   const { progress } = source
   if (stream !== progress.stream || generation > progress.generation || offset > source.end) return false
-  if (generation === progress.generation && offset >= progress.sent && offset <= progress.offset) return true
+  const isCurrent = generation === progress.generation && offset >= progress.sent && offset <= progress.offset
+  // Two histories may have reached the same offset.
+  if (isCurrent && (offset < progress.offset || progress.atMs === 0 || atMs === progress.atMs)) return true
   const last = source.read(Math.max(0, offset - 1), true)
   if (last?.offset === offset - 1) return last.atMs === atMs
   // That message was removed. None that would be passed over may be newer than it.

@@ -171,7 +171,9 @@ class ModelSource implements OutputSource {
   }
 
   offsetOf(start: StreamStart): number {
-    return (start as { offset: number }).offset
+    if (typeof start === 'string') throw new Error(`not modelled: ${start}`)
+    if ('offset' in start) return start.offset
+    return this.records.find(({ atMs, offset }) => offset >= this.first && atMs >= start.atMs)?.offset ?? this.end
   }
 }
 

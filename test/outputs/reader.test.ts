@@ -144,6 +144,37 @@ test.each([
   expect(world.warnings).toHaveLength(first === 0 ? 1 : 0)
 })
 
+test.each([
+  ['as it is', 3, false, false],
+  ['as it is', 9, false, false],
+  ['as it is, after a rewind', 9, false, true],
+  ['from the time of the backup', 3, true, false],
+  ['from the time of the backup', 5, true, false],
+  ['from the time of the backup', 9, true, false],
+  ['from the time of the backup, after a rewind', 9, true, true],
+])('a dump from after a restored backup is refilled; destination %s; %i new messages', (_, count, isOld, rewinds) => {
+  const world = new World(1)
+  const { sink, source } = world
+  const dump = () => ({ rows: [...sink.rows], position: sink.position })
+  const publish = (messages: number) => world.publish(...many(messages)).run(1000)
+  world.start()
+  publish(4)
+  const backup = { states: source.states.slice(-1), destination: dump() }
+  if (rewinds) world.reader.rewind({ offset: 4 })
+  publish(5)
+  const later = dump()
+  source.records.length = 4
+  source.states = backup.states
+  if (isOld) Object.assign(sink, backup.destination)
+  world.start().run(1000)
+  publish(count)
+  for (let round = 0; round < 2; round++) {
+    Object.assign(sink, { ...later, rows: [...later.rows] })
+    world.start().run(1000).start().run(1000)
+    expect(sink.rows).toEqual([...range(0, 9), ...range(4, 4 + count)])
+  }
+})
+
 test('sends what is still stored to a destination that has lost data', () => {
   const world = new World(1)
     .publish(...many(3))
