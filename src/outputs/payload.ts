@@ -14,8 +14,10 @@ const jsonStart = /^[ \t\r\n]*(?:[[{"\d]|-\d|true|false|null)/
 const meantAsJson = /^\s*(?:\{\s*(?:[^{\0-\x20]|$)|\[\s*(?:[[{"']|$|(?:[-+\d.e]+|true|false|null|nan)\s*(?:,|$)))/i
 /** Binary data can begin with a bracket too. */
 const meantAsJsonInBytes = /^[\s[]*\{\s*"[^\0-\x1f"]+"\s*:/
-/** What `JSON.parse` would round, or what needs a check for `jsonb`. */
-const needsReader = /\d{16}|\\u|\de[+-]?\d{4}/i
+/** What `JSON.parse` would round. */
+const longNumber = /\d{16}/
+/** What needs a check for `jsonb`. */
+const needsCheck = /\d{16}|\\u|\de[+-]?\d{4}/i
 
 /** A sensor without a reading sends this as its whole payload. It stays a text for expressions, which may compare it. */
 export const isNanText = (value: unknown): boolean =>
@@ -36,6 +38,7 @@ export class Payload {
   readonly #isTooLarge: boolean
   #decoded: PayloadText | undefined
   #decoding: Iterator<void, PayloadText> | undefined
+  #isExact: boolean | undefined = undefined
   #beginsLikeJson: boolean | undefined = undefined
   #readers: { [Goal in JsonGoal]?: JsonReader | Error } | undefined = undefined
   #quick: { readonly value: Value } | false | undefined = undefined
@@ -63,14 +66,15 @@ export class Payload {
    */
   value(): Value | undefined {
     if (this.#isTooLarge && this.#mayBeJson()) throw new RecordError('JSON of more than 4 MiB is not parsed')
-    const quick = this.#parseQuickly()
+    const quick = (this.#isExact ??= this.#isShortWithout(longNumber)) && this.#parseQuickly()
     return quick ? quick.value : this.#read('value')?.value
   }
 
   /** @returns undefined if it is not JSON @throws RecordError if it is broken */
   json(goal: 'json' | 'jsonb'): PayloadJson | undefined {
     const { content, isAsPublished } = this.#decode()
-    if (this.#parseQuickly()) return { json: content!, isRepaired: !isAsPublished, fits: true }
+    if (this.#isShortWithout(needsCheck) && this.#parseQuickly())
+      return { json: content!, isRepaired: !isAsPublished, fits: true }
     const reader = this.#read(goal)
     if (reader === undefined) return undefined
     const fits = goal === 'jsonb' ? reader.fitsJsonb : reader.depth <= maxJsonDepth && !this.#isTooLarge
@@ -86,6 +90,11 @@ export class Payload {
     return this.#decoded
   }
 
+  #isShortWithout(pattern: RegExp): boolean {
+    const { content = '' } = this.#decode()
+    return content.length < largeSize && !pattern.test(content)
+  }
+
   #mayBeJson(): boolean {
     return (this.#beginsLikeJson ??= jsonStart.test(this.#decode().content ?? ''))
   }
@@ -95,7 +104,7 @@ export class Payload {
     if (this.#quick !== undefined) return this.#quick
     const { content = '' } = this.#decode()
     this.#quick = false
-    if (content.length >= largeSize || !this.#mayBeJson() || needsReader.test(content)) return false
+    if (!this.#mayBeJson()) return false
     if (content.length > 2 * maxJsonDepth && (content.match(/[[{]/g)?.length ?? 0) > maxJsonDepth) return false
     try {
       return (this.#quick = { value: JSON.parse(content) as Value })
