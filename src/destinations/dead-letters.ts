@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import { Message } from '../mqtt/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
 import { MqttError } from '../mqtt/reason.ts'
-import { type FirstArrival, firstArrivalOf, parseSenderNote } from '../mqtt/sender-note.ts'
+import { type FirstArrival, firstArrivalOf, noteAbout, parseSenderNote } from '../mqtt/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { dateOf } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../mqtt/topic.ts'
@@ -10,7 +10,7 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
-import { anonymous, ownerOf, type Quota } from '../store/quotas.ts'
+import { anonymous, ownerOf, type Quota, userOfOwner } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { isDestinationKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
@@ -147,6 +147,7 @@ export class DeadLetters extends StoredMessages {
     if (message === undefined || !keptReasons.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     const letter = this.#letter(loss, clientIdOf(key), message, undefined)
+    letter.sender = letterSender(owner, message)
     this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
@@ -190,8 +191,10 @@ export class DeadLetters extends StoredMessages {
     this.onLetter?.(loss, destination, true)
     // A queue for `$dlq/#` would get its own dead letters without end.
     const letter = this.#letter(loss, destination, message, failures, detail)
-    if (detail === undefined) this.#keep([letter, this.ownerOfDestination(destination)])
-    else this.#keep([letter, this.#ownerOfRejected(destination, message), message.sender])
+    const isRejected = detail !== undefined
+    const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
+    letter.sender = letterSender(owner, message)
+    this.#keep([letter, owner, isRejected ? message.sender : undefined])
     if (!isDeadLetter(message.topic)) this.publish(letter)
   }
 
@@ -215,7 +218,7 @@ export class DeadLetters extends StoredMessages {
 
   /** A message that an output has rejected uses the share of its publisher, so that it replaces no letter of another user. */
   #ownerOfRejected(destination: string, { sender, topic: { tenantPrefix } }: Message): string {
-    const { user } = parseSenderNote(sender)
+    const { shareUser: user } = parseSenderNote(sender)
     if (user === '' || !this.#context.queues.quotas.verifiesUsers()) return this.ownerOfDestination(destination)
     return ownerOf(tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix), user)
   }
@@ -383,6 +386,11 @@ export function parseLetterNote(note: string = anonymous): LetterNote {
 /** The text of a destination may be long, and may have characters that MQTT forbids [MQTT-1.5.4-1, -2]. */
 function asPropertyText(text: string): string {
   return text.slice(0, 1000).replace(/[\p{Cc}\p{Cs}\p{Noncharacter_Code_Point}]/gu, ' ')
+}
+
+/** In the buffer of an output, a letter counts for its owner. If that is no user, it counts as the lost message did. */
+function letterSender(owner: string, lost: Message): string | undefined {
+  return noteAbout(userOfOwner(owner) || parseSenderNote(lost.sender).shareUser)
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

@@ -78,6 +78,9 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     return false
   }
 
+  /** A message was not added for lack of room. Called while its record is being written. */
+  countDropped(): void {}
+
   /** Records all changes. */
   flush(): void {
     for (const log of this.logs) log.flush()

@@ -79,7 +79,7 @@ export class FullQueues {
 
   #usedUpShare(topic: string, sender: string | undefined): string | undefined {
     if (this.#shares.size === 0) return undefined
-    const { user } = parseSenderNote(sender)
+    const { shareUser: user } = parseSenderNote(sender)
     const shares = this.#shares.get(user)
     const buffer = shares && addressIn(shares, topic, sender)
     return buffer && `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`

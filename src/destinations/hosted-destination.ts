@@ -181,6 +181,7 @@ export class HostedDestination extends InternalSubscriber {
         : message.qos === 0 && store.full
     ) {
       ledger.lose('queue-full', this.destination, message)
+      this.destination.countDropped()
       return false
     }
     ledger.delivered++

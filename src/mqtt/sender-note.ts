@@ -1,15 +1,18 @@
 // Who has published a message, as outputs need it. It travels beside the message, so clients can neither set nor read it.
 //
-//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT \0 CLIENT \0 USER
+//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0004 SHARE] \0 CLIENT \0 USER
 //
 //   \u0001   the message had the retain flag, and this copy has not
 //   \u0003   it is a dead letter of an output, or the replay of one
+//   \u0004   the user whose share of a buffer it uses, as JSON, if that is not USER. Earlier releases take it as a part of OUTPUT
 
 export interface Sender {
   /** The output or bridge that has published it. Each field is empty if there is none. */
   readonly output: string
   readonly client: string
   readonly user: string
+  /** Whose share of a buffer it uses: `user`, or the user that an event or a dead letter is about. */
+  readonly shareUser: string
 }
 
 /** How a message has first reached an output. */
@@ -24,18 +27,34 @@ export interface FirstArrival {
 export const allOutputs = '*'
 
 const retainedMark = '\u0001'
+/** The store uses U+0002 before the note, for the owner of a retained message. */
+const shareMark = '\u0004'
 const arrivalMark = '\u0003'
 
 /** The value for `Message.sender`. Only the user can contain U+0000. */
-export function senderNote(output: string, client: string, user: string): string {
-  return `${output}\0${client}\0${user}`
+export function senderNote(output: string, client: string, user: string, shareUser = user): string {
+  return `${output}${shareUser === user ? '' : shareMark + JSON.stringify(shareUser)}\0${client}\0${user}`
+}
+
+/** The note of a message that the broker publishes about a user. */
+export function noteAbout(user: string): string | undefined {
+  return user === '' ? undefined : senderNote('', '', '', user)
+}
+
+/** Whether an output has published the message. It allocates nothing. */
+export function isNoteOf(output: string, note: string): boolean {
+  return note.startsWith(output) && (note[output.length] === '\0' || note[output.length] === shareMark)
 }
 
 export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
   const first = note.indexOf('\0')
   const second = note.indexOf('\0', first + 1)
-  const output = note.slice(note.lastIndexOf(arrivalMark, first) + 1 || (wasRetained(note) ? 1 : 0), first)
-  return { output, client: note.slice(first + 1, second), user: note.slice(second + 1) }
+  const head = note.slice(note.lastIndexOf(arrivalMark, first) + 1 || (wasRetained(note) ? 1 : 0), first)
+  const client = note.slice(first + 1, second)
+  const user = note.slice(second + 1)
+  const mark = head.indexOf(shareMark)
+  if (mark < 0) return { output: head, client, user, shareUser: user }
+  return { output: head.slice(0, mark), client, user, shareUser: JSON.parse(head.slice(mark + 1)) as string }
 }
 
 /** For a copy that must not replace the retained message again. */
@@ -48,8 +67,13 @@ export function wasRetained(note: string | undefined): boolean {
 }
 
 /** The note of a dead letter of an output, and of its replay. */
-export function replayNote(client: string, user: string, { atMs, offset, retain }: FirstArrival): string {
-  return `${retain ? retainedMark : ''}${arrivalMark}${atMs},${offset}${arrivalMark}${senderNote('', client, user)}`
+export function replayNote(
+  client: string,
+  user: string,
+  { atMs, offset, retain }: FirstArrival,
+  shareUser = user,
+): string {
+  return `${retain ? retainedMark : ''}${arrivalMark}${atMs},${offset}${arrivalMark}${senderNote('', client, user, shareUser)}`
 }
 
 /** Undefined: the note is not from `replayNote`. */

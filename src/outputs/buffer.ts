@@ -30,7 +30,7 @@ export interface BufferFigures {
   readonly maxBytes: number | undefined
   /** It refuses messages. */
   readonly isFull: boolean
-  /** Messages that a limit has removed before they were confirmed, or before the destination has lost them. */
+  /** Messages that a limit has kept out, or has removed before they were confirmed, or before the destination has lost them. */
   readonly dropped: number
 }
 
@@ -221,7 +221,12 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     const { client, user, atMs, firstOffset = offset, message } = this.#record(stored, offset)
     const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
     const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    copy.sender = replayNote(client, user, { atMs, offset: firstOffset, retain })
+    copy.sender = replayNote(
+      client,
+      user,
+      { atMs, offset: firstOffset, retain },
+      parseSenderNote(message.sender).shareUser,
+    )
     return copy.keep()
   }
 

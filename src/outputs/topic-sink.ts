@@ -198,7 +198,7 @@ export class TopicSink implements Sink {
         message.expiresAtMs,
         publisher,
       )
-      copy.sender = senderNote(name, record.client, record.user)
+      copy.sender = senderNote(name, record.client, record.user, parseSenderNote(message.sender).shareUser)
       return copy
     } catch (error) {
       throw error instanceof MqttError
@@ -282,7 +282,7 @@ export class TopicSink implements Sink {
     const { clock } = this.#context.host
     const endMs = clock.now() + maxHoldMs
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)
-    source.shares.hold(parseSenderNote(message.sender).user, lasts)
+    source.shares.hold(parseSenderNote(message.sender).shareUser, lasts)
     return admission.submitPastShares(message)
   }
 

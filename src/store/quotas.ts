@@ -6,6 +6,11 @@ export function ownerOf(tenant: string | undefined, user: string | undefined): s
 /** Clients without a tenant and a verified user name. Also the owner of what was stored without one. */
 export const anonymous = '[null,null]'
 
+/** Empty: the owner is no user. */
+export function userOfOwner(owner: string): string {
+  return owner.startsWith('$') ? '' : (namesOf(owner)[1] ?? '')
+}
+
 function namesOf(owner: string): readonly [tenant: string | null, user: string | null] {
   return JSON.parse(owner) as [string | null, string | null]
 }

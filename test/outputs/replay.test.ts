@@ -70,7 +70,9 @@ test.each(['', 'ann', '\u0003,\u0003', '\u0001'])('no name is mistaken for a par
   expect(firstArrivalOf(senderNote('', name, user))).toBeUndefined()
   for (const retain of [false, true]) {
     const note = replayNote(name, user, { atMs: -1.5, offset: 7, retain })
-    expect(parseSenderNote(note)).toEqual({ output: '', client: name, user })
+    expect(parseSenderNote(note)).toEqual({ output: '', client: name, user, shareUser: user })
+    const shared = replayNote(name, '', { atMs: 0, offset: 0, retain }, user)
+    expect(parseSenderNote(shared)).toEqual({ output: '', client: name, user: '', shareUser: user })
     expect(firstArrivalOf(note)).toEqual({ atMs: -1.5, offset: 7, retain })
   }
 })

@@ -1,4 +1,5 @@
 import { Message } from '../../mqtt/message.ts'
+import { noteAbout } from '../../mqtt/sender-note.ts'
 import type { Admission } from '../../publish/admission/admission.ts'
 import type { Client } from '../../services/client.ts'
 import { RemoteAckCounter } from '../../services/cluster-port.ts'
@@ -177,6 +178,7 @@ export class Presence {
       sequence: this.#sequence.next(),
     })
     const message = new Message(topics.named(eventTopic(event, key)), 1, false, Buffer.from(text))
+    message.sender = noteAbout(visit.user ?? '')
     this.#admission.submit('presence', message)
     this.#peers.tell(event === 'connected' ? ['online', key, visit] : ['offline', key, node])
   }

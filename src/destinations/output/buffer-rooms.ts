@@ -57,7 +57,7 @@ export class BufferRooms {
    * @param waits it is tried again until it fits. Then a user without unsent messages may exceed its share, or it would wait forever
    */
   refusal(message: Message, waits: boolean): string | undefined {
-    const { output, user } = parseSenderNote(message.sender)
+    const { output, shareUser: user } = parseSenderNote(message.sender)
     for (const address of this.#buffersOf(message, output))
       if (!this.#fits(address, user, sizeOf(message), waits))
         return `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${address} has no room for this message`
@@ -71,7 +71,7 @@ export class BufferRooms {
   reserve(messages: Iterable<Message>): (() => void) | undefined {
     const needs = new Map<string, { address: string; user: string; bytes: number }>()
     for (const message of this.#announced.size > 0 ? messages : []) {
-      const { output, user } = parseSenderNote(message.sender)
+      const { output, shareUser: user } = parseSenderNote(message.sender)
       for (const address of this.#buffersOf(message, output)) {
         const key = keyOf(address, user)
         needs.set(key, { address, user, bytes: (needs.get(key)?.bytes ?? 0) + sizeOf(message) })

@@ -1,7 +1,7 @@
 import type { Message } from '../../mqtt/message.ts'
 import { parseSenderNote } from '../../mqtt/sender-note.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
-import { anonymous, ownerOf, type Quota, type Quotas, type Share } from '../../store/quotas.ts'
+import { anonymous, ownerOf, type Quota, type Quotas, type Share, userOfOwner } from '../../store/quotas.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import type { ShareRoom } from './buffer-rooms.ts'
 
@@ -306,11 +306,7 @@ export class BufferShares {
   }
 
   #userOf({ sender }: Message): string {
-    if (sender !== this.#note) this.#user = parseSenderNote((this.#note = sender)).user
+    if (sender !== this.#note) this.#user = parseSenderNote((this.#note = sender)).shareUser
     return this.#user
   }
-}
-
-function userOfOwner(owner: string): string {
-  return (JSON.parse(owner) as [null, string | null])[1] ?? ''
 }

@@ -1,5 +1,5 @@
 import type { Message } from '../../mqtt/message.ts'
-import { allOutputs, senderNote } from '../../mqtt/sender-note.ts'
+import { allOutputs, isNoteOf } from '../../mqtt/sender-note.ts'
 import { stepsPerRun } from '../../services/tasks.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import type { Quotas } from '../../store/quotas.ts'
@@ -32,8 +32,8 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   spareBytes = (): number => Infinity
   sizeChanged = (): void => {}
   readonly #name: string
-  /** How the notes of the messages begin that its own output has published. */
-  readonly #ownNote: string
+  /** Dropped messages that the row of the output does not count yet. */
+  #newlyDropped = 0
   /** When the oldest message has been kept long enough, in the store's time. */
   #dueMs = 0
 
@@ -45,7 +45,6 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   ) {
     super(address, definition, context)
     this.#name = outputOfAddress(address)!
-    this.#ownNote = senderNote(this.#name, '', '').slice(0, -1)
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
     this.shares = new BufferShares(this.log, context.quotas, () => this.#sharedBytes)
@@ -72,11 +71,15 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
 
   /** A bridge must not send back what it has brought in. */
   override ignores({ sender }: Message): boolean {
-    return sender !== undefined && (sender.startsWith(this.#ownNote) || sender.startsWith(allOutputs))
+    return sender !== undefined && (isNoteOf(this.#name, sender) || sender.startsWith(allOutputs))
   }
 
   override isFullFor(message: Message): boolean {
     return this.shares.isFullFor(message, this.#refuses)
+  }
+
+  override countDropped(): void {
+    this.#newlyDropped++
   }
 
   append(message: Message): boolean {
@@ -106,7 +109,13 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.outputs.readable()
   }
 
+  override flush(): void {
+    this.#recordDropped()
+    super.flush()
+  }
+
   tick(): void {
+    this.#recordDropped()
     this.arrivals.check()
     this.shares.review()
     this.shares.onRooms()
@@ -117,6 +126,12 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.shares.reset()
     super.delete()
     this.arrivals.delete()
+  }
+
+  #recordDropped(): void {
+    if (this.#newlyDropped === 0) return
+    this.outputs.update(this.#name, { dropped: this.outputs.of(this.#name).dropped + this.#newlyDropped })
+    this.#newlyDropped = 0
   }
 
   get #confirmed(): number {
