@@ -58,6 +58,11 @@ describe('the rows of a CSV file', () => {
     ['name,password\na,b\nc,"planted\nd,e\n', 3, 'a quote is not closed'],
     ['name,password\na,"planted\nb,c"', 2, 'must be one line'],
     ['name,password\na,$2b$10$planted', 2, 'unsupported kind'],
+    ['name,password_hash\na,planted', 2, 'is no hash'],
+    ['name,password,Salt\na,planted,x', 2, 'is no hash'],
+    ['name,password\na,"planted" ', 2, 'a quote is not closed'],
+    ['name,password\na,"plan"ted', 2, 'a quote is not closed'],
+    ['name,note\na,"big\nb,"small" one\nc,x', 2, 'a quote is not closed'],
     ['name,tenant\na,b/c', 2, 'the tenant of "a" must be'],
     ['name\n"a\x1bb"', 2, 'no control characters'],
   ])('of %j are refused', (text, line, message) => {

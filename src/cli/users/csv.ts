@@ -58,6 +58,9 @@ type CsvColumns = Record<'name' | keyof typeof otherHeadings, number>
 const delimiters = [',', ';', '\t', '|']
 const separatorLine = /^"?sep=(.)"?[,;\t]*$/im
 const markdownFences = /^```\w*$/gm
+const unclosedQuote = 'a quote is not closed at the end of its cell; write a quote within a cell as ""'
+/** With one of these columns, the passwords are hashes. */
+const hashHeadings = ['passwordhash', 'salt', 'passwordsalt']
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
@@ -79,13 +82,14 @@ export function parseCsvUsers(text: string): CsvUsers {
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
   const rows = rowsOf(text, header.delimiter, isPadded, faults)
+  const hasHashes = placesOf(header, hashHeadings).length > 0
   const users = new Map<string, CsvUser>()
   for (const row of rows) {
     const { line, cells } = row
     if (line < header.line) warnings.push({ line, message: 'this line is before the header, and is ignored' })
     // Files that were joined have the header several times.
     if (line <= header.line || cells.every((cell, at) => headingOf(cell) === headingOf(header.cells[at]))) continue
-    const user = userOf(row, header, columns)
+    const user = userOf(row, header, columns, hasHashes)
     if (typeof user === 'string') faults.push({ line, message: user })
     else if (!users.has(user.name)) users.set(user.name, user)
     else faults.push({ line, message: `"${user.name}" is also on line ${users.get(user.name)!.line}` })
@@ -109,23 +113,29 @@ function headerOf(text: string): CsvHeader | undefined {
 /** The rows that are not empty, up to the first error of syntax. Each ends with its last value. */
 function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineError[]): CsvRow[] {
   const rows: CsvRow[] = []
+  const content = text.replace(separatorLine, '').replace(markdownFences, '')
+  const written = content.split('\n')
   let line = 1
   const add = (record: unknown, { lines }: Pick<Info, 'lines'>): null => {
     const cells = record as CsvCell[]
+    const source = written.slice(line - 1, lines).join('\n')
+    // `relax_quotes` is for quotes in a cell without them. It also accepts a cell that continues after its closing quote.
+    const isBroken = cells.some(({ text, isQuoted }) => isQuoted && !source.includes(`"${text.replaceAll('"', '""')}"`))
     while (cells.at(-1)?.text.trim() === '') cells.pop()
-    if (cells.length > 0) rows.push({ line, cells })
+    if (isBroken) faults.push({ line, message: unclosedQuote })
+    else if (cells.length > 0) rows.push({ line, cells })
     line = lines + 1
     return null
   }
   try {
-    parse(text.replace(separatorLine, '').replace(markdownFences, ''), {
+    parse(content, {
       ...{ delimiter, trim, record_delimiter: '\n', relax_column_count: true, relax_quotes: true },
       cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
       on_record: add,
     })
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
-    faults.push({ line, message: 'a quote is not closed at the end of its cell; write a quote within a cell as ""' })
+    faults.push({ line, message: unclosedQuote })
   }
   return rows
 }
@@ -167,7 +177,7 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
   return columns
 }
 
-function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns): CsvUser | string {
+function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns, hasHashes: boolean): CsvUser | string {
   if (cells.length > header.cells.length)
     return `has more cells than the header: put a value that contains ${JSON.stringify(header.delimiter)} in quotes`
   // The whole line, with its password, would become the name.
@@ -186,6 +196,8 @@ function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns)
   const password = cell?.text.trim() ? withoutTextFormula(cell.text) : undefined
   const fault = password === undefined ? undefined : passwordFault(password, cell!.isQuoted)
   if (fault !== undefined) return `the password of "${name}" ${fault}`
+  if (password !== undefined && hasHashes && typeof parseHash(password) === 'string')
+    return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt`
   return { line, name, password, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
 
