@@ -112,6 +112,11 @@ export class HttpClient implements HttpService, HttpSender {
           if (isStale && late === undefined && !this.#closed) ask(this.#singleUseAgent)
           else failed(error)
         })
+        // Without a listener, Node.js ends the request with neither a response nor an error.
+        request.once('upgrade', (_, socket) => {
+          socket.destroy()
+          failed(new Error('HTTP 101: the server has switched to another protocol'))
+        })
         request.once('response', (response) => {
           isAnswered = true
           this.#used.add(response.socket)

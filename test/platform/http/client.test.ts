@@ -178,3 +178,9 @@ test('https: requires TLS 1.2, whatever the settings of the process', async () =
     Object.assign(tls, { DEFAULT_MIN_VERSION, DEFAULT_CIPHERS })
   }
 })
+
+test('fails if the server switches to another protocol', async () => {
+  const upgrade = { connection: 'upgrade', upgrade: 'websocket' }
+  const url = await serve(answering((_, response) => response.writeHead(101, upgrade).end()))
+  await expect(clientOf(url).post('{}')).rejects.toThrow('HTTP 101')
+}, 5000)
