@@ -21,9 +21,13 @@ export function mayBeOfRow(error: unknown): error is pg.DatabaseError {
   return isCausedByContent(error) || error.where !== undefined || error.routine === 'ExecWithCheckOptions'
 }
 
-/** Whether fewer rows may be in time. @param isAlone there is one message, so only a slow trigger can be its fault */
+/** Memory or lock table, temporary files, `transaction_timeout`, and the time limits of PgBouncer. */
+const limitOfBatch = /^(53200|53400|25P04|08P01 (query|transaction)[ _]timeout)/
+
+/** Whether fewer rows may be in time, or within another limit. @param isAlone there is one message, so only a slow trigger can be its fault */
 export function isTooSlow(error: Error, isAlone: boolean): boolean {
   if (!(error instanceof pg.DatabaseError)) return !isAlone && error.message.includes('no answer within')
+  if (limitOfBatch.test(`${error.code} ${error.message}`)) return !isAlone
   return error.code === '57014' && (!isAlone || error.where?.includes('PL/pgSQL') === true)
 }
 

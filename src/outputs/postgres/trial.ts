@@ -72,9 +72,9 @@ export class RowTrial {
   readonly #client: pg.Client
   readonly #table: TargetTable
   readonly #skipsConflicts: boolean
-  readonly #clock: TurnClock | undefined
+  readonly #clock: TurnClock
 
-  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean, clock?: TurnClock) {
+  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean, clock: TurnClock) {
     this.#clock = clock
     this.#client = client
     this.#table = table
