@@ -8,6 +8,9 @@ const record = recordOf('{"n":2,"t":21.456,"s":"a😀b😀c","big":1844674407370
 const json = (source: string): string => toJson(compileExpression(source).evaluate(record)!)
 
 test.for<[string, unknown]>([
+  ["[size(b'€'), string(b'21°C 😀'), size(b'''ü\\xff\\377'''), b'\\\\ü' == bytes('\\\\ü')]", [3, '21°C 😀', 4, true]],
+  ["[{1: 'a', 2: 'b'}.filter(k, k != 1), {true: 1}.map(k, !k), {'1': 1}.map(k, k)]", [[2], [false], ['1']]],
+  ["cel.bind(m, {payload.n: 'a'}, m.map(k, [k + 1, m[k]]))", [[3, 'a']]],
   // Positions count code points.
   ["[size(payload.s), payload.s.indexOf('b'), payload.s.lastIndexOf('😀'), payload.s.indexOf('x')]", [5, 2, 3, -1]],
   ["[payload.s.indexOf('😀', payload.n), payload.s.lastIndexOf('😀', 2), payload.s.indexOf('', 5)]", [3, 1, 5]],

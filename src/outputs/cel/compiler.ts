@@ -7,7 +7,7 @@ import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
 import { namespaces } from './extensions.ts'
 import { findFunction } from './functions.ts'
-import { ExpressionError, libraryFunction } from './library.ts'
+import { bytesLiteral, ExpressionError, libraryFunction } from './library.ts'
 import { binaryOperator, keysOf, mapKey, member } from './operators.ts'
 import { timestampAt } from './times.ts'
 import { checkedInt, CelDuration, isMap, isNumber, typeName, Uint, withoutUint, wrongTypes } from './types.ts'
@@ -27,6 +27,8 @@ const typeNames = new Set(['bool', 'bytes', 'double', 'int', 'list', 'map', 'nul
 /** An exception takes as long as this many steps. */
 const errorSteps = 200
 const timestampSteps = 20
+/** A map is an object, whose keys are texts. These are the keys of other types, by their texts. */
+const typedKeys = new WeakMap<object, Map<string, unknown>>()
 
 /** Turns a syntax tree into closures. */
 export class CelCompiler {
@@ -49,7 +51,11 @@ export class CelCompiler {
     this.#nodes++
     switch (node.op) {
       case 'value': {
-        const isUint = typeof node.args === 'object' && node.args !== null && !(node.args instanceof Uint8Array)
+        if (node.args instanceof Uint8Array) {
+          const bytes = bytesLiteral(node.input.slice(node.start, node.end))
+          return () => bytes
+        }
+        const isUint = typeof node.args === 'object' && node.args !== null
         const value = isUint ? new Uint(node.args.valueOf()) : node.args
         return () => value
       }
@@ -184,10 +190,19 @@ export class CelCompiler {
     const map = Object.create(null) as Record<string, unknown>
     this.#budget.spend(10)
     for (let at = 0; at < keysAndValues.length; at += 2) {
-      this.#budget.read(keysAndValues[at])
-      map[mapKey(keysAndValues[at])] = keysAndValues[at + 1]
+      const key = keysAndValues[at]
+      this.#budget.read(key)
+      const text = mapKey(key)
+      map[text] = keysAndValues[at + 1]
+      if (text !== key) typedKeys.set(map, (typedKeys.get(map) ?? new Map<string, unknown>()).set(text, key))
     }
     return map
+  }
+
+  #keysOf(map: Record<string, unknown>): readonly unknown[] {
+    const texts = keysOf(map, this.#budget)
+    const typed = typedKeys.get(map)
+    return typed ? texts.map((text) => typed.get(text) ?? text) : texts
   }
 
   #condition(node: ASTNode): (record: OutputRecord) => boolean | undefined {
@@ -298,7 +313,7 @@ export class CelCompiler {
     return (record) => {
       const container = range(record)
       if (container === undefined) return undefined
-      const items: unknown = isMap(container) ? keysOf(container, this.#budget) : container
+      const items: unknown = isMap(container) ? this.#keysOf(container) : container
       if (!isList(items)) throw wrongTypes(`${name}()`, container)
       const test = (item: unknown): boolean | undefined => (predicate ? asCondition(predicate(record, item)) : true)
       if (name === 'all' || name === 'exists') return this.#decide(name === 'exists', items, test)

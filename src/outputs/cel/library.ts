@@ -60,6 +60,12 @@ export function parse(source: string): ASTNode {
   }
 }
 
+/** The library keeps one byte of each character of a bytes literal, where CEL has its UTF-8. */
+export function bytesLiteral(written: string): unknown {
+  const escaped = written.replace(/\P{ASCII}+/gu, (text) => Buffer.from(text).toString('hex').replace(/../g, '\\x$&'))
+  return parse(escaped).args
+}
+
 /** What the library refuses, but `operators.ts` and `functions.ts` accept. */
 const accepted = [
   /^no such overload: (dyn|u?int|double) \S+ (dyn|u?int|double)$|^no such overload: .*\bnull\b/,
