@@ -39,7 +39,7 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
     log.warn({ ...fields, ...size }, lostDataText)
     source.losses?.countGap(size.noLongerStored)
   }
-  const resumed = storesPosition ? resumedAt(source, found, report) : withoutPeriod(progress)
+  const resumed = storesPosition ? resumedAt(source, progress, found, report) : withoutPeriod(progress)
   if (resumed === progress) return false
   source.save({ ...resumed, rejected: resumed.rejected.filter((offset) => offset >= resumed.offset) })
   return true
@@ -52,7 +52,7 @@ export function resumedWithout(
 ): { progress: OutputProgress; size: RefillSize | undefined } | undefined {
   let size: RefillSize | undefined
   const source = { progress, end: Infinity, read: () => undefined, offsetOf: () => Infinity }
-  const resumed = resumedAt(source, found, (one) => (size = one))
+  const resumed = resumedAt(source, progress, found, (one) => (size = one))
   const renamed = withPlace(progress, found.place ?? '', found.position)
   if (size !== undefined) return { progress: resumed, size }
   return renamed === progress ? undefined : { progress: renamed, size }
@@ -108,13 +108,15 @@ export function nextWanted(progress: Omit<OutputProgress, 'stream'>, offset: num
   return Math.max(offset, current.refill.find(([, to]) => to > offset)?.[0] ?? current.from)
 }
 
+/** @returns `stored` itself if nothing changes; each read of `source.progress` may give a new object */
 function resumedAt(
   source: SourceHistory,
+  stored: OutputProgress,
   { place = '', position }: FoundPosition,
   report: (size: RefillSize) => void,
 ): OutputProgress {
   const theirs = position && isInHistory(source, position) ? position : undefined
-  const progress = withPlace(source.progress, place, theirs)
+  const progress = withPlace(stored, place, theirs)
   const current = currentPeriod(progress)
   if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
     if (theirs.offset <= progress.offset) return progress

@@ -122,8 +122,9 @@ class ModelSource implements OutputSource {
     this.#world = world
   }
 
+  /** A new object each time, as that of a buffer. */
   get progress(): OutputProgress {
-    return this.states.at(-1)!.progress
+    return { ...this.states.at(-1)!.progress }
   }
 
   get letters(): readonly number[] {

@@ -1,4 +1,8 @@
+import pg from 'pg'
 import { expect, test } from 'vitest'
+import { compileExpression } from '../../src/outputs/expression.ts'
+import { prepareTable } from '../../src/outputs/postgres/table.ts'
+import { shapeOf } from '../../src/outputs/postgres/values.ts'
 import { startPostgres } from './server.ts'
 import { writerOf } from './writer.ts'
 
@@ -96,5 +100,24 @@ test('a bad row with a new key does not block a table that gets only known keys'
     await query(`create table known${tables} (k int primary key); insert into known${tables} values (1), (2);
       alter table t${tables} add foreign key (k) references known${tables}`)
     expect([await send([3, 1]), await testLater([1, 2]), await send([3, 1])]).toEqual(['wait', 'ok', [[3, 1]]])
+  }
+})
+
+test('the catalog is read without a lock on each partition, which could fill the lock table', async () => {
+  const { url, query } = await startPostgres()
+  await query(`create table t (k int primary key, n int not null) partition by list (k);
+    create table t1 partition of t for values in (1);
+    create function f() returns trigger language plpgsql as 'begin new.n := 1; return new; end';
+    create trigger b before insert on t1 for each row execute function f();
+    create trigger a after insert on t1 for each row execute function f()`)
+  const client = new pg.Client(url)
+  await client.connect()
+  try {
+    await client.query('begin')
+    const shape = shapeOf(new Map([['k', compileExpression('payload')]]))
+    expect(await prepareTable(client, ['t'], shape, false)).toMatchObject({ hasAfterInsert: true })
+    expect(await query(`select from pg_locks where relation = 't1'::regclass`)).toEqual([])
+  } finally {
+    await client.end()
   }
 })

@@ -36,13 +36,13 @@ interface CatalogColumn extends ColumnType {
   readonly hasPositions: boolean
 }
 
-// A domain has the category and the output function of its base type.
+// A domain has the category and the output function of its base type. `pg_partition_tree` would lock each partition.
 const catalogColumns = `
   select format('%I.%I', nspname, relname) as name, quote_ident(nspname) as schema, attname as column,
     relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
     exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
     relkind = 'v' or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 5
-      and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "hasAfterInsert",
+      and (tgrelid = c.oid or c.oid in (select relid from pg_partition_ancestors(tgrelid)))) as "hasAfterInsert",
     case when t.typcategory = 'C' then format('%s.%I', t.typnamespace::regnamespace, t.typname) end as composite,
     t.typcategory = 'A' as "isArray",
     case when e.typoutput::text = 'json_out' then 'json'
@@ -53,7 +53,7 @@ const catalogColumns = `
       when e.typcategory = 'S' then 'text' else 'other' end as kind,
     attnotnull and not atthasdef and attidentity = '' and t.typdefault is null and not relhasrules
       and not exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7
-        and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))) as "isRequired"
+        and (tgrelid = c.oid or c.oid in (select relid from pg_partition_ancestors(tgrelid)))) as "isRequired"
   from pg_class c
     join pg_namespace n on n.oid = relnamespace
     join pg_attribute on attrelid = c.oid and attnum > 0 and not attisdropped
