@@ -1,7 +1,7 @@
 import { CertificateAuthenticator } from '../access/certificate.ts'
 import { Chain } from '../access/chain.ts'
 import { HttpHook } from '../access/http-hook.ts'
-import type { Authenticator, CredentialSource } from '../access/identity.ts'
+import type { Authenticator, CredentialSource, UserTraits } from '../access/identity.ts'
 import { JwtAuthenticator } from '../access/jwt.ts'
 import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../access/passwords.ts'
 import { Rehashing } from '../access/rehashing.ts'
@@ -40,6 +40,7 @@ export interface LogIns {
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
   readonly separate: boolean
+  readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined
   /** To be called when a reload has replaced them. */
   close(): void
 }
@@ -67,6 +68,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     methods: logInMethodsOf(auth),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
+    fileUsers: auth.users?.users,
     close: () => client?.close(),
   }
 }

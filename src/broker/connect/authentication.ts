@@ -10,9 +10,11 @@ import {
   type DenyingSource,
   type Identity,
   type IdentityReview,
+  type LogInLimits,
   logInRefusal,
   type PasswordTurn,
   sources,
+  type UserTraits,
 } from '../../access/identity.ts'
 import { type ScramExchange, scramMethod } from '../../access/scram.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
@@ -53,6 +55,8 @@ export interface LogInSources {
   readonly scram: (() => ScramExchange) | undefined
   /** Users have separate client ids. Otherwise a client id whose session belongs to another user is refused. */
   readonly separate: boolean
+  /** The entries of the users file. */
+  readonly fileUsers?: ReadonlyMap<string, UserTraits> | undefined
 }
 
 /** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
@@ -212,8 +216,21 @@ export class ClientAuthentication {
 
   #refusal(client: Client, identity: Identity): string | undefined {
     const { user, tenant } = identity
-    const limit = logInRefusal(identity, client.listener.userNameAsClientId ? user : client.clientId)
+    const limit = logInRefusal(
+      this.#limitsOf(identity),
+      client.listener.userNameAsClientId ? user : client.clientId,
+    )
     return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
+  }
+
+  /** A token, a certificate or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too. */
+  #limitsOf(identity: Identity): LogInLimits {
+    const { source, user, tenant } = identity
+    if (source !== 'jwt' && source !== 'certificate' && source !== 'http') return identity
+    // Listeners with log-ins of their own have no users file, but the same sessions.
+    const entry = this.#parts.access.logIns?.fileUsers?.get(user)
+    // Another tenant may have a user with the same name.
+    return entry !== undefined && (tenant === undefined || tenant === entry.tenant) ? entry : identity
   }
 
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
