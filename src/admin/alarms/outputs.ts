@@ -34,7 +34,7 @@ export class OutputAlarms {
       this.#droppedBefore.set(name, stats.dropped)
       this.#dropped.add(name, stats.dropped - (before.get(name) ?? stats.dropped), (count) => ({
         ...{ alarm: 'overtaken', names, remedy: roomRemedy },
-        text: `${counted(count, 'message')} removed that output ${name} had not sent, or that its destination has lost`,
+        text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its destination has lost`,
       }))
     }
     yield* this.#dropped.problems(nowMs)

@@ -216,10 +216,7 @@ export class ClientAuthentication {
 
   #refusal(client: Client, identity: Identity): string | undefined {
     const { user, tenant } = identity
-    const limit = logInRefusal(
-      this.#limitsOf(identity),
-      client.listener.userNameAsClientId ? user : client.clientId,
-    )
+    const limit = logInRefusal(this.#limitsOf(identity), client.listener.userNameAsClientId ? user : client.clientId)
     return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
   }
 
