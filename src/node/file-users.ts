@@ -61,6 +61,7 @@ export class FileUsers {
     const before = this.#beforeEmpty ?? this.#files
     const sections = sectionsOf(config)
     this.#accounts.hasExternalUsers = this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.http)
+    this.#accounts.hasUnverifiedNames = hasUnverifiedNames(config)
     this.#files = filesOf(config)
     this.#endedFiles = sections.flatMap((one) =>
       [...one.fileEndings].flatMap(([path, isEnded]) => (isEnded ? path : [])),
@@ -138,6 +139,13 @@ export class FileUsers {
 
 function sectionsOf({ auth, listenerAuth }: Config): AuthConfig[] {
   return [...(auth ? [auth] : []), ...(listenerAuth?.values() ?? [])]
+}
+
+function hasUnverifiedNames({ listeners, auth, listenerAuth }: Config): boolean {
+  return listeners.some(({ authName, trustUserNames }) => {
+    const section = authName === undefined ? auth : listenerAuth?.get(authName)
+    return section === undefined || (trustUserNames === true && (section.users ?? section.mosquitto) === undefined)
+  })
 }
 
 function filesOf(config: Config): UserFile[] {

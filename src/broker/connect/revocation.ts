@@ -89,7 +89,7 @@ export class Revocation {
     const { sessions, host } = this.#parts
     let [steps, ended] = [0, 0]
     for (const session of sessions.values()) {
-      if (this.#hasEnded(session)) {
+      if (this.#hasEnded(session) || this.#endsUnknownUser(session)) {
         this.#end(session)
         ended++
       } else if (session.will && !session.connection) this.#steps.wills.review(session)
@@ -115,6 +115,14 @@ export class Revocation {
     const { accounts } = this.#parts
     if (accounts.hasEnded(username, account)) return true
     if (!this.#isFirst || !accounts.isMissing(username, account)) return false
+    accounts.remove(username)
+    return true
+  }
+
+  /** A session of an earlier release does not say that its user has logged in by a file. */
+  #endsUnknownUser({ username, account }: Session): boolean {
+    const { accounts } = this.#parts
+    if (!this.#isFirst || account !== undefined || username === undefined || !accounts.isUnknown(username)) return false
     accounts.remove(username)
     return true
   }

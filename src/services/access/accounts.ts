@@ -27,6 +27,8 @@ export class Accounts {
   areFilesEmpty = false
   /** Tokens, certificates or hooks can vouch for a name too. */
   hasExternalUsers = false
+  /** A listener accepts names without a log-in. */
+  hasUnverifiedNames = false
   readonly #users: Collection<object>
   readonly #removals: Collection<FileRemoval>
   readonly #collections: Collections
@@ -76,6 +78,12 @@ export class Accounts {
   isMissing(user: string | undefined, account: string | undefined): user is string {
     if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
     return this.#afterMove(user, account).startsWith(inFile)
+  }
+
+  /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */
+  isUnknown(user: string): boolean {
+    if (this.hasExternalUsers || this.hasUnverifiedNames) return false
+    return this.isInFiles(user) === false && !this.#users.has(user)
   }
 
   /** Ends the account of a user who was removed from the files. */
