@@ -9,6 +9,8 @@ import { type BridgeRule, mappedTopic, ruleFor } from './settings.ts'
 
 /** A message for the remote broker. */
 export interface OutgoingMessage {
+  /** The topic as text, once it was needed: each probe compares those of all waiting messages. */
+  topicText?: string
   readonly batch: BridgeBatch
   readonly offset: number
   readonly atMs: number

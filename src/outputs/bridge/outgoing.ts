@@ -151,7 +151,12 @@ export class BridgeOutgoing {
     const { timeoutMs } = this
     this.#flight?.trim()
     if (this.isIdle) return
-    if (nowMs - this.#progressMs > (this.#lacksProbes() ? pauseMs : timeoutMs))
+    // A new connection would begin the series again, and a long one would never reach an allowed topic.
+    const isProbing = this.#probed.size > 0 && (this.#needsProbe || this.#probe !== undefined)
+    if (
+      nowMs - (isProbing ? this.#sentMs : this.#progressMs) >
+      (!isProbing && this.#lacksProbes() ? pauseMs : timeoutMs)
+    )
       this.#flight?.link.fail(this.warning ?? `no acknowledgement within ${timeoutMs / 1000} s`)
     else this.#schedule()
   }
@@ -356,6 +361,6 @@ export class BridgeOutgoing {
   }
 }
 
-function topicOf({ topic }: OutgoingMessage): string {
-  return Buffer.from(topic).toString()
+function topicOf(message: OutgoingMessage): string {
+  return (message.topicText ??= Buffer.from(message.topic).toString())
 }
