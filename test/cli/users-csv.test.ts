@@ -189,3 +189,25 @@ describe('users import of a CSV file', () => {
     await device.expect('disconnect')
   })
 })
+
+test.for([
+  ...['$1$ab$cd', '$apr1$ab$cd', '$y$j9T$ab$cd', '$pbkdf2-sha256$9$ab$cd', 'PBKDF2$sha256$9$ab$cd'].map(
+    (hash) => `name,password\na,${hash}`,
+  ),
+  'name,password\na,SCRAM-SHA-256$4096:ab$cd:ef',
+  'name,password\na,{SSHA}abcdabcdabcdabcd',
+  ...['Password (hashed)', 'password (sha256)', 'password,pw_salt', 'password,hash_algorithm'].map(
+    (columns) => `name,${columns}\na,0123abcd`,
+  ),
+])('a hash of another program does not become a password: %j', (text) => {
+  expect(parseCsvUsers(text).faults[0]?.message).toMatch(/no hash that godwit/)
+})
+
+test('quotes in the wrong place are reported, except in a title', () => {
+  expect(parseCsvUsers('name,password\n "a",x').faults).toMatchObject([{ line: 2 }])
+  expect(parseCsvUsers('name,password,note\na,x,"lamp\nb,y,5"').warnings.map(({ line }) => line)).toEqual([1, 2])
+  expect(parseCsvUsers('"My" devices\nname,password,basalt\na,$x$')).toMatchObject({
+    users: [{ name: 'a' }],
+    faults: [],
+  })
+})

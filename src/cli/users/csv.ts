@@ -59,8 +59,12 @@ const delimiters = [',', ';', '\t', '|']
 const separatorLine = /^"?sep=(.)"?[,;\t]*$/im
 const markdownFences = /^```\w*$/gm
 const unclosedQuote = 'a quote is not closed at the end of its cell; write a quote within a cell as ""'
-/** With one of these columns, the passwords are hashes. */
-const hashHeadings = ['passwordhash', 'salt', 'passwordsalt']
+/** With such a column, the passwords are hashes. */
+const hashHeading =
+  /(^|[^a-z]|password)salt\b|hash.?(alg|type|method)|(pass|pw|secret).*(hash|sha-?\d|md5|crypt|digest)/i
+/** Formats of crypt, LDAP, Django, PostgreSQL and plugins of Mosquitto. */
+const foreignHash =
+  /^(\$(1|apr1|g?y|scrypt|pbkdf2[\w-]*)\$.*\$|\{(s?sha\d*|s?md5|crypt)\}.{13}|(pbkdf2\w*|scram-sha-\d+)[$:].*\$)/i
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
@@ -81,14 +85,18 @@ export function parseCsvUsers(text: string): CsvUsers {
   if (faults.length > 0) return { users: [], faults, warnings }
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
-  const rows = rowsOf(text, header.delimiter, isPadded, faults)
-  const hasHashes = placesOf(header, hashHeadings).length > 0
+  const unread: LineError[] = []
+  const rows = rowsOf(text, header.delimiter, isPadded, unread)
+  faults.push(...unread.filter(({ line }) => line >= header.line))
+  const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
   const users = new Map<string, CsvUser>()
   for (const row of rows) {
     const { line, cells } = row
     if (line < header.line) warnings.push({ line, message: 'this line is before the header, and is ignored' })
     // Files that were joined have the header several times.
     if (line <= header.line || cells.every((cell, at) => headingOf(cell) === headingOf(header.cells[at]))) continue
+    if (cells.some((cell, at) => at !== columns.groups && containsRow(cell, header)))
+      warnings.push({ line, message: 'a cell in quotes includes a line that looks like a user, which is not imported' })
     const user = userOf(row, header, columns, hasHashes)
     if (typeof user === 'string') faults.push({ line, message: user })
     else if (!users.has(user.name)) users.set(user.name, user)
@@ -97,6 +105,11 @@ export function parseCsvUsers(text: string): CsvUsers {
   if (users.size + faults.length === 0) faults.push({ line: header.line, message: 'no user follows the header' })
   warnings.push(...roundedNames([...users.values()]))
   return { users: [...users.values()], faults: faults.sort((a, b) => a.line - b.line), warnings }
+}
+
+function containsRow({ text }: CsvCell, { delimiter, cells }: CsvHeader): boolean {
+  const [, ...further] = text.split('\n')
+  return cells.length > 1 && further.some((line) => line.split(delimiter).length === cells.length)
 }
 
 /** The first row with the most known headings, for any delimiter. */
@@ -186,6 +199,7 @@ function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns,
   const [name, tenant, groupList] = [columns.name, columns.tenant, columns.groups].map((at) => nameIn(cells[at]))
   const groups = groupList?.split(/[,;|\n]/).flatMap((group) => group.trim() || [])
   if (name === undefined) return 'the name is empty'
+  if (/^".*"$/.test(name) && !cells[columns.name]!.isQuoted) return 'the name has a space before its quote: remove it'
   for (const [what, text] of [['name', name], ...(groups ?? []).map((group) => ['group', group])] as const) {
     if (!isName(text)) return `the ${what} must have 1 to 256 characters, and no control characters`
     const damage = damageOf(text)
@@ -196,7 +210,7 @@ function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns,
   const password = cell?.text.trim() ? withoutTextFormula(cell.text) : undefined
   const fault = password === undefined ? undefined : passwordFault(password, cell!.isQuoted)
   if (fault !== undefined) return `the password of "${name}" ${fault}`
-  if (password !== undefined && hasHashes && typeof parseHash(password) === 'string')
+  if (password !== undefined && (hasHashes || foreignHash.test(password)) && typeof parseHash(password) === 'string')
     return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt`
   return { line, name, password, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
