@@ -61,8 +61,8 @@ export function* inTurns<T>(run: () => T): Generator<void, T> {
 }
 
 /** As `inTurns`, for asynchronous code. */
-export function acrossTurns<T>(clock: TurnClock | undefined, run: () => T): Promise<T> {
-  return clock === undefined ? Promise.resolve().then(run) : finishSteps(clock, inTurns(run))
+export function acrossTurns<T>(clock: TurnClock, run: () => T): Promise<T> {
+  return finishSteps(clock, inTurns(run))
 }
 
 /** Lets the event loop run between the steps. */
