@@ -58,6 +58,16 @@ export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs:
   return { address, stream: state.id!, filters: filtersOf(address, state.definition), fromMs, node }
 }
 
+/** The first intake of an output. Its buffer may be from an earlier release, which has not recorded since when it takes messages. */
+export function firstIntakeOf(name: string, hosted: HostedDestination, nowMs: number, node: string): OutputIntake {
+  const intake = intakeOf(hosted, false, nowMs, node)
+  const { destination } = hosted
+  if (!(destination instanceof BufferStream)) return intake
+  const { log, outputs } = destination
+  if (outputs.of(name).sent > 0) return { ...intake, fromMs: 0 }
+  return log.messages > 0 && log.read(log.seek(0), true) !== undefined ? { ...intake, fromMs: log.atMs } : intake
+}
+
 /** Whether an intake describes this source as it is now. */
 export function isIntakeOf({ stream, filters }: OutputIntake, { destination, state }: HostedDestination): boolean {
   const now = filtersOf(destination.address, state.definition)

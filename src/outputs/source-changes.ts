@@ -3,7 +3,7 @@ import type { BufferStreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { Log } from '../host.ts'
-import { intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
+import { firstIntakeOf, intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
 import type { OutputState, OutputStates } from './states.ts'
 
 /** A change of the source that takes longer is reported. It may need the move of a buffer. */
@@ -181,7 +181,10 @@ export class SourceChanges {
       intakes = [...intakes.slice(0, -1), { ...last, toMs: last.fromMs }]
     }
     if (last?.isPaused === true) own.destination.outputs.update(name, { isPaused: true })
-    const intake = intakeOf(own, last?.stream === own.state.id, this.#destinations.wall(), self)
+    const nowMs = this.#destinations.wall()
+    const intake = last
+      ? intakeOf(own, last.stream === own.state.id, nowMs, self)
+      : firstIntakeOf(name, own, nowMs, self)
     // The progress of this source changes again.
     const earlier = intakes.map((one) => (one.stream === intake.stream ? { ...one, sent: undefined } : one))
     this.#write(name, own, [...earlier, intake].slice(-maxIntakes))

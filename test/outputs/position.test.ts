@@ -489,3 +489,19 @@ test('the state of a deleted output is removed on all nodes, and that of a bridg
   cluster.run(21_000)
   expect(keys()).toEqual([['bridge/', 'bridge/id'], []])
 })
+
+test.for([
+  ['2', '1 stream:s 1'],
+  ['2 expire', '1 stream:s 1'],
+  ['down 2', '1 stream:s up 1'],
+] as const)('a stream repeats nothing that a buffer has got in an earlier release: %s', ([before, after]) => {
+  const story = new Story('a')
+  story.tell(before)
+  const { broker, process } = story.cluster.machine('a')
+  const { store } = broker.parts
+  process.enter(() => {
+    store.table('output-states', jsonCodec()).delete('o/intakes')
+    store.sync()
+  })
+  expect(story.tell(`wait crash ${after} wait`)).toBe('A 0-3')
+})
