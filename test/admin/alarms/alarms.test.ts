@@ -177,7 +177,10 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
   await b.broker.node.close()
   await vi.waitFor(async () => {
     pass(0.5)
-    expect(await check()).toContain('no-node on a: $queue/jobs is on node b, which is not reachable')
+    // Each alarm has its own delay, so either can come first.
+    const alarms = await check()
+    expect(alarms).toContain('no-node on a: $queue/jobs is on node b, which is not reachable')
+    expect(alarms).toContain('node-down on a: node b is not reachable')
   }, patient)
   await publish(a.broker, 't', '1')
   expect(await check()).toContain('node-down on a: node b is not reachable, with 1 message waiting for it')
