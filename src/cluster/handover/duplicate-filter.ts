@@ -77,6 +77,7 @@ export class DuplicateFilter {
     const { notes, directSince } = this.#parts
     const received = new ReceivedMessages(floors, before)
     if (session.persistent && session.number !== 0) received.keep(new SessionNotes(notes, session.number))
+    if (before.recordsDirect === true) received.recordDirect()
     for (const [node, serial] of directSince.get(session) ?? []) received.noteDirectSince(node, serial)
     this.#add(session, received)
   }
@@ -186,7 +187,8 @@ export class DuplicateFilter {
   summaryOf(session: Session): ReceivedSummary {
     this.#finishReading(session)
     const received = this.#sessions.get(session)?.received
-    return received ? { ranges: received.ranges(), runs: received.runs() } : nothingReceived
+    if (received === undefined) return nothingReceived
+    return { ranges: received.ranges(), runs: received.runs(), recordsDirect: received.recordsDirect }
   }
 
   /** See `ReceivedMessages.floors`. */

@@ -170,10 +170,10 @@ export class ImportedSession {
 
   /** All messages that the session has certainly received on earlier nodes. */
   receivedBefore(): ReceivedSummary {
-    const { receivedUpTo, directSince, runs, ranges } = this.#snapshot
+    const { receivedUpTo, directSince, runs, ranges, recordsDirect = false } = this.#snapshot
     const upTo = new Map(receivedUpTo)
     const direct = directSince.map(([node, after]) => [node, after, upTo.get(node) ?? after] as const)
-    return { ranges: [...ranges, ...direct], runs }
+    return { ranges: [...ranges, ...direct], runs, recordsDirect }
   }
 
   /**

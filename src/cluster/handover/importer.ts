@@ -306,6 +306,7 @@ export class SessionImporter {
     if (
       floors === undefined ||
       floors.size > 0 ||
+      received.recordsDirect === true ||
       (awaitsMerge && received.runs.length > 0) ||
       this.#uninformedNodes(pending).length > 0
     )

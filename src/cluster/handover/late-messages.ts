@@ -223,6 +223,7 @@ export class LateMessageRelay implements Drainable {
     const { outbox } = relayed
     for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)
     if (outbox) this.onCommitted(relayed, outbox.next)
+    this.#context.duplicates.queryAgain(session)
     return true
   }
 

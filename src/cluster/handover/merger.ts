@@ -298,12 +298,11 @@ export class SessionMerger {
   }
 
   onComplete(offer: OfferedSession): void {
-    const { from, id, session, isRelayed } = offer
-    const { sessions, counts, duplicates, parts } = this.#context
+    const { from, id, session } = offer
+    const { sessions, counts, parts } = this.#context
     if (!this.#isOpen(offer)) return this.#refuse(offer)
     this.remove(offer)
     counts.merged++
-    if (!isRelayed) duplicates.queryAgain(session)
     parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(session.clientId) === session) parts.claims.claim(session)
       this.#context.send(from, FrameType.committed, id, (writer) => writer.u8(1))
@@ -317,6 +316,8 @@ export class SessionMerger {
 
   remove(offer: OfferedSession): void {
     this.#offers.delete(transferKey(offer.from, offer.id))
+    // Direct copies of the added messages may still wait on their nodes.
+    this.#context.duplicates.queryAgain(offer.session)
   }
 
   unlinked(node: NodeId): void {

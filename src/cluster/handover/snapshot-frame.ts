@@ -23,6 +23,8 @@ export interface ReceivedSummary {
   readonly ranges: readonly SerialRange[]
   /** Messages outside the ranges. */
   readonly runs: readonly ReceivedRuns[]
+  /** See `ReceivedMessages.recordsDirect`. The next node may not know of the other session or its relay. */
+  readonly recordsDirect?: boolean
 }
 
 /**
@@ -109,6 +111,7 @@ export function writeSessionSnapshot(
     writer.text(node)
     writer.text(text)
   }
+  writer.u8(received.recordsDirect === true ? 1 : 0)
 }
 
 function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
@@ -229,5 +232,5 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     queueBytes: reader.left > 0 ? reader.varint() : 0,
   }
   const runs = reader.left > 0 ? reader.list(() => [reader.text(), reader.text()] as const) : []
-  return { ...snapshot, runs: [...snapshot.runs, ...runs] }
+  return { ...snapshot, runs: [...snapshot.runs, ...runs], recordsDirect: reader.left > 0 && reader.u8() === 1 }
 }

@@ -199,3 +199,43 @@ test('a group keeps its member on a node that hears late from the new node of th
   cluster.run(5000)
   expect([client.texts, ownersOf(cluster)]).toEqual([['meanwhile'], ['b']])
 })
+
+/** Node c has merged its session `s` into that of b, and relays late messages of a, which can reach only b. */
+function withRelayAfterMerge(): { cluster: TestCluster; client: TestClient } {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
+  for (const id of ['s', 'other']) cluster.persistentSubscriber('c', id, 't').disconnect()
+  cluster.run(200)
+  cluster.partition(['a'], ['c'])
+  separate(cluster, 'b', 'c')
+  const client = cluster.client('b', 's', persistent)
+  cluster.heal()
+  separate(cluster, 'a', 'c')
+  expect(ownersOf(cluster)).toEqual(['b'])
+  return { cluster, client }
+}
+
+test('a message is delivered once if its direct copy arrives after the relay of a merged session has ended', () => {
+  const { cluster, client } = withRelayAfterMerge()
+  separate(cluster, 'a', 'b')
+  cluster.publish(cluster.client('a', 'p'), 't', ['once'], 2)
+  cluster.heal()
+  separate(cluster, 'a', 'b')
+  cluster.heal()
+  cluster.run(5000)
+  expect(client.texts).toEqual(['once'])
+})
+
+test('a merged session gets no second copy after it has moved to a node that does not know of the relay', () => {
+  const { cluster, client } = withRelayAfterMerge()
+  client.disconnect()
+  for (const node of ['a', 'b', 'c']) cluster.crash(node)
+  cluster.heal()
+  for (const node of ['a', 'b']) cluster.restart(node)
+  cluster.run(8000)
+  const moved = cluster.client('a', 's', persistent)
+  cluster.publish(cluster.client('a', 'p'), 't', ['once'], 2)
+  cluster.run(200)
+  cluster.restart('c')
+  cluster.run(8000)
+  expect(moved.texts).toEqual(['once'])
+})
