@@ -37,16 +37,19 @@ export class Operator {
           message,
           others.map(({ retained }) => retained),
         )
-      for (const client of simulation.clients) {
-        const { id } = client.options
-        if (!clients.has(id)) continue
-        if (!others.some(({ sessions }) => sessions.get(id))) client.sessionLost()
-        else client.losesSubscriptions((one) => !this.#runningNodes.some((other) => simulation.has(other, one)))
-      }
+      for (const id of clients) this.#copyLost(id)
     })
     simulation.sessions.givesUp(node)
     simulation.machine(node).replaceDisk()
     this.lost.add(node)
+  }
+
+  /** Kind 3: of a session on a lost disk, only what running nodes have remains. */
+  #copyLost(id: string): void {
+    const simulation = this.#simulation
+    const client = simulation.clients.find(({ options }) => options.id === id)
+    if (!this.#runningNodes.some((other) => simulation.machine(other).broker.sessions.get(id))) client?.sessionLost()
+    else client?.losesSubscriptions((one) => !this.#runningNodes.some((other) => simulation.has(other, one)))
   }
 
   /** Asks one node after the other to evict a node, until one accepts. */
@@ -118,6 +121,14 @@ export class Operator {
     const control = clusterControl({ cluster, clusterId: 'city', sessions: broker.sessions, left: () => {} })
     this.#controls.set(node, control)
     this.#evictions.set(control, 0)
+    const handOver = broker.sessions.handOver.bind(broker.sessions)
+    broker.sessions.handOver = (session, completedTo) => {
+      const lsn = handOver(session, completedTo)
+      // The new node had stored the session, and has lost its disk while its confirmation was in transit.
+      const homes = this.#simulation.sessions.nodesOf(session.clientId, session.epoch)
+      if (homes.length > 0 && homes.every((home) => this.lost.has(home))) this.#copyLost(session.clientId)
+      return lsn
+    }
     const evict = forwarding.evict.bind(forwarding)
     forwarding.evict = (other) => {
       // Messages for a node that has left by itself may not be discarded, so they do not count as allowed losses.

@@ -50,6 +50,11 @@ export class SessionLog {
         all.push({ ...lifetime, birth: undefined, nodes: new Set() })
   }
 
+  /** The nodes that have this session, running or not. */
+  nodesOf(clientId: string, epoch: number): NodeId[] {
+    return [...(this.#of(clientId).find(({ birth }) => birth === birthOf(epoch))?.nodes ?? [])]
+  }
+
   /** The number of sessions that the client had at some time between these events. */
   count(clientId: string, fromSeq: number, toSeq: number): number {
     return this.#of(clientId).filter((one) => one.fromSeq <= toSeq && one.toSeq >= fromSeq).length
