@@ -50,6 +50,7 @@ const catalogColumns = `
       when e.typoutput::text in ('int2out', 'int4out', 'int8out') then 'integer'
       when e.typoutput::text = 'byteaout' then 'bytes'
       when e.typoutput::text in ('timestamptz_out', 'timestamp_out', 'date_out') then 'time'
+      when e.typoutput::text = 'timetz_out' or e.typname in ('tstzrange', 'tstzmultirange') then 'zoned'
       when e.typcategory = 'S' then 'text' else 'other' end as kind,
     attnotnull and not atthasdef and attidentity = '' and t.typdefault is null and not relhasrules
       and not exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7

@@ -10,7 +10,8 @@ import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import { quoted } from './array-literal.ts'
 
-type ColumnKind = 'json' | 'jsonb' | 'integer' | 'bytes' | 'time' | 'text' | 'other'
+/** `zoned`: other types whose texts have times with a zone, such as `timetz`. */
+type ColumnKind = 'json' | 'jsonb' | 'integer' | 'bytes' | 'time' | 'zoned' | 'text' | 'other'
 
 export interface ColumnType {
   /** For an array, that of the elements. */
@@ -146,7 +147,7 @@ function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | un
 function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
   if (value === undefined || isNull(value)) return null
   if (!isArray) return scalarOf(value, kind)
-  return isList(value) ? arrayOf(value, kind) : scalarOf(value, 'other')
+  return isList(value) ? arrayOf(value, kind) : scalarOf(value, hasZone(kind) ? kind : 'other')
 }
 
 function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
@@ -155,7 +156,21 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (kind === 'bytes') return hexOf(encodeText(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)
-  return String(value)
+  return typeof value === 'string' && hasZone(kind) ? once(value.length, () => withIsoOffsets(value)) : String(value)
+}
+
+const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zoned'
+
+/**
+ * PostgreSQL reads letters with an offset as a zone of POSIX, in which `UTC+02:00` is west of Greenwich, and `GMT+0100` is 100 hours.
+ * @throws RecordError
+ */
+function withIsoOffsets(text: string): string {
+  if (!/[a-z][+-]\d/i.test(text)) return text
+  const iso = text.replace(/(?<![a-z/])(?:UTC?|GMT|Z|([AP]M))(?=[+-]\d)/gi, '$1 ')
+  const zone = /:\d\d(?:\.\d+)?(?: ?[AP]M)? ?([a-z]{3,5}[+-]\d\d:?\d\d)/i.exec(iso)?.[1]
+  if (zone !== undefined) throw new RecordError(`the zone "${zone}" is ambiguous: give only its name or its offset`)
+  return iso
 }
 
 function arrayOf(values: readonly Value[], kind: ColumnKind): string {
