@@ -57,7 +57,10 @@ export function sectionsText(written: unknown, sections: readonly string[]): str
   return JSON.stringify(sections.map((section) => (written as Record<string, unknown>)[section]))
 }
 
-const appliedSchema = reloadSchema.pick({ disconnected: true, subscriptions: true }).extend({ inCluster: z.boolean() })
+const appliedSchema = reloadSchema.pick({ disconnected: true, subscriptions: true }).extend({
+  inCluster: z.boolean(),
+  warnings: z.array(z.string()).optional().describe('Users who cannot log in, as the node lacks their tenant.'),
+})
 export type AppliedChanges = z.output<typeof appliedSchema>
 
 const levels = z.object({

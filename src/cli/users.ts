@@ -4,8 +4,9 @@ import { adminCommand } from './admin/client.ts'
 import type { ListFlags } from './admin/list.ts'
 import { ConfigOption } from './config-option.ts'
 import { applyHelp, commandGroup, integer, repeated } from './flags.ts'
-import { CliError, Exit, type Io, usageError } from './io.ts'
+import { CliError, Exit, type Io, note, usageError } from './io.ts'
 import { type ShowFlags, showFlags } from './output.ts'
+import { escapeControls } from './terminal.ts'
 
 /** `godwit users`: manages the users in the users file or the store of a broker. */
 export function usersCommand(io: Io): Command {
@@ -100,7 +101,15 @@ function addCommand(io: Io): Command {
     .addOption(generateOption())
     .option('--scram', scramHelp)
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await actionsFor(flags, io)).add(name, flags, io))
+    .action((name: string, flags: AddUserFlags) => addUser(name, flags, io))
+}
+
+async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  if (await isStored(flags, io)) return (await stored()).add(name, flags, io)
+  await (await import('./users/actions.ts')).add(name, flags, io)
+  // Only a warning, because scripts may add users before they configure the tenant.
+  for (const { message } of (await import('./users/file.ts')).tenantProblems([[name, flags]], flags, io))
+    note(io, `warning: ${escapeControls(message)}`)
 }
 
 function passwdCommand(io: Io): Command {

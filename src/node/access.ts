@@ -11,6 +11,7 @@ import type { AuditConfig, Config } from '../config/config.ts'
 import { filterWarnings } from '../config/joined-filters.ts'
 import { ruleWarnings } from '../config/permissions.ts'
 import { firstProblems } from '../config/problem.ts'
+import { tenantWarnings } from '../config/user-tenants.ts'
 import type { Bytes, Host, Log, PasswordHasher } from '../host.ts'
 import { AuditFile } from '../platform/files/audit-file.ts'
 import { openDecoyKey } from '../platform/passwords/decoy-key.ts'
@@ -128,12 +129,17 @@ export class NodeAccess {
     }
   }
 
-  #prepare({ auth, listenerAuth, permissions, file }: Config): () => void {
+  #prepare(config: Config): () => void {
+    const { auth, listenerAuth, permissions, file } = config
     const filters = filterWarnings(file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
     if (filters.length > 0)
       this.#host.log.warn({ warnings: firstProblems(filters) }, 'topic filters are valid, but probably not meant')
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
-    const warnings = [...auths.flatMap((one) => one?.warnings ?? []), ...ruleWarnings({ permissions })]
+    const warnings = [
+      ...auths.flatMap((one) => one?.warnings ?? []),
+      ...ruleWarnings({ permissions }),
+      ...tenantWarnings(config),
+    ]
     if (warnings.length > 0)
       this.#host.log.warn(
         { count: warnings.length, warnings: firstProblems(warnings) },
@@ -156,7 +162,7 @@ export class NodeAccess {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, permissions }: Config,
+  { auth, permissions, tenants }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -169,6 +175,7 @@ export function accessInUse(
     policies,
     numbered,
     stored,
+    tenants,
   }
 }
 

@@ -8,6 +8,7 @@ import { descriptionOf } from '../config/keys.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'
 import type { Running } from '../config/reload.ts'
 import { changesOf, needsRestart, withoutSecret } from '../config/settings.ts'
+import { tenantWarnings } from '../config/user-tenants.ts'
 import type { Log } from '../host.ts'
 
 /** Where the configuration of a node comes from. */
@@ -87,7 +88,13 @@ export class Reloads implements ConfigurationControl {
       this.#node.redefine(next)
       this.#current = next
       this.#log.info({ files: changes.map(({ file }) => file) }, 'a change of users or definitions was applied')
-      return { disconnected, subscriptions, inCluster: next.cluster !== undefined }
+      const warnings = [...firstProblems(tenantWarnings(next))]
+      return {
+        disconnected,
+        subscriptions,
+        inCluster: next.cluster !== undefined,
+        ...(warnings.length > 0 && { warnings }),
+      }
     })
   }
 

@@ -17,6 +17,12 @@ export interface ConfiguredTenants {
 
 export const noTenants: ConfiguredTenants = { named: new Map(), others: undefined }
 
+/** Why the users of a tenant cannot log in. Undefined: it is configured, or they have none. */
+export function tenantFault({ named, others }: ConfiguredTenants, name: string | undefined): string | undefined {
+  if (name === undefined || others !== undefined || named.has(name)) return undefined
+  return `tenant "${name}" is not in the configuration, nor is "*"`
+}
+
 /** For tenants that were removed from the configuration: their sessions and retained messages are kept until they expire. */
 const unlimited: TenantSettings = {
   connections: Infinity,
@@ -51,7 +57,8 @@ export class Tenants {
 
   /** Why clients of this tenant are refused; undefined: they are accepted. */
   refusal(name: string): string | undefined {
-    if (this.#settingsOf(name) === undefined) return `tenant "${name}" is not in the configuration, nor is "*"`
+    const fault = tenantFault(this.#configured, name)
+    if (fault !== undefined) return fault
     if (this.#active.has(name) || this.#active.size < this.#maxTenants) return undefined
     return `tenant "${name}" would be one more than ${this.#maxTenants}`
   }

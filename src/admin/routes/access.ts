@@ -7,8 +7,10 @@ import { sumOfPreviews } from '../../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../../api/access.ts'
 import type { Random } from '../../host.ts'
 import { answerOf, answerRecord } from '../../publish/admission/rule-test.ts'
+import { type ConfiguredTenants, tenantFault } from '../../services/tenants.ts'
 import { AccessAdmin } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
+import { unlessRefused } from '../access/refused-log-in.ts'
 import { malformed, parseField } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 
@@ -20,6 +22,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   /** Rules of the configuration file. Those of an acl_file follow. */
   readonly numbered: number
   readonly stored: StoredAccess
+  readonly tenants: ConfiguredTenants
 }
 
 /** Users, groups and permission rules. */
@@ -46,7 +49,7 @@ export function accessRoutes(access: () => AccessInUse, clock: SliceClock, rando
 }
 
 function testRules(
-  { policies, users, mosquitto, stored }: AccessInUse,
+  { policies, users, mosquitto, stored, tenants }: AccessInUse,
   query: z.output<typeof ruleQuestion>,
 ): z.input<typeof ruleVerdict> {
   const { user, action, client, retain, will } = query
@@ -55,5 +58,5 @@ function testRules(
   const subject = { user, groups: known?.groups ?? [], clientId: client }
   const hasTenant = known?.tenant !== undefined
   const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant }))
-  return answerRecord(query, subject, answer)
+  return answerRecord(query, subject, unlessRefused(answer, tenantFault(tenants, known?.tenant)))
 }

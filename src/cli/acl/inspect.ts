@@ -1,12 +1,14 @@
 import { readAclFile } from '../../access/acl-file.ts'
 import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { actionsOf, refinementsOf, refinementText, whoText, type Policy, type Statement } from '../../access/rules.ts'
+import { unlessRefused } from '../../admin/access/refused-log-in.ts'
 import type { AnswerOf, api } from '../../api/index.ts'
 import { type Config, loadConfig } from '../../config/config.ts'
 import { faultText } from '../../config/files.ts'
 import { policiesOf } from '../../config/permissions.ts'
 import { ConfigError } from '../../config/problem.ts'
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../publish/admission/rule-test.ts'
+import { tenantFault } from '../../services/tenants.ts'
 import type { AclFlags, AclListFlags, AclTestFlags } from '../acl.ts'
 import { checkUsage } from '../flags.ts'
 import { note, usageError, type Io } from '../io.ts'
@@ -86,9 +88,10 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
-  const answer = checkUsage('', () =>
+  const byRules = checkUsage('', () =>
     answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
   )
+  const answer = unlessRefused(byRules, config && tenantFault(config.tenants, tenant))
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else showAnswer(question, answer, io)
   return answer.allowed

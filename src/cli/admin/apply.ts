@@ -49,7 +49,7 @@ export async function applyChanges(changes: readonly FileChange[], flags: ApplyF
         `not applied yet: no broker with an admin listener runs on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
       )
     const client = await AdminClient.of(node, io.env)
-    const { disconnected, subscriptions, inCluster } = await client.call(
+    const { disconnected, subscriptions, inCluster, warnings } = await client.call(
       api.config.apply,
       { changes: [...changes] },
       60_000,
@@ -61,6 +61,7 @@ export async function applyChanges(changes: readonly FileChange[], flags: ApplyF
       ...(inCluster ? ['the other nodes of its cluster are unchanged'] : []),
     ]
     note(io, effects.join('; '))
+    for (const warning of warnings ?? []) note(io, `warning: in the running broker, ${escapeControls(warning)}`)
   } catch (error) {
     if (!(error instanceof CliError || error instanceof ConfigError || 'code' in Object(error))) throw error
     note(io, `warning: saved, but not applied: ${escapeControls((error as Error).message)}`)

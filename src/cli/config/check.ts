@@ -19,6 +19,7 @@ import { readTextFile, readWith } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
 import { loadAsStart } from './load.ts'
 import { valueAt } from '../../config/readings.ts'
+import { tenantWarnings } from '../../config/user-tenants.ts'
 
 /** Enough for all options of a mosquitto.conf. */
 const maxWarnings = 100
@@ -58,6 +59,7 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
     ...(config.file?.converted?.notes ?? []),
     ...auths.flatMap((auth) => auth?.warnings ?? []),
     ...ruleWarnings(config),
+    ...tenantWarnings(config),
   ]
   const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
   /** Flags and variables can also name most of these files. */

@@ -4,10 +4,14 @@ import type { LineError } from '../../access/mosquitto-passwords.ts'
 import { finish } from '../../access/steps.ts'
 import { type FileUser, openUsers, parseUsers, type UsersText } from '../../access/users-file.ts'
 import { usersFileOf } from '../../config/auth.ts'
-import { ConfigError } from '../../config/problem.ts'
+import { ConfigError, type Problem } from '../../config/problem.ts'
+import { unknownTenants, type UserTenants } from '../../config/user-tenants.ts'
+import { attempt } from '../../platform/attempt.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../platform/files/owned-file.ts'
+import { noTenants } from '../../services/tenants.ts'
+import { configOf } from '../access/store.ts'
 import { localFiles } from '../config-option.ts'
-import { readConfigFile } from '../config/load.ts'
+import { type ConfigFile, readConfigFile } from '../config/load.ts'
 import { CliError, Exit, usageError, type Io } from '../io.ts'
 import { readError } from '../read-file.ts'
 import { escapeControls } from '../terminal.ts'
@@ -37,6 +41,20 @@ export function isLocalUsersFile(file: string): boolean {
   } catch {
     return false
   }
+}
+
+/** The configuration of the flags or the environment, if it has the users file that they select. */
+function owningConfig(flags: FileFlags, io: Io): ConfigFile | undefined {
+  const source = configOf(flags, io.env)
+  const config = source === undefined ? undefined : attempt(() => readConfigFile(source))
+  const file = config && usersFileOf(config)
+  return file !== undefined && resolve(file) === resolve(fileOf(flags, io)) ? config : undefined
+}
+
+/** The tenants of these users that the configuration lacks, if the command knows it. */
+export function tenantProblems(users: UserTenants, flags: FileFlags, io: Io): Problem[] {
+  const config = owningConfig(flags, io)
+  return config ? unknownTenants(config.source, users, config.values.tenants ?? noTenants) : []
 }
 
 function usersFileIn(config: string): string {

@@ -4,6 +4,7 @@ import { verifierText } from '../../access/scram.ts'
 import type { StoredUser } from '../../access/stored-access.ts'
 import type { FileUser } from '../../access/users-file.ts'
 import { api } from '../../api/index.ts'
+import { ConfigError } from '../../config/problem.ts'
 import { definedOnly } from '../../platform/defined-only.ts'
 import { affectsClients, showPreview, storeCalls } from '../access/store.ts'
 import { applyChanges, usersChange } from '../admin/apply.ts'
@@ -13,7 +14,7 @@ import { CliError, Exit, type Io, usageError } from '../io.ts'
 import { Progress } from '../progress.ts'
 import { plural } from '../text.ts'
 import type { ImportUsersFlags } from '../users.ts'
-import { changeUsers, fileOf, readUsers } from './file.ts'
+import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 
 export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): UsersTarget {
@@ -25,7 +26,10 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
   const before = named(readUsers(file, true))
   return {
     ...{ name: file, hasScram: flags.scram === true, users: before },
-    check: async () => {},
+    check(users) {
+      const problems = tenantProblems(users, flags, io)
+      return problems.length > 0 ? Promise.reject(new ConfigError(problems)) : Promise.resolve()
+    },
     store: (users) =>
       changeUsers(file, (text) => {
         checkUnchanged(users, before, named(text.users))
