@@ -28,6 +28,21 @@ export function time(at: string | number): string {
   return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString('sv') : date.toLocaleString('sv')
 }
 
+/** The forms of a position that are times without a zone. Eight digits alone are an offset. */
+const extendedTime = /^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:[T\s](\d\d?):(\d\d?)(?::(\d\d?(?:[.,]\d+)?))?)?$/i
+const basicTime = /^(19\d\d|20\d\d)(\d\d)(\d\d)(?:T|(?=\d{6}$))(\d\d)(\d\d)(\d\d(?:[.,]\d+)?)?$/i
+
+/** Adds the zone of the browser to a time that has none. The pages show local times, but the admin API would read UTC. */
+export function withLocalZone(position: string): string {
+  const parts = extendedTime.exec(position.trim()) ?? basicTime.exec(position.trim())
+  if (!parts) return position
+  const [, year, month, day, hour = 0, minute = 0, second = 0] = parts
+  const fields = [Number(year), Number(month) - 1, Number(day), Number(hour), Number(minute)] as const
+  const offsetMs = Date.UTC(...fields) - new Date(...fields).getTime()
+  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, 16)
+  return `${year}-${month}-${day}T${hour}:${minute}:${second}${offsetMs < 0 ? '-' : '+'}${offset}`
+}
+
 /** Escapes control characters, which could hide or reorder text here, or act in a terminal that it is pasted into. */
 export function visible(text: string, most = 500): string {
   const start = text.length > most ? `${text.slice(0, most)}…` : text

@@ -3,7 +3,7 @@ import type { DestinationKind } from '../../api/destination-settings.ts'
 import type { SourceDetails } from '../../api/destinations.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
-import { many, words } from '../format.ts'
+import { many, withLocalZone, words } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
 import { Field, Select, TextArea, type Values } from './form.tsx'
@@ -117,7 +117,7 @@ export function AddMessage({ kind, name }: { kind: DestinationKind | 'output'; n
   )
 }
 
-export const positions = 'A position is earliest, latest, an offset or a time like 2030-01-31T14:00:00Z.'
+export const positions = 'A position is earliest, latest, an offset or a local time like 2030-01-31 14:00.'
 
 export function DestinationActions({ kind, of }: { kind: DestinationKind; of: SourceDetails }): VNode {
   const { name } = of
@@ -159,7 +159,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
           label="Trim"
           danger
           question={`Delete the messages before a position? This cannot be undone. ${positions} With latest, all are deleted.`}
-          run={({ before = '' }) => call(api.streams.trim, { name, before }).then(deleted)}
+          run={({ before = '' }) => call(api.streams.trim, { name, before: withLocalZone(before) }).then(deleted)}
         >
           <Field label="Position" name="before" required />
         </Action>

@@ -9,7 +9,7 @@ import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/disp
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, many, payloadText, time } from '../format.ts'
+import { bytes, many, payloadText, time, withLocalZone } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -87,7 +87,7 @@ function Summary({ kind, ...destination }: SourceSummary & { kind: DestinationKi
 
 function Replay({ name }: { name: string }): VNode {
   const run = async ({ client = '', since = '' }: Values): Promise<string> => {
-    const { messages, problem } = await call(api.streams.replay, { name, client, since })
+    const { messages, problem } = await call(api.streams.replay, { name, client, since: withLocalZone(since) })
     if (problem !== undefined) throw new Error(`The replay ended after ${many(messages, 'message')}: ${problem}`)
     if (messages === 0) return `Nothing was replayed: no message from there on matches a subscription of ${client}.`
     return `Replayed ${many(messages, 'message')} to ${client}.`
@@ -106,7 +106,7 @@ function Replay({ name }: { name: string }): VNode {
 
 function Groups({ name, address }: { name: string; address: string }): VNode {
   const reset = async (group: string, { to = '' }: Values): Promise<string> => {
-    const { offset } = await call(api.streams.resetGroup, { name, group, to })
+    const { offset } = await call(api.streams.resetGroup, { name, group, to: withLocalZone(to) })
     return `${group} continues at offset ${offset}.`
   }
   const columns: Column<GroupSummary>[] = [

@@ -8,7 +8,7 @@ import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../compon
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, many, visible, words } from '../format.ts'
+import { bytes, duration, many, visible, withLocalZone, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
@@ -116,7 +116,7 @@ function Controls({ name, state, stream }: OutputSummary): VNode {
     return lastError === undefined ? `${name} was resumed.` : `${name} tries again. Its last error: ${words(lastError)}`
   }
   const rewind = async ({ to = '' }: Values): Promise<string> =>
-    `${name} continues at offset ${(await call(api.outputs.rewind, { name, to })).offset}.`
+    `${name} continues at offset ${(await call(api.outputs.rewind, { name, to: withLocalZone(to) })).offset}.`
   return (
     <>
       {stream === undefined && <AddMessage kind="output" name={name} />}
