@@ -28,8 +28,16 @@ export interface Part {
   readonly bytes: number
 }
 
-/** Sends one request. `refusal` is the text of an answer that is no success. */
-export type PostParts<P> = (parts: readonly P[]) => Promise<{ readonly result: SendResult; readonly refusal?: string }>
+interface Posted {
+  readonly result: SendResult
+  /** Undefined: there was no answer. */
+  readonly status?: number
+  /** The text of an answer that is no success. */
+  readonly refusal?: string
+}
+
+/** Sends one request. */
+export type PostParts<P> = (parts: readonly P[]) => Promise<Posted>
 
 /** How one kind of destination wants its messages. */
 export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'> {
@@ -192,7 +200,10 @@ export class HttpSink<P extends Part> implements Sink {
         return { result: resultOfError(error as Error) }
       }
       const result = resultOfAnswer(answer, { ...this.#target, failure: format.failure })
-      return result.type === 'confirmed' ? { result } : { result, refusal: Buffer.from(answer.body).toString() }
+      const { status } = answer
+      return result.type === 'confirmed'
+        ? { result, status }
+        : { result, status, refusal: Buffer.from(answer.body).toString() }
     }
     return format.deliver ? format.deliver(parts, post) : (await post(parts)).result
   }

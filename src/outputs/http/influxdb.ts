@@ -10,6 +10,9 @@ import { type Point, pointOf, type PointSettings } from './points.ts'
 const maxRepeats = 100
 /** A request is written in one turn. */
 const maxPoints = 5000
+/** Stands for `probeLine`, which has no field, so a database refuses it. */
+const probe: readonly Point[] = []
+const probeLine = 'godwit_probe\n'
 
 export function influxdbSink(
   target: HttpTarget,
@@ -17,6 +20,7 @@ export function influxdbSink(
   { buffer }: SinkContext,
 ): Sink {
   const numbers = new NumberFields()
+  const confirming = new Set([204])
   return new HttpSink<Point>(target, buffer, {
     each: settings.each,
     partsPerRequest: maxPoints,
@@ -24,16 +28,38 @@ export function influxdbSink(
     part: (record) => pointOf(record, settings),
     request: (points) => ({
       headers: { 'content-type': 'text/plain; charset=utf-8' },
-      body: Buffer.from(points.map(lineOf).join('')),
+      body: Buffer.from(points === probe ? probeLine : points.map(lineOf).join('')),
     }),
     failure: influxdbFailure,
     deliver: (points, post) =>
       write(
         points.map((point) => numbers.reserve(point)),
-        post,
+        verified(post, confirming),
         numbers,
       ),
   })
+}
+
+/**
+ * InfluxDB confirms with 204. Some compatible databases use another 2xx, but so does a web server that stores nothing.
+ * @param confirming the statuses that are known to come from a database
+ */
+function verified(post: PostParts<Point>, confirming: Set<number>): PostParts<Point> {
+  return async (points) => {
+    const first = await post(points)
+    if (first.result.type !== 'confirmed' || confirming.has(first.status!)) return first
+    const { result, status = 0 } = await post(probe)
+    if (result.type === 'confirmed') {
+      const why = `HTTP ${status} also for an invalid point, so this server is not InfluxDB: check the host, port and path in to`
+      return { result: { type: 'blocked', why } }
+    }
+    if (![400, 422, 500].includes(status))
+      return { result: { type: 'retry', why: `HTTP ${first.status} in place of 204, and then ${result.why}` } }
+    // A proxy may have given the first answer while the database was down. A repeated point replaces itself.
+    const second = await post(points)
+    if (second.status === first.status) confirming.add(first.status!)
+    return second
+  }
 }
 
 async function write(

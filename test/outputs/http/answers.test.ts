@@ -31,3 +31,16 @@ test('successCodes confirm, and strictOrder reaches the sink', async () => {
   expect(await send(sink, recordOf('2'))).toMatchObject({ type: 'blocked' })
   expect(sink.strictOrder).toBe(true)
 })
+
+test.each<[string, number[], string[]]>([
+  ['InfluxDB', [204, 204], ['confirmed', 'confirmed']],
+  ['a server that accepts anything', [200, 200, 202, 202], ['blocked', 'blocked']],
+  ['a compatible database', [200, 400, 200, 200], ['confirmed', 'confirmed']],
+  ['a proxy that at times shows a page of its own', [200, 400, 204, 200, 200], ['confirmed', 'blocked']],
+  ['a server that fails meanwhile', [200, 503, 200, 400, 503], ['retry', 'retry']],
+])('points that are sent to %s', async (_, statuses, results) => {
+  const { port, requests } = await receiver((response) => response.writeHead(statuses[requests.length - 1]!).end())
+  const sink = await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot` })
+  for (const type of results) expect(await send(sink, recordOf('1'))).toMatchObject({ type })
+  expect(requests).toHaveLength(statuses.length)
+})

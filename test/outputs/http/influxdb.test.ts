@@ -132,7 +132,9 @@ test('a type conflict in the words of version 3 renames the field', async () => 
   const error_message =
     "invalid column type for column 'v', expected iox::column_type::field::float, got iox::column_type::field::string"
   const { port, requests } = await receiver((response, { body }) =>
-    body.includes(' v="') ? response.writeHead(400).end(JSON.stringify({ data: [{ error_message }] })) : response.end(),
+    body.includes(' v="')
+      ? response.writeHead(400).end(JSON.stringify({ data: [{ error_message }] }))
+      : response.writeHead(204).end(),
   )
   const sink = await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot`, tags: {} })
   expect(await send(sink, recordOf('{"v":"n/a"}'))).toEqual({ type: 'confirmed' })
@@ -153,7 +155,7 @@ test.each([
     'Token token',
   ],
 ])('the request for /%s with %j', async (path, settings, url, authorization) => {
-  const { port, requests } = await receiver()
+  const { port, requests } = await receiver((response) => response.writeHead(204).end())
   await send(await sinkOf({ to: `influxdb://127.0.0.1:${port}/${path}`, ...settings }, { s: 'token\n' }), recordOf('1'))
   expect(requests).toMatchObject([{ url, headers: { authorization } }])
 })
