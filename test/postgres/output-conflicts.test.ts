@@ -115,9 +115,27 @@ test('the catalog is read without a lock on each partition, which could fill the
   try {
     await client.query('begin')
     const shape = shapeOf(new Map([['k', compileExpression('payload')]]))
-    expect(await prepareTable(client, ['t'], shape, false)).toMatchObject({ hasAfterInsert: true })
+    expect(await prepareTable(client, ['t'], shape, 'reject')).toMatchObject({ hasAfterInsert: true })
     expect(await query(`select from pg_locks where relation = 't1'::regclass`)).toEqual([])
   } finally {
     await client.end()
+  }
+})
+
+test('skip advises a table with a key, and warns about one in which no row can conflict', async () => {
+  const { url, query } = await startPostgres()
+  const open = (table: string) => writerOf(url, table, { columns, onConflict: 'skip' })
+  expect.soft((await open('absent')).opened).toHaveProperty('why', expect.stringContaining('primary key (…)'))
+  for (const [name, more, warns] of [
+    ['plain', ')', true],
+    ['numbered', ', id serial primary key)', true],
+    ['keyed', ', unique (k, n))', false],
+    ['excluding', ', exclude (k with =))', false],
+    ['computed', '); create unique index on computed (abs(k))', false],
+    ['parted', ') partition by list (k); create table part partition of parted (unique (n)) default', false],
+  ] as const) {
+    await query(`create table ${name} (k int, n int${more}`)
+    const { sink, send } = await open(name)
+    expect([name, await send([1, 1]), sink.warning !== undefined]).toEqual([name, 'ok', warns])
   }
 })

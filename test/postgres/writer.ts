@@ -10,7 +10,7 @@ export async function writerOf(to: string, table: string, settings: object = {})
   const given = outputGiven({ to, table, columns: { n: 'payload' }, ...settings })
   const sink = (await load(given).outputs![0]!.loadSink())({ host: { clock } as Host, broker: undefined })
   onTestFinished(() => sink.close())
-  await new Promise((done) => sink.open(done, () => {}, table))
+  const opened = await new Promise((done) => sink.open(done, () => {}, table))
   let end = 0
   const run = async (isDry: boolean, first: number, values: unknown[]): Promise<unknown> => {
     const records = values.map((value, at) => recordOf(JSON.stringify(value), { offset: first + at }))
@@ -23,6 +23,8 @@ export async function writerOf(to: string, table: string, settings: object = {})
     return 'ok'
   }
   return {
+    sink,
+    opened,
     send: (...values: unknown[]) => run(false, end, values),
     testLater: (...values: unknown[]) => run(true, end + 100, values),
   }

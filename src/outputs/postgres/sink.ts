@@ -22,7 +22,7 @@ import { failureOf, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failure
 import { begin, insertRows } from './insert.ts'
 import { movePosition, placeOf, positionsAt, positionsName, readPositions } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
-import { partitionKey, prepareTable, type TargetTable } from './table.ts'
+import { canConflict, partitionKey, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, type RowFault, RowTrial } from './trial.ts'
 import { inUpsertOrder, upsertRow } from './upsert.ts'
 import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
@@ -80,6 +80,7 @@ interface BatchRows {
 export class PostgresSink implements Sink {
   /** The next batch is built while the database works. */
   readonly window = 2
+  warning: string | undefined = undefined
   readonly #settings: PostgresSinkSettings
   readonly #clock: Clock
   readonly #shape: RowShape
@@ -127,6 +128,7 @@ export class PostgresSink implements Sink {
     void session.connection
       .run(async ({ client }): Promise<OpenResult> => {
         const own = await this.#prepare(client)
+        await this.#checkKey(client, own)
         const isOther = unsettledPlace !== undefined && unsettledPlace !== placeOf(primary.url, own.positions)
         const other = isOther ? await positionsAt(client, primary.url, unsettledPlace) : undefined
         const table = other === undefined ? own : { ...own, positions: other }
@@ -205,6 +207,7 @@ export class PostgresSink implements Sink {
     const { table, connection } = session
     if (table === undefined || session.unanswered > 0) return
     const isUnchanged = async (client: pg.Client): Promise<boolean> => {
+      if (this.warning !== undefined) await this.#checkKey(client, table)
       const { position, formerPositions } = await this.#positions(client, table, session)
       const isSameFormer = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
       return isSameFormer && isSamePosition(position, session.position)
@@ -334,7 +337,15 @@ export class PostgresSink implements Sink {
   }
 
   #prepare(client: pg.Client): Promise<TargetTable> {
-    return prepareTable(client, this.#settings.table, this.#shape, this.#settings.updatesConflicts === true)
+    const { table, skipsConflicts, updatesConflicts } = this.#settings
+    return prepareTable(client, table, this.#shape, updatesConflicts ? 'update' : skipsConflicts ? 'skip' : 'reject')
+  }
+
+  async #checkKey(client: pg.Client, table: TargetTable): Promise<void> {
+    const lacksKey = this.#settings.skipsConflicts && !(await canConflict(client, table))
+    this.warning = lacksKey
+      ? `onConflict: skip stores repeated rows, as they violate no key. Add one: alter table ${table.name} add unique (…)`
+      : undefined
   }
 
   async #positions(

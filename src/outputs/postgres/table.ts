@@ -66,15 +66,15 @@ const catalogColumns = `
 /**
  * A name is first taken as written, and then in small letters, as SQL stores a name without quotes.
  * @param path the name of the table, after that of its schema if one is given
- * @param needsKey rows are updated
  * @throws TableSetupError
  */
 export async function prepareTable(
   client: pg.Client,
   path: readonly string[],
   shape: RowShape,
-  needsKey: boolean,
+  onConflict: 'reject' | 'skip' | 'update',
 ): Promise<TargetTable> {
+  const needsKey = onConflict === 'update'
   const written = path.map(pg.escapeIdentifier).join('.')
   const inspect = async (): Promise<CatalogColumn[]> =>
     (await client.query<CatalogColumn>(catalogColumns, [written])).rows
@@ -82,7 +82,7 @@ export async function prepareTable(
   if (found.length === 0) {
     const columns = shape.columns.map(({ name, definition }) => `${pg.escapeIdentifier(name)} ${definition}`)
     const key = defaultKey(shape)
-    if (needsKey) columns.push(`primary key (${key ?? '…'})`)
+    if (needsKey || (onConflict === 'skip' && key === undefined)) columns.push(`primary key (${key ?? '…'})`)
     const statement = `create table ${written} (${columns.join(', ')})`
     if (key === undefined)
       throw new TableSetupError(`the table ${written} does not exist. Create it, with the types you need: ${statement}`)
@@ -93,6 +93,20 @@ export async function prepareTable(
   if (!found[0]!.hasPositions)
     await create(client, table.positions, createPositions(table.positions), 'select, insert, update')
   return needsKey ? { ...table, key: await findKey(client, table, shape) } : table
+}
+
+/** False: no row can violate a key, because there is none, or only on serial numbers. Rules and triggers may write to other tables. */
+export async function canConflict(client: pg.Client, { name, columns }: TargetTable): Promise<boolean> {
+  const isOfTable = (id: string): string =>
+    `(${id} = c.oid or c.oid in (select relid from pg_partition_ancestors(${id})))`
+  const text = `select from pg_class c where oid = $1::regclass and (relkind not in ('r', 'p') or relhasrules
+    or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7 and ${isOfTable('tgrelid')})
+    or exists (select from pg_index where (indisunique or indisexclusion) and ${isOfTable('indrelid')}
+      and not exists (select from pg_attribute left join pg_attrdef on (adrelid, adnum) = (attrelid, attnum)
+        where attrelid = indrelid and attnum = any ((indkey::int2[])[0:indnkeyatts - 1])
+          and format('"%s"', attname) <> all ($2)
+          and (attidentity <> '' or pg_get_expr(adbin, adrelid) like 'nextval(%'))))`
+  return (await client.query(text, [name, columns])).rows.length > 0
 }
 
 /** The quoted columns in the partition key of a table, also those in its expressions. */
