@@ -206,7 +206,9 @@ test('a user without rights is told the statements that make the output work', a
   await query(`create user app password 'secret'`)
   const own = url.replace('godwit@', 'app@')
   for (const password of ['wrong', undefined])
-    expect(await new Writer(own, 't', { password }).open()).toMatchObject(failed('blocked', 'password'))
+    expect(await new Writer(own, 't', { password }).open()).toMatchObject(
+      failed('blocked', password ? 'password' : 'none is given'),
+    )
   const follow = async (writer: Writer): Promise<string> => {
     const result = await writer.open()
     const statements = result.type === 'blocked' ? result.why.slice(result.why.indexOf('create table')) : 'not blocked'

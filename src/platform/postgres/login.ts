@@ -50,13 +50,23 @@ export async function logIn({ server, parameters, password, watch, isWanted }: P
       // Only a refusal by the server or a failed handshake leads to the next attempt.
       const mayRetry = hasFailed && isReached && !(error instanceof AuthenticationRefusal) && isWanted(client)
       if (!mayRetry && reasons.size === 0) throw error
-      reasons.add((error as Error).message)
+      reasons.add(lacksPassword(client, error as Error) ? noPassword : (error as Error).message)
       errors.push(error)
       if (!mayRetry) break
     }
   }
   if (reasons.size > 1) reasons.delete('The server does not support SSL connections')
   throw new AggregateError(errors, [...reasons].join('; '))
+}
+
+const noPassword = 'the server asks for a password, but none is given: set passwordFile'
+
+/** The driver has looked in PGPASSWORD and ~/.pgpass by now. */
+function lacksPassword({ password }: pg.Client, error: Error): boolean {
+  return (
+    !password &&
+    (error instanceof pg.DatabaseError ? error.code === '28P01' : error.message.includes('client password'))
+  )
 }
 
 function driverOptions(parameters: PostgresParameters, usesTls: boolean): pg.ClientConfig {
