@@ -227,3 +227,9 @@ test('a broker that uses other files is not changed', async () => {
     })
   expect(broker.err.text).not.toContain('was applied')
 })
+
+test('the command that cluster init prints keeps the configuration', async () => {
+  await initialized()
+  expect((await run('cluster init one')).err).toContain('--data ./a --config ./godwit.yaml\n')
+  expect((await run('cluster init two', { GODWIT_CONFIG: 'other.yaml' })).err).toContain('--config other.yaml\n')
+})

@@ -5,7 +5,7 @@ import { ClusterDirectory, initCluster } from '../../platform/identity/cluster-d
 import { isNodeName } from '../../platform/identity/cluster-names.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../platform/identity/key-rotation.ts'
 import { expiryOf, joinCluster } from '../../platform/identity/node-identity.ts'
-import { anyOf, locatingOption } from '../config-option.ts'
+import { anyOf, localFiles, locatingOption } from '../config-option.ts'
 import { duration, flagParser, repeatedly, type CommonFlags } from '../flags.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { printRecord } from '../output.ts'
@@ -20,6 +20,12 @@ function directoryOf(flag: string | undefined, { env }: Io): string {
   const path = flag ?? env['GODWIT_CLUSTER_DIRECTORY']
   if (!path) throw usageError('name the directory of the cluster: --cluster DIR (godwit cluster init creates it)')
   return path
+}
+
+/** A start with options ignores ./godwit.yaml, so the node would run without its log-ins. */
+function configFlag(given: string | undefined, { env }: Io): string {
+  const file = given ?? (env['GODWIT_CONFIG'] || localFiles()[0])
+  return file === undefined ? '' : ` --config ${shellWord(file)}`
 }
 
 const nodeName = flagParser((text: string): string => {
@@ -44,7 +50,10 @@ export function initCommand(io: Io): Command {
       if (json) return printRecord(io, { clusterId, directory })
       const word = shellWord(directory)
       note(io, `cluster ${clusterId} is in ${directory}; keep it secret. Start the first node:`)
-      note(io, `  ${io.invocation} start --cluster ${word} --node a --cluster-listen 127.0.0.1:7001 --data ./a`)
+      note(
+        io,
+        `  ${io.invocation} start --cluster ${word} --node a --cluster-listen 127.0.0.1:7001 --data ./a${configFlag(undefined, io)}`,
+      )
     })
 }
 
@@ -52,9 +61,9 @@ const tokenHelp = `
 The token is printed on stdout. Until it expires, anyone who has it can add one node to the cluster. On the other
 machine, run:
 
-  godwit start --join-token TOKEN --join HOST:PORT --node NAME --cluster-listen HOST:PORT --data DIR
+  godwit start --join-token TOKEN --join HOST:PORT --node NAME --cluster-listen HOST:PORT --data DIR --config FILE
 
---join is the address of a node that was started with this directory.`
+--join is the address of a node that was started with this directory. --config gives the node its log-ins and rules.`
 
 interface TokenFlags {
   readonly cluster?: string
@@ -92,6 +101,7 @@ Examples:
   godwit cluster join 10.0.0.1:7001 --data ./d`
 
 interface JoinFlags extends CommonFlags {
+  readonly config?: string
   readonly joinToken?: string
   readonly data?: string
 }
@@ -122,7 +132,7 @@ async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
   if (flags.json) return printRecord(io, { clusterId, node, expiresAt })
   note(io, `node ${node} has a certificate of cluster ${clusterId}, valid until ${expiresAt}. Start it:`)
   const words = `--node ${node} --join ${shellWord(address)} --cluster-listen HOST:PORT --data ${shellWord(data)}`
-  note(io, `  ${io.invocation} start ${words}`)
+  note(io, `  ${io.invocation} start ${words}${configFlag(flags.config, io)}`)
 }
 
 function checkedAddress(text: string): string {
