@@ -162,6 +162,17 @@ describe('users import of a CSV file', () => {
     expect(users().get('a')!.scram).not.toEqual(before.scram)
   })
 
+  test('can be repeated and extended without changing generated passwords', async () => {
+    const { run, out, users } = fleet()
+    await run('name\na', '--generate', out)
+    const before = users().get('a')!.password!.text
+    expect(await run('name\na', '--generate', out)).toMatchObject({ code: 0, err: containing('1 user already') })
+    expect((await run('name\na\nb', '--generate', `${out}2`)).code).toBe(0)
+    expect(readFileSync(`${out}2`, 'utf8')).toMatch(/^name,password\r\nb,\w+\r\n$/)
+    expect((await run('name,groups\na,x', '--replace')).code).toBe(0)
+    expect(users().get('a')).toMatchObject({ groups: ['x'], password: { text: before } })
+  })
+
   test('gives stored users a SCRAM verifier if the broker has auth.scram', { tags: ['slow'] }, async () => {
     const files = new AuthFiles()
     const { auth } = files.config('auth: { stored: true, scram: true }')

@@ -55,20 +55,22 @@ export async function importCsv(
 ): Promise<void> {
   const { generate, dryRun } = flags
   const { users: rows, faults, warnings } = parseCsvUsers(text)
-  const withoutPassword = rows
-    .filter(({ password }) => password === undefined && generate === undefined)
-    .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
-  reportLines(path, [...faults, ...withoutPassword], warnings, io)
-  if (generate !== undefined && lstatSync(generate, { throwIfNoEntry: false })) throw fileExists(generate)
-
+  if (faults.length > 0) reportLines(path, faults, warnings, io)
   const target = await open(new Set(rows.map(({ name }) => name)))
-  const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target))).filter(isChange)
+  const withoutPassword = rows
+    .filter(({ name, password }) => (password ?? generate) === undefined && !hasSecret(target.users.get(name)))
+    .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
+  reportLines(path, withoutPassword, warnings, io)
+
+  const regenerates = flags.replace === true && generate !== undefined
+  const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target, regenerates))).filter(isChange)
   if (!flags.replace) refuseExisting(planned, path, target)
+  const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
+  if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
   // The check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
   await target.check(new Map(planned.map((user) => entryOf(user, placeholder))))
 
-  const generated = planned.filter(({ row }) => row.password === undefined)
   if (!dryRun && planned.length > 0) {
     const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target))
     const users = new Map(await inParallel(planned, 'hash', io, hashed))
@@ -89,9 +91,15 @@ export async function importCsv(
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
 }
 
-async function plan(row: CsvUser, { users }: UsersTarget): Promise<PlannedUser> {
+function hasSecret(user: StoredUser | undefined): boolean {
+  return (user?.password ?? user?.scram) !== undefined
+}
+
+/** @param regenerates an empty cell replaces the password of an existing user */
+async function plan(row: CsvUser, { users }: UsersTarget, regenerates: boolean): Promise<PlannedUser> {
   const old = users.get(row.name)
-  const keepsPassword = row.password !== undefined && (await isPasswordOf(row.password, old?.password))
+  const keepsPassword =
+    row.password === undefined ? !regenerates && hasSecret(old) : await isPasswordOf(row.password, old?.password)
   return { row, old, password: row.password ?? passwordForCell(), keepsPassword }
 }
 
@@ -120,7 +128,9 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
   const message = `${plural(existing.length, 'user')} of ${path} in ${target.name} already: ${names}`
-  throw new CliError(Exit.refused, `${message}; --replace replaces their passwords, tenants and groups`)
+  const advice =
+    '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
+  throw new CliError(Exit.refused, `${message}; ${advice}`)
 }
 
 /** An empty cell leaves the tenant or the groups of an existing user as they are. */
