@@ -120,7 +120,7 @@ function passwdCommand(io: Io): Command {
     .addOption(generateOption())
     .option('--scram', scramHelp)
     .addHelpText('after', passwordHelp)
-    .action(async (name: string, flags: AddUserFlags) => (await actionsFor(flags, io)).passwd(name, flags, io))
+    .action((name: string, flags: AddUserFlags) => changeUser('passwd', name, flags, io))
 }
 
 /** A command for stored users only. */
@@ -175,7 +175,7 @@ function removeCommand(io: Io): Command {
     .argument('<name>', 'user name')
     .option('--dry-run', previewHelp)
     .option('--yes', yesHelp)
-    .action(async (name: string, flags: FileFlags) => (await actionsFor(flags, io)).remove(name, flags, io))
+    .action((name: string, flags: FileFlags) => changeUser('remove', name, flags, io))
 }
 
 function listCommand(io: Io): Command {
@@ -184,7 +184,25 @@ function listCommand(io: Io): Command {
     .option('--search <text>', 'only users with this text in their name')
     .option('--group <name>', 'only members of this group')
     .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
-    .action(async (flags: ListUsersFlags) => (await actionsFor(flags, io)).list(flags, io))
+    .action((flags: ListUsersFlags) => listUsers(flags, io))
+}
+
+async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
+  const { list, storedNames } = await stored()
+  if (await isStored(flags, io)) return list(flags, io)
+  ;(await import('./users/actions.ts')).list(flags, io)
+  if ((await storedNames(flags, io)).length > 0) note(io, 'the broker also has stored users: --stored lists them too')
+}
+
+async function changeUser(action: 'passwd' | 'remove', name: string, flags: FileFlags, io: Io): Promise<void> {
+  const store = await stored()
+  if (await isStored(flags, io)) return store[action](name, flags, io)
+  try {
+    await (await import('./users/actions.ts'))[action](name, flags, io)
+  } finally {
+    if ((await store.storedNames({ ...flags, search: name }, io)).includes(name))
+      note(io, `the stored user ${escapeControls(name)} is unchanged: add --stored`)
+  }
 }
 
 const importHelp = `

@@ -44,7 +44,7 @@ export function isLocalUsersFile(file: string): boolean {
 }
 
 /** The configuration of the flags or the environment, if it has the users file that they select. */
-function owningConfig(flags: FileFlags, io: Io): ConfigFile | undefined {
+export function owningConfig(flags: FileFlags, io: Io): ConfigFile | undefined {
   const source = configOf(flags, io.env)
   const config = source === undefined ? undefined : attempt(() => readConfigFile(source))
   const file = config && usersFileOf(config)

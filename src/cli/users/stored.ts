@@ -1,7 +1,9 @@
 import { importPasswordFile } from '../../api/access-changes.ts'
 import { api, type InputOf } from '../../api/index.ts'
 import { affectsClients, located, previewed, showPreview, storeCalls } from '../access/store.ts'
+import { AdminClient } from '../admin/client.ts'
 import { type ListFlags, showList } from '../admin/list.ts'
+import { defaultsFrom } from '../config/location.ts'
 import { confirm } from '../confirm.ts'
 import { type Io, note, usageError } from '../io.ts'
 import { numbers } from '../output.ts'
@@ -10,6 +12,7 @@ import { escapeControls } from '../terminal.ts'
 import { plural } from '../text.ts'
 import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
 import { columns, passwordFileUsers } from './actions.ts'
+import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { newPassword, showGenerated } from './password.ts'
 
@@ -22,6 +25,25 @@ export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
     plain: (row: { readOnly: boolean }) => (row.readOnly ? 'file, read-only' : 'stored'),
   }
   await showList(api.access.users, { search, group }, [...columns, source], await located(flags, io.env), io)
+}
+
+const hintMs = 2000
+
+/** The first stored users of the broker that has the users file. They are for a hint, so a failure gives none. */
+export async function storedNames(
+  flags: FileFlags & Pick<ListUsersFlags, 'search' | 'group'>,
+  io: Io,
+): Promise<string[]> {
+  const { search, group } = flags
+  try {
+    const config = owningConfig(flags, io)
+    if (!config) return []
+    const client = await AdminClient.of({ ...defaultsFrom(config.source, flags, io.env), ...flags }, io.env)
+    const { items } = await client.call(api.access.users, { search, group, stored: true, limit: 1000 }, hintMs)
+    return items.filter(({ readOnly }) => !readOnly).map(({ name }) => name)
+  } catch {
+    return []
+  }
 }
 
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
