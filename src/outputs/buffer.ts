@@ -15,6 +15,7 @@ import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from './states.ts'
+import { RetainedOrigins, withoutRetain } from './superseded.ts'
 
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
@@ -56,6 +57,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   isBusy = (): boolean => false
   mayRun = (): boolean => false
   interrupt = (): void => {}
+  /** Whether a replayed message is read without its retain flag. */
+  losesRetain = (_message: Message): boolean => false
+  /** Here, because a reload replaces the sink. */
+  readonly retainedOrigins = new RetainedOrigins()
   /** From this offset on, nothing is read: the output has changed to another source there. */
   limit = Infinity
   /** Set when the output starts. */
@@ -113,6 +118,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       const message = log.read(offset, blocks)
       if (message !== undefined) {
         const record = this.#record(message, offset)
+        if (record.firstOffset !== undefined && record.message.retain && this.losesRetain(record.message))
+          record.message = withoutRetain(record.message)
         record.isDone = this.#isDone(record, row)
         return record
       }
@@ -251,7 +258,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 }
 
 class StoredRecord implements OutputRecord {
-  readonly message: Message
+  message: Message
   readonly offset: number
   readonly atMs: number
   readonly storedMs: number

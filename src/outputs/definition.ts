@@ -19,7 +19,8 @@ export interface BufferDefinition {
   readonly node: string | undefined
 }
 
-type SinkBufferMembers = 'hosted' | 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'state' | 'isOnlyOfThisRelease'
+type SinkBufferMembers =
+  'hosted' | 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'retainedOrigins' | 'state' | 'isOnlyOfThisRelease'
 
 export interface SinkContext {
   /** Its log adds the name of the output to each line. */

@@ -10,6 +10,7 @@ import type { LoadedOutput } from './definition.ts'
 import { OutputReader, type Target } from './reader.ts'
 import type { OutputRecord } from './sink.ts'
 import { rewound } from './resume.ts'
+import { isSuperseded } from './superseded.ts'
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
 export class LocalOutput implements HostedOutput {
@@ -43,6 +44,8 @@ export class LocalOutput implements HostedOutput {
     this.#running = { reader, target: this.#newTarget() }
     buffer.onReadable = reader.wake
     buffer.isBusy = () => reader.isBusy
+    buffer.losesRetain = (message) =>
+      this.#definition?.kind === 'bridge' && isSuperseded(message, this.#broker.parts.retained)
     this.#apply()
   }
 

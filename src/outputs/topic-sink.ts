@@ -26,6 +26,7 @@ import {
   type SendResult,
   type Sink,
 } from './sink.ts'
+import { originOf, type RetainedOrigin, withoutRetain } from './superseded.ts'
 
 export interface TopicSettings {
   readonly name: string
@@ -46,6 +47,8 @@ interface Republished {
   elements: number
   /** Undefined: it is in a loop. */
   readonly message: Message | undefined
+  /** Only if it is to be retained. */
+  readonly origin: RetainedOrigin | undefined
 }
 
 /** Outputs that all read each other's topics would otherwise multiply a message without a useful limit. */
@@ -128,7 +131,9 @@ export class TopicSink implements Sink {
       each: this.#settings.each,
       part: (record) => {
         const { offset, atMs, element } = record
-        return { offset, atMs, elements: (element?.index ?? 0) + 1, message: this.#compute(record) }
+        const message = this.#compute(record)
+        const origin = message?.retain ? originOf(record) : undefined
+        return { offset, atMs, elements: (element?.index ?? 0) + 1, message, origin }
       },
       sizeOf: ({ message }) => message?.bytes ?? 0,
       keep(parts) {
@@ -251,13 +256,13 @@ export class TopicSink implements Sink {
     let refusal: MqttError | undefined
     // The clock may have been set back between two messages.
     let latestMs = last?.atMs ?? 0
-    for (const { offset, atMs, elements, message } of entries) {
+    for (const { offset, atMs, elements, message, origin } of entries) {
       const after = { offset: offset + 1, elements }
       // The time tells them from later messages at the same offsets, in a stream that another node has restored from a backup.
       if (last !== undefined && compareProgress(after, last) <= 0 && atMs <= last.atMs) continue
       latestMs = Math.max(latestMs, atMs)
       refusal = store.atomically(() => {
-        const refused = message ? this.#submit(broker, message) : this.#countLoop()
+        const refused = message ? this.#submit(broker, this.#inOrder(message, origin)) : this.#countLoop()
         if (refused === undefined) positions.set(key, { generation, ...after, atMs: latestMs })
         return refused
       })
@@ -284,6 +289,12 @@ export class TopicSink implements Sink {
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)
     source.shares.hold(parseSenderNote(message.sender).shareUser, lasts)
     return admission.submitPastShares(message)
+  }
+
+  #inOrder(message: Message, origin: RetainedOrigin | undefined): Message {
+    const { buffer, broker } = this.#context
+    const isLate = origin && buffer?.retainedOrigins.admit(message.topic.name, origin, broker!.parts.retained) === false
+    return isLate ? withoutRetain(message) : message
   }
 
   #countLoop(): undefined {
