@@ -109,7 +109,7 @@ export interface OutputRow {
   /** The last ones, the oldest first. Rows of earlier releases have none. */
   readonly periods?: readonly OutputPeriod[] | undefined
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
-  readonly rewind?: { readonly generation: number; readonly end: number } | undefined
+  readonly rewind?: { readonly generation: number; readonly from?: number; readonly end: number } | undefined
   /** The destination of the last period may have messages from `offset` on. It is durable before a batch is sent. */
   readonly isSending?: boolean | undefined
   readonly isPaused: boolean

@@ -211,8 +211,19 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   #isDone(record: OutputRecord, row: OutputRow): boolean {
     const { offset } = record
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
-    if (this.#stream.keepsSenders || offset < (row.rewind?.end ?? 0)) return false
-    return this.others.give(record)
+    if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
+    return !this.#stream.keepsSenders && this.others.give(record)
+  }
+
+  /** Whether this is the replay of a message that a rewind to `from` has tried again itself. */
+  #hasOriginal({ message, offset, firstOffset, atMs }: OutputRecord, from = Infinity): boolean {
+    if (firstOffset === undefined || firstOffset < from || firstOffset >= offset) return false
+    message.keep()
+    // The letter may be from another buffer, whose offsets name other messages.
+    const isSame = this.#messageAt(firstOffset)?.topic.name === message.topic.name && this.#log.atMs === atMs
+    // Callers expect the log at this message.
+    this.#messageAt(offset)
+    return isSame
   }
 
   /** Undefined: the output does not run. */

@@ -92,7 +92,7 @@ export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
     givesUp && one.place === current.place ? endedBefore(one, progress.offset) : one,
   )
   const generation = progress.generation + 1
-  const rewind = { generation, end: source.end }
+  const rewind = { generation, from: offset, end: source.end }
   return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewind, isSending: false }
 }
 

@@ -63,3 +63,16 @@ test('a replay over a bridge retains only what this broker retains', async () =>
   await site.shows({})
   expect(retainedOf(remote, 'a/changed', 'a/deleted', 'a/set', 'a/same')).toEqual(['new', undefined, 'new', 'old'])
 })
+
+test('a rewind sends a replayed message once', async () => {
+  let site = await start(copying({ payload: 'payload.absent' }))
+  site.publish({ 'a/1': '1', 'a/2': '2' }, false)
+  await site.shows({ deadLetters: 2 })
+  site = await start(...(await site.restart(copying({}))))
+  await site.deadLetters.replay({ all: true })
+  await site.shows({ sent: 2 })
+  for (const offset of [0, 1, 2]) {
+    await site.outputs.rewind('o', offset)
+    await site.shows({ sent: 4 + 2 * offset })
+  }
+})
