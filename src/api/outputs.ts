@@ -56,7 +56,7 @@ const summary = z.object({
   maxBytes: int.optional().describe('The limit of its buffer.'),
   isFull: z.boolean().describe('Its buffer refuses messages.'),
   sent: counter('Messages that the destination has confirmed'),
-  skipped: counter('Messages that did not meet `when`'),
+  skipped: counter('Messages that did not meet `when`, or that a rewind has skipped'),
   undecided: counter('Those of `skipped` for which `when` has failed, for example without JSON'),
   retries: counter('Attempts that have failed'),
   deadLetters: counter('Messages that can never be sent'),
@@ -125,7 +125,7 @@ export const outputContract = contractOf(paths.outputs, () => ({
     ...change,
     summary: 'Lets an output continue at another position: it sends messages again, or skips them',
     body: z.strictObject({ to: position }),
-    answer: summary,
+    answer: summary.extend({ skippedUnsent: int.optional().describe('Unsent messages that this call has skipped.') }),
   },
   delete: {
     ...change,

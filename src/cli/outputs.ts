@@ -90,11 +90,27 @@ function rewindCommand(io: Io): Command {
     .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, { to, ...flags }: AdminFlags & { readonly to: string }) => {
       const client = await AdminClient.of(flags, io.env)
-      const { node, offset: before } = await client.call(api.outputs.show, { name, node: flags.node })
-      const effect = 'The destination gets earlier messages a second time, and never gets those that are skipped.'
-      await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`, flags.yes)
-      const { offset, lagMessages } = await client.call(api.outputs.rewind, { name, node, to })
+      const {
+        node,
+        offset: before,
+        lagMessages: unsent,
+      } = await client.call(api.outputs.show, { name, node: flags.node })
+      if (!flags.yes) {
+        const [next] = (await client.call(api.outputs.preview, { name, node, from: to, limit: 1 })).messages
+        const skips = Math.min(unsent, (next?.offset ?? Infinity) - before)
+        const effect =
+          skips > 0
+            ? `This skips ${plural(skips, 'unsent message')}, which the destination never gets.`
+            : 'The destination gets earlier messages a second time.'
+        await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`)
+      }
+      const { offset, lagMessages, skippedUnsent } = await client.call(api.outputs.rewind, { name, node, to })
       note(io, `output ${name} continues at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
+      if (skippedUnsent)
+        note(
+          io,
+          `warning: skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`,
+        )
     })
 }
 

@@ -66,8 +66,8 @@ export interface HostedOutput {
   pause(): void
   /** Also ends the wait before the next attempt. */
   resume(): void
-  /** Continues at another position, before or after the current one. */
-  rewind(to: StreamStart): void
+  /** Continues at another position, before or after the current one. @returns the number of unsent messages that it skips */
+  rewind(to: StreamStart): number
   /** Calls `each` for stored messages, until it returns false. @param from undefined: the oldest one that is not confirmed */
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void
   /** Adds a message to its own buffer. False: there is no room. */

@@ -86,9 +86,14 @@ export class LocalOutput implements HostedOutput {
     this.#apply()
   }
 
-  rewind(to: StreamStart): void {
+  rewind(to: StreamStart): number {
+    const { lagMessages } = this.buffer.figures()
     if (this.#running === undefined) this.buffer.save(rewound(this.buffer, to))
     else this.#running.reader.rewind(to)
+    const skipped = Math.max(0, lagMessages - this.buffer.figures().lagMessages)
+    if (this.#running) this.#running.reader.counts.skipped += skipped
+    if (skipped > 0) this.#host.log.warn({ skipped }, 'a rewind has skipped unsent messages')
+    return skipped
   }
 
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {

@@ -199,3 +199,14 @@ test('test gives the same result with a running broker and with only a configura
     'give --topic',
   )
 })
+
+test('a rewind past unsent messages says so before and after, and counts them', async () => {
+  const { broker, run, reaches } = await start()
+  await run('outputs pause readings')
+  await publish(broker, 'plant/1', '1', '2', '3')
+  expect(await run('outputs rewind readings --to 0', 2)).not.toContain('skip')
+  expect(await run('outputs rewind readings --to 2', 2)).toContain('skips 2 unsent messages')
+  expect(await run('outputs rewind readings --to latest', 2)).toContain('skips 3 unsent messages')
+  expect(await run('outputs rewind readings --to 2 --yes')).toContain('skipped 2 unsent messages')
+  await reaches({ skipped: 2, lagMessages: 1 })
+})

@@ -183,7 +183,9 @@ class Story {
       case 'wait':
         return cluster.run(6000)
       case 'rewind':
-        return this.#onOutput((output) => output.rewind({ offset: value === 'latest' ? output.end : Number(value) }))
+        return this.#onOutput(
+          (output) => void output.rewind({ offset: value === 'latest' ? output.end : Number(value) }),
+        )
       case 'pause':
       case 'resume':
         return this.#onOutput((output) => output[step]())

@@ -51,8 +51,9 @@ export class OutputAdmin {
     return summaryOf(output.stats(), this.#node)
   }
 
-  rewind(name: string, given: StreamStart): Promise<OutputSummary> {
-    return this.change(name, (output) => {
+  async rewind(name: string, given: StreamStart): Promise<OutputSummary & { skippedUnsent: number }> {
+    let skippedUnsent = 0
+    const summary = await this.change(name, (output) => {
       const { end } = output
       const to = resolvedStart(given, end)
       if (typeof to === 'object' && 'offset' in to && to.offset > end)
@@ -61,8 +62,9 @@ export class OutputAdmin {
         throw malformed(
           `to: ${new Date(to.atMs).toISOString()} is in the future; use latest to skip all waiting messages`,
         )
-      output.rewind(to)
+      skippedUnsent = output.rewind(to)
     })
+    return { ...summary, skippedUnsent }
   }
 
   /** @returns the number of messages that were not sent */

@@ -110,13 +110,25 @@ function oldest({ lagMessages, lagSeconds }: OutputSummary): string | undefined 
   return lagMessages === 0 ? undefined : duration(lagSeconds)
 }
 
+/** A time does not show whether it is before or after the oldest unsent message. */
+async function refuseSkipping(name: string, from: string): Promise<void> {
+  const [next] = (await call(api.outputs.preview, { name, from, limit: 1 })).messages
+  const { offset, lagMessages } = await call(api.outputs.show, { name })
+  if (lagMessages > 0 && (next?.offset ?? Infinity) > offset)
+    throw new Error(`Earlier messages are not sent yet. To skip them, give the position ${next?.offset ?? 'latest'}.`)
+}
+
 function Controls({ name, state, stream }: OutputSummary): VNode {
   const resume = async (): Promise<string> => {
     const { lastError } = await call(api.outputs.resume, { name })
     return lastError === undefined ? `${name} was resumed.` : `${name} tries again. Its last error: ${words(lastError)}`
   }
-  const rewind = async ({ to = '' }: Values): Promise<string> =>
-    `${name} continues at offset ${(await call(api.outputs.rewind, { name, to: withLocalZone(to) })).offset}.`
+  const rewind = async ({ to = '' }: Values): Promise<string> => {
+    const position = withLocalZone(to)
+    if (!/^(earliest|latest|\d+)$/i.test(to.trim())) await refuseSkipping(name, position)
+    const { offset, skippedUnsent } = await call(api.outputs.rewind, { name, to: position })
+    return `${name} continues at offset ${offset}.${skippedUnsent ? ` It has skipped ${many(skippedUnsent, 'unsent message')}.` : ''}`
+  }
   return (
     <>
       {stream === undefined && <AddMessage kind="output" name={name} />}
