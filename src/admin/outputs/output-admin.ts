@@ -18,8 +18,6 @@ import { explainOutput, refusingOutput } from './why.ts'
 
 /** A preview ends when messages of this size were read. */
 const previewBytes = 512 * 1024
-/** How far the clock of a caller may be ahead. */
-const clockLeadMs = 60_000
 
 /** Shows and changes the outputs and bridges of this node. Methods throw an `AdminProblem`. */
 export class OutputAdmin {
@@ -58,10 +56,6 @@ export class OutputAdmin {
       const to = resolvedStart(given, end)
       if (typeof to === 'object' && 'offset' in to && to.offset > end)
         throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
-      if (typeof to === 'object' && 'atMs' in to && to.atMs > this.#broker.parts.host.clock.wall() + clockLeadMs)
-        throw malformed(
-          `to: ${new Date(to.atMs).toISOString()} is in the future; use latest to skip all waiting messages`,
-        )
       skippedUnsent = output.rewind(to)
     })
     return { ...summary, skippedUnsent }
