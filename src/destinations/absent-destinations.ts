@@ -14,6 +14,7 @@ import { destinationKey, filtersOf } from './address.ts'
 import { Backlog } from './backlog.ts'
 import type { PendingStreams } from './creation/pending-streams.ts'
 import type { Definition, Definitions } from './definition.ts'
+import type { FormerFilters } from './former-filters.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 
 interface AbsenceContext extends StoredContext {
@@ -28,6 +29,7 @@ interface DestinationLocations {
   readonly configured: Definitions
   readonly hosted: ReadonlyMap<string, HostedDestination>
   readonly pending: Pick<PendingStreams, 'version' | 'filters'>
+  readonly formerFilters: FormerFilters
   readonly directory: {
     readonly version: number
     nodesOf(address: string): string[]
@@ -147,11 +149,15 @@ export class AbsentDestinations implements DestinationBacklog {
 
   /**
    * Keeps a forwarded message for the destinations that this node is to create. It gets some when it has replaced a node of its name.
+   * Also gives it to those that no longer subscribe to its topic.
+   * @param awaited as in `ForwardedMessage`
    * @returns true when the message was added to the store's record, which must not have begun before
    */
-  keepForwarded(message: Message): boolean {
+  keepForwarded(message: Message, awaited: boolean | undefined): boolean {
     const absences = this.#current()
-    return absences.length > 0 && message.qos > 0 && this.#keepForOwn(absences, message)
+    const { formerFilters } = this.destinations
+    const isKept = absences.length > 0 && message.qos > 0 && this.#keepForOwn(absences, message)
+    return (formerFilters.holders.size > 0 && formerFilters.deliver(message, awaited)) || isKept
   }
 
   #keepForOwn(absences: readonly Absence[], message: Message): boolean {

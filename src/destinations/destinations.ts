@@ -20,6 +20,7 @@ import {
   streamDefaults,
 } from './definition.ts'
 import type { Destination } from './destination.ts'
+import { FormerFilters } from './former-filters.ts'
 import { rankedNodes } from './hash.ts'
 import { SegmentCache } from './log/segment.ts'
 import { LaterAttachment } from './later-attachment.ts'
@@ -71,6 +72,7 @@ export class Destinations {
   readonly moves: Moves
   readonly pending: PendingStreams
   readonly formerHosts: FormerHosts
+  readonly formerFilters: FormerFilters
   /** The name of this node; empty without a cluster. */
   readonly self: string
   readonly outputNodes: OutputNodes
@@ -120,6 +122,7 @@ export class Destinations {
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
     this.formerHosts = votes.formerHosts
     const { cluster, store, clock, host } = parts
+    this.formerFilters = new FormerFilters(channel, cluster, clock)
     this.pending = new PendingStreams({ cluster, store, clock, log: host.log }, votes, this.directory, (...stream) =>
       this.declare(...stream, 'api'),
     )
@@ -130,6 +133,7 @@ export class Destinations {
       knownReaders: new KnownReaders(destinations.tables.knownReaders, channel),
       earlyMessages: new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node)),
       directory: this.directory,
+      formerFilters: this.formerFilters,
       space: spaceQuota(parts),
       clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
     }
@@ -254,6 +258,7 @@ export class Destinations {
     this.#createConfigured()
     this.pending.tick(nowMs)
     if (this.#parts.cluster.ready) this.#context.earlyMessages.tick()
+    this.formerFilters.tick()
     this.moves.tick(nowMs)
     const wallMs = this.wall()
     for (const hosted of this.#nextToTick()) {

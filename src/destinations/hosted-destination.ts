@@ -1,6 +1,7 @@
 import type { Message } from '../mqtt/message.ts'
 import { parseFilter } from '../mqtt/topic.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
+import type { FormerFilters } from './former-filters.ts'
 import { filterOfUser, type FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
@@ -36,6 +37,7 @@ export interface HostContext {
   readonly directory: Directory
   readonly knownReaders: KnownReaders
   readonly earlyMessages: EarlyMessages
+  readonly formerFilters: FormerFilters
 }
 
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -138,7 +140,12 @@ export class HostedDestination extends InternalSubscriber {
     const { destination } = this
     this.#setFull(false)
     this.#releaseShares()
-    const { definition, isRetired } = (this.state = { ...this.state, ...changes })
+    const { formerFilters } = this.#context
+    const former = changes.definition && {
+      formerFilters: formerFilters.after(destination.address, this.state, changes.definition),
+    }
+    const { definition, isRetired } = (this.state = { ...this.state, ...former, ...changes })
+    formerFilters.changed(this)
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     const { states } = destination.context.tables
@@ -154,6 +161,7 @@ export class HostedDestination extends InternalSubscriber {
   delete(): void {
     this.#setFull(false)
     this.#subscribeTo([])
+    this.#context.formerFilters.holders.delete(this)
     this.#announceRooms()
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)

@@ -48,6 +48,13 @@ interface ArrivalState extends MoveAttempt {
   readonly next: number
 }
 
+/** See `FormerFilters`. */
+export interface FormerFilter {
+  readonly filter: string
+  /** The nodes that have no more messages for it. */
+  readonly done: readonly string[]
+}
+
 /** Who has defined a destination. */
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
@@ -70,6 +77,7 @@ export interface DestinationState {
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
+  readonly formerFilters?: readonly FormerFilter[] | undefined
   readonly arrival?: ArrivalState | undefined
   /** It belongs to that node, which has not confirmed it yet. */
   readonly departure?: MoveAttempt | undefined

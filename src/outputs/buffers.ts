@@ -68,6 +68,7 @@ export class OutputBuffers {
     this.#states = new OutputStates(broker.parts)
     const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
     this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
+    this.#destinations.formerFilters.sourceInUse = (address) => this.#sourceInUse(outputOfAddress(address))
     this.#states.onReplaced = (name) => this.#running.get(name)?.interrupt()
   }
 
@@ -278,7 +279,8 @@ export class OutputBuffers {
     const { log, outputs, hasUnsent } = destination as BufferStream
     // A database may lose the confirmed messages, so they stay for `keep`.
     const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
-    if (!hasUnsent && !isKept && !(this.#definitions.has(name) && this.#sources.hasWork(name, hosted)))
+    const awaitsMore = this.#definitions.has(name) && state.formerFilters !== undefined
+    if (!hasUnsent && !isKept && !awaitsMore && !(this.#definitions.has(name) && this.#sources.hasWork(name, hosted)))
       return void this.delete(name)
     if (definition.filters.length === 0) return
     hosted.update({ definition: { ...definition, filters: [], node: undefined } })
@@ -318,6 +320,12 @@ export class OutputBuffers {
   #hostedOf(name: string): HostedDestination | undefined {
     if (!this.#definitions.has(name)) return undefined
     return this.#sources.dueOf(name, this.#addressOf(name))
+  }
+
+  #sourceInUse(name: string | undefined): HostedDestination | undefined {
+    if (name === undefined) return undefined
+    const last = this.#sources.intakesOf(name).at(-1)
+    return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.#addressOf(name))
   }
 
   #addressOf(name: string): string {

@@ -5,6 +5,7 @@
 //   stream   #     ├── only those outside a/# are sent ──┼── all are sent ──▶
 
 import { filtersOf } from '../destinations/address.ts'
+import type { LateArrival } from '../destinations/former-filters.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { topicMatches } from '../mqtt/topic.ts'
@@ -16,6 +17,8 @@ export const intakesKey = 'intakes'
 export const maxIntakes = 32
 /** By so much the arrival times of one message on two nodes may differ. */
 const nodeSkewMs = 2000
+/** The same for two sources on one node. */
+const sourceSkewMs = 20
 
 /** A time in which an output has taken its messages from one source, with the same filters. */
 export interface OutputIntake {
@@ -28,6 +31,8 @@ export interface OutputIntake {
   readonly toMs?: number | undefined
   /** By stream: where it has ended in the sources of the same node. Unlike a time, that is exact. */
   readonly ends?: Readonly<Record<string, number>> | undefined
+  /** What the source has taken besides `filters`. */
+  readonly late?: readonly LateArrival[] | undefined
   /** The next source takes over the pause of the output. */
   readonly isPaused?: boolean | undefined
   /** The node on which it has begun; empty without a cluster. */
@@ -68,6 +73,12 @@ export function firstIntakeOf(name: string, hosted: HostedDestination, nowMs: nu
   return log.messages > 0 && log.read(log.seek(0), true) !== undefined ? { ...intake, fromMs: log.atMs } : intake
 }
 
+export function withLateArrival(intake: OutputIntake, arrival: LateArrival): OutputIntake {
+  const { late = [] } = intake
+  const known = late.find(({ filter, node }) => filter === arrival.filter && node === arrival.node)
+  return { ...intake, late: [...late.filter((one) => one !== known), { ...(known ?? arrival), toMs: arrival.toMs }] }
+}
+
 /** Whether an intake describes this source as it is now. */
 export function isIntakeOf({ stream, filters }: OutputIntake, { destination, state }: HostedDestination): boolean {
   const now = filtersOf(destination.address, state.definition)
@@ -97,6 +108,10 @@ export function isGivenByOther(
     const skewMs = node !== self && at <= entered && intake.ends !== undefined ? nodeSkewMs : 0
     const isWithin = atMs >= fromMs - skewMs && (end === undefined ? atMs < toMs + skewMs : offset < end)
     if (isWithin && intake.filters.some((filter) => topicMatches(filter, message.topic.name))) return true
+    const marginMs = skewMs || sourceSkewMs
+    const isLate = (late: LateArrival): boolean =>
+      atMs >= late.fromMs - marginMs && atMs <= late.toMs + marginMs && topicMatches(late.filter, message.topic.name)
+    if (isWithin && intake.late?.some(isLate) === true) return true
   }
   return false
 }

@@ -3,7 +3,15 @@ import type { BufferStreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { Log } from '../host.ts'
-import { firstIntakeOf, intakeOf, intakesKey, isIntakeOf, maxIntakes, type OutputIntake } from './intakes.ts'
+import {
+  firstIntakeOf,
+  intakeOf,
+  intakesKey,
+  isIntakeOf,
+  maxIntakes,
+  type OutputIntake,
+  withLateArrival,
+} from './intakes.ts'
 import type { OutputState, OutputStates } from './states.ts'
 
 /** A change of the source that takes longer is reported. It may need the move of a buffer. */
@@ -135,6 +143,7 @@ export class SourceChanges {
   /** Ends the intake of a source that is no longer the configured one. @param address undefined: no node has the output */
   leave(name: string, address: string | undefined): void {
     this.#endAbandoned(name)
+    this.#noteLate(name)
     const intakes = this.intakesOf(name)
     const last = intakes.at(-1)
     if (last === undefined || last.toMs !== undefined) return
@@ -200,6 +209,17 @@ export class SourceChanges {
     const source = this.#sourceOf(intake)
     if (source === undefined) return false
     return intake.sent?.isDue === true || this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
+  }
+
+  #noteLate(name: string): void {
+    const intakes = this.intakesOf(name)
+    const last = intakes.at(-1)
+    if (last === undefined || last.toMs !== undefined) return
+    const own = this.#main(last.address)
+    if (own?.state.id !== last.stream) return
+    const arrivals = this.#destinations.formerFilters.arrivalsOf(own).filter(({ toMs }) => toMs >= last.fromMs)
+    const noted = arrivals.reduce(withLateArrival, last)
+    if (!isSame(noted, last)) this.#write(name, own, intakes.with(-1, noted))
   }
 
   /** Another node has ended the intake of a stream while this one was unreachable, and did not know its end. */

@@ -79,7 +79,7 @@ export class MessageRouter {
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && awaited !== true && this.#retain(message, undefined)
     const match = tree.match(message.topic)
-    let recorded = plain && this.#parts.absentDestinations.keepForwarded(message)
+    let recorded = plain && this.#parts.absentDestinations.keepForwarded(message, awaited)
     let enters = recorded
     for (let i = 0; plain && i < match.deliveries.length; i++) {
       const delivery = match.deliveries[i]!

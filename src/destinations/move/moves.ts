@@ -170,6 +170,7 @@ export class Moves {
       parts.now() - (this.#failures.get(hosted)?.atMs ?? -Infinity) >= pauseMs &&
       !directory.isCopied(address) &&
       !this.#context.earlyMessages.has(address) &&
+      hosted.state.formerFilters === undefined &&
       services.cluster.ready &&
       channel.reachesAll()
     )

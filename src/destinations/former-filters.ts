@@ -1,0 +1,131 @@
+import type { Clock } from '../host.ts'
+import type { Message } from '../mqtt/message.ts'
+import { topicMatches } from '../mqtt/topic.ts'
+import type { Channel } from '../services/channel.ts'
+import type { Cluster } from '../services/cluster-port.ts'
+import { filtersOf } from './address.ts'
+import type { Definition } from './definition.ts'
+import type { HostedDestination } from './hosted-destination.ts'
+import type { DestinationState, FormerFilter } from './tables.ts'
+
+/** From when to when messages of a node have entered through a former filter. Unix times. */
+export interface LateArrival {
+  readonly filter: string
+  readonly node: string
+  readonly fromMs: number
+  readonly toMs: number
+}
+
+/** Then another attempt begins: a link may have ended. */
+const attemptMs = 1000
+
+/**
+ * Other nodes acknowledge messages for the filters that they know, and may send them much later. So a filter that a destination has
+ * given up still applies to the messages of each other node, until that knows of the change and has sent what it had queued.
+ */
+export class FormerFilters {
+  /** The destinations of this node that have some. */
+  readonly holders = new Set<HostedDestination>()
+  /** For the address of a buffer: the source from which its output takes new messages, if that is on this node. */
+  sourceInUse = (_address: string): HostedDestination | undefined => undefined
+  readonly #arrivals = new WeakMap<HostedDestination, Map<string, LateArrival>>()
+  readonly #channel: Channel
+  readonly #cluster: Cluster
+  readonly #clock: Clock
+  #attemptEndMs = 0
+
+  constructor(channel: Channel, cluster: Cluster, clock: Clock) {
+    this.#channel = channel
+    this.#cluster = cluster
+    this.#clock = clock
+  }
+
+  /** Those that a destination has after a change of its definition. */
+  after(address: string, state: DestinationState, definition: Definition): readonly FormerFilter[] | undefined {
+    if (this.#cluster.alone || state.isRetired) return state.formerFilters
+    const current = filtersOf(address, definition)
+    const before = filtersOf(address, state.definition).map((filter) => ({ filter, done: [] }))
+    const former = [...(state.formerFilters ?? []), ...before].filter(({ filter }) => !current.includes(filter))
+    return former.length > 0 ? former : undefined
+  }
+
+  /** Call it after each change of a destination's state. */
+  changed(hosted: HostedDestination): void {
+    if (hosted.state.formerFilters === undefined) return void this.holders.delete(hosted)
+    if (this.holders.has(hosted)) return
+    this.holders.add(hosted)
+    this.#arrivals.delete(hosted)
+    this.#attemptEndMs = 0
+    this.#clock.endOfTurn(() => this.tick())
+  }
+
+  /**
+   * Gives a forwarded message to the destinations that take it only by a former filter.
+   * @param awaited as in `ForwardedMessage`
+   * @returns true when the message was added to the store's record
+   */
+  deliver(message: Message, awaited: boolean | undefined): boolean {
+    let isRecorded = false
+    for (const hosted of this.holders) {
+      const { address, definition } = hosted.destination
+      if (awaited === (definition.kind === 'queue')) continue
+      const filter = formerMatch(hosted, message)
+      if (filter === undefined || isSubscribed(hosted, message)) continue
+      const source = this.sourceInUse(address) ?? hosted
+      if (source === hosted) this.#noteArrival(hosted, filter, message.origin!)
+      else if (isSubscribed(source, message) || formerMatch(source, message) !== undefined) continue
+      if (hosted.deliver(message)) isRecorded = true
+    }
+    return isRecorded
+  }
+
+  /** Since its former filters last began, or since the start. */
+  arrivalsOf(hosted: HostedDestination): LateArrival[] {
+    return [...(this.#arrivals.get(hosted)?.values() ?? [])]
+  }
+
+  tick(): void {
+    if (this.holders.size === 0 || !this.#cluster.ready || this.#clock.now() < this.#attemptEndMs) return
+    this.#attemptEndMs = this.#clock.now() + attemptMs
+    const asked = new Set([...this.holders].flatMap(({ state }) => state.formerFilters!))
+    const informed = this.#reachable()
+    if ([...asked].every(({ done }) => informed.every((node) => done.includes(node)))) return this.#end(asked, [])
+    this.#channel.whenKnown((isKnown) => {
+      const nodes = this.#reachable().filter((node) => informed.includes(node))
+      if (isKnown) this.#channel.whenForwarded(() => this.#end(asked, nodes))
+    })
+  }
+
+  #end(asked: ReadonlySet<FormerFilter>, nodes: readonly string[]): void {
+    const members = this.#channel.members()
+    for (const hosted of this.holders) {
+      const before = hosted.state.formerFilters!
+      const left = before
+        .map((one) => (asked.has(one) ? { ...one, done: [...new Set([...one.done, ...nodes])] } : one))
+        .filter(({ done }) => members.some(({ node }) => !done.includes(node)))
+      if (JSON.stringify(left) !== JSON.stringify(before))
+        hosted.update({ formerFilters: left.length > 0 ? left : undefined })
+    }
+  }
+
+  #reachable(): string[] {
+    return this.#channel.members().flatMap(({ node, isReachable }) => (isReachable ? [node] : []))
+  }
+
+  #noteArrival(hosted: HostedDestination, filter: string, node: string): void {
+    const arrivals = this.#arrivals.get(hosted) ?? new Map<string, LateArrival>()
+    const key = `${node}\0${filter}`
+    const toMs = Math.floor(this.#clock.wall())
+    this.#arrivals.set(hosted, arrivals.set(key, { filter, node, fromMs: arrivals.get(key)?.fromMs ?? toMs, toMs }))
+  }
+}
+
+function formerMatch({ state }: HostedDestination, { origin, topic }: Message): string | undefined {
+  return state.formerFilters?.find(({ filter, done }) => !done.includes(origin!) && topicMatches(filter, topic.name))
+    ?.filter
+}
+
+function isSubscribed({ subscriptions }: HostedDestination, { topic }: Message): boolean {
+  for (const filter of subscriptions.keys()) if (topicMatches(filter, topic.name)) return true
+  return false
+}
