@@ -2,7 +2,7 @@ import type { Channel, ChannelKind, ChannelListener, ChannelMember } from '../se
 import type { RecordReader } from '../store/records/codec.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
 import type { Gossip } from './gossip/gossip.ts'
-import { KeyKind } from './gossip/keys.ts'
+import { channelKey } from './gossip/keys.ts'
 import type { KnownNodes } from './known-nodes.ts'
 import type { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
@@ -33,7 +33,7 @@ export class Channels implements ClusterModule {
 
   /** Call it before the cluster is restored. */
   open(kind: ChannelKind, listener: ChannelListener): Channel {
-    const prefix = KeyKind.channel + kind.toString(36)
+    const prefix = channelKey(kind, '')
     const capable = new Set<NodeId>()
     this.#open.set(kind, { listener, capable })
     this.#gossip.own.set(prefix, 1)

@@ -25,9 +25,18 @@ import { convertClusterState } from './format-4.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
+import { RestartedNodes } from './forwarding/restarted-nodes.ts'
 import { LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
-import { clientAddressKey, isSubscriptionKey, KeyKind, keyName, NodeState, nodeStateKey } from './gossip/keys.ts'
+import {
+  clientAddressKey,
+  isSubscriptionKey,
+  KeyKind,
+  keyName,
+  NodeState,
+  nodeStateKey,
+  StartState,
+} from './gossip/keys.ts'
 import { SessionClaims } from './handover/claims.ts'
 import { EndedSessions } from './handover/ended-sessions.ts'
 import { Epochs } from './handover/epochs.ts'
@@ -98,6 +107,7 @@ export class ClusterNode implements Cluster {
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
   readonly #missedMoves: MissedMoves
+  readonly #restarted: RestartedNodes
   readonly #evictedSenders: EvictedSenders
   readonly #readiness: Readiness
   readonly #addresses: PeerAddresses
@@ -129,6 +139,7 @@ export class ClusterNode implements Cluster {
       self: node,
       incarnation,
       whenStored,
+      beforeLinked: (other) => this.#restarted.notice(other),
       wire: wireVersions,
       modules: this.#modules,
     })
@@ -148,6 +159,7 @@ export class ClusterNode implements Cluster {
       persistedTables: this.persistedTables,
       apply: (...change) => this.#tableChanged(...change),
     })
+    this.#restarted = new RestartedNodes(this, (other, key) => this.#tableChanged(other, key, 0, 0))
     this.#evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
     this.handover = this.#createHandover()
     this.onDrain(this.handover.relays)
@@ -168,6 +180,7 @@ export class ClusterNode implements Cluster {
   /** Dials the other nodes. Call it after the broker was restored. */
   start(): void {
     const { host, join } = this.#options
+    this.gossip.own.set(KeyKind.start, StartState.restored)
     this.#readiness.start()
     this.#readiness.whenReady(() => {
       for (const node of this.persistedTables.nodes()) {
@@ -403,6 +416,7 @@ export class ClusterNode implements Cluster {
   #createGossip(): Gossip {
     const { clusterId, clientAddress } = this.#options
     const gossip = new Gossip({ ...this.#shared, key: clusterId })
+    gossip.own.set(KeyKind.start, StartState.restoring)
     // An empty table would not be sent, and other nodes would wait for it.
     gossip.own.set(nodeStateKey, NodeState.serving)
     if (clientAddress !== undefined) gossip.own.set(clientAddressKey(clientAddress), 1)
@@ -459,12 +473,16 @@ export class ClusterNode implements Cluster {
       },
       evicted: (node, incarnation) => this.#evicted(node, incarnation),
     })
-    this.gossip.on({ changed: (node, key, value, before) => this.#tableChanged(node, key, value, before) })
+    this.gossip.on({
+      changed: (node, key, value, before) => this.#tableChanged(node, key, value, before),
+      advanced: (node) => this.#restarted.advanced(node),
+    })
   }
 
   // ── changes of other nodes ─────────────────────────────────────────────────────────────────────────────────────
 
   #tableChanged(node: NodeId, key: string, value: number, before: number): void {
+    this.#restarted.notice(node)
     if (this.#missedMoves.holds(node, key, value)) return
     this.persistedTables.persist(node, key, value)
     if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
@@ -510,6 +528,7 @@ export class ClusterNode implements Cluster {
     this.gossip.forget(node, incarnation)
     this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
     this.retained.forget(node)
+    this.#restarted.forget(node)
     return discarded
   }
 

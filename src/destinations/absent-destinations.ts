@@ -12,6 +12,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
 import { destinationKey, filtersOf } from './address.ts'
 import { Backlog } from './backlog.ts'
+import type { EarlyMessages } from './creation/early-messages.ts'
 import type { PendingStreams } from './creation/pending-streams.ts'
 import type { Definition, Definitions } from './definition.ts'
 import type { FormerFilters } from './former-filters.ts'
@@ -30,10 +31,12 @@ interface DestinationLocations {
   readonly hosted: ReadonlyMap<string, HostedDestination>
   readonly pending: Pick<PendingStreams, 'version' | 'filters'>
   readonly formerFilters: FormerFilters
+  readonly earlyMessages: EarlyMessages
   readonly directory: {
     readonly version: number
     nodesOf(address: string): string[]
     isCopied(address: string): boolean
+    isRetiredOn(node: string, address: string): boolean
     takesMessages(address: string): boolean
   }
 }
@@ -161,9 +164,10 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   #keepForOwn(absences: readonly Absence[], message: Message): boolean {
-    const { self } = this.destinations
+    const { self, earlyMessages } = this.destinations
     return absences
       .filter(({ filters, node, exists }) => !exists && node === self && takes(filters, message.topic))
+      .filter(({ address }) => !earlyMessages.keepersOf(address).includes(message.origin!))
       .map(({ address }) => this.#backlogOf(address))
       .map((backlog) => backlog.add(message))
       .includes(true)
@@ -182,6 +186,10 @@ export class AbsentDestinations implements DestinationBacklog {
     return this.#record(backlog, message)
   }
 
+  keptInsteadOf(node: string, key: string): void {
+    if (this.has(clientIdOf(key))) this.destinations.earlyMessages.tellKept(node, clientIdOf(key))
+  }
+
   nodeOf(key: string): string | undefined {
     return this.destinations.directory.nodesOf(clientIdOf(key))[0]
   }
@@ -192,6 +200,7 @@ export class AbsentDestinations implements DestinationBacklog {
       .filter(([address]) => directory.nodesOf(address).includes(node) && !directory.isCopied(address))
       .map(([address, definition]) => ({
         key: destinationKey(address),
+        isRetired: directory.isRetiredOn(node, address),
         takes: (topic) => takes(filtersOf(address, definition), topic),
       }))
   }

@@ -72,6 +72,7 @@ export class Destinations {
   readonly moves: Moves
   readonly pending: PendingStreams
   readonly formerHosts: FormerHosts
+  readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
   /** The name of this node; empty without a cluster. */
   readonly self: string
@@ -123,6 +124,8 @@ export class Destinations {
     this.formerHosts = votes.formerHosts
     const { cluster, store, clock, host } = parts
     this.formerFilters = new FormerFilters(channel, cluster, clock)
+    const isKept = (address: string): boolean => parts.absentDestinations.has(address)
+    this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
     this.pending = new PendingStreams({ cluster, store, clock, log: host.log }, votes, this.directory, (...stream) =>
       this.declare(...stream, 'api'),
     )
@@ -131,7 +134,7 @@ export class Destinations {
       parts,
       destinations,
       knownReaders: new KnownReaders(destinations.tables.knownReaders, channel),
-      earlyMessages: new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node)),
+      earlyMessages: this.earlyMessages,
       directory: this.directory,
       formerFilters: this.formerFilters,
       space: spaceQuota(parts),
@@ -423,6 +426,7 @@ export class Destinations {
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
       if (this.directory.nodesOf(address).length > 0) this.#seenElsewhereMs.set(address, this.#parts.now())
       else if (!alone) this.#votes.mayBeCreatedBy(address, node)
+      if (this.earlyMessages.keepersOf(address).length > 0) continue
       const isOwn = ready && (former ?? node ?? this.self) === this.self
       const isMissing = isOwn && !this.#wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
       // The nodes before this one may not have the destination in their configuration.

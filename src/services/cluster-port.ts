@@ -75,16 +75,25 @@ export interface ForwardedMessage {
   readonly enters: () => void
 }
 
+export interface ConfiguredDestination {
+  readonly key: string
+  /** Another part takes the new messages. */
+  readonly isRetired: boolean
+  takes(topic: Topic): boolean
+}
+
 /** Keeps messages for queues and streams that no node has. Each is named by its `destinationKey`. */
 export interface DestinationBacklog {
   /** The node that takes the new messages of a destination. */
   nodeOf(key: string): string | undefined
   /** The configured destinations of a node, with a test for the topics that each gets. */
-  configuredOn(node: string): readonly { readonly key: string; takes(topic: Topic): boolean }[]
+  configuredOn(node: string): readonly ConfiguredDestination[]
   /** Keeps a message that waited for a node that was removed. @returns the lsn of its record */
   keep(key: string, message: Message): Lsn
   /** The same for a message that the node of the destination has not accepted. */
   keepReturned(key: string, message: Message): Lsn
+  /** The messages that are queued for a node were also kept for a destination that it has lost. */
+  keptInsteadOf(node: string, key: string): void
 }
 
 /** What the cluster needs from the broker. */

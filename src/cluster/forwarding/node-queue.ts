@@ -63,6 +63,8 @@ export class NodeQueue implements StreamLink {
   storing = true
   /** The node was evicted: it gets nothing. */
   isEvicted = false
+  /** Nothing is sent from the streams. See `RestartedNodes`. */
+  isPaused = false
   /** The serial of the last message for this node. */
   lastSerial = 0
   droppedQos0 = 0
@@ -295,7 +297,7 @@ export class NodeQueue implements StreamLink {
   }
 
   get congested(): boolean {
-    return !this.linked || this.#context.peers.congested(this.node)
+    return !this.linked || this.isPaused || this.#context.peers.congested(this.node)
   }
 
   write(

@@ -2,6 +2,7 @@
 //
 //   key                 value
 //   n                   state of the node: 1 serving, 2 draining
+//   s                   1 while the node restores its store, 2 when the table has all that it has restored
 //   a<host:port>        1: clients of the node connect at this address
 //   f<filter>           subscriptions, as bits: 1 any session, 2 a persistent session, 4 an output or stream, 8 only those
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
@@ -14,6 +15,7 @@
 // Nodes of all releases read these keys, and `PersistedTables` stores them: do not change them.
 export const KeyKind = {
   nodeState: 'n',
+  start: 's',
   clientAddress: 'a',
   filter: 'f',
   group: 'g',
@@ -26,6 +28,11 @@ export const KeyKind = {
 
 export const nodeStateKey = KeyKind.nodeState
 export const NodeState = { serving: 1, draining: 2 } as const
+export const StartState = { restoring: 1, restored: 2 } as const
+
+export function channelKey(kind: number, key: string): string {
+  return KeyKind.channel + kind.toString(36) + key
+}
 
 export function clientAddressKey(address: string): string {
   return KeyKind.clientAddress + address

@@ -10,6 +10,8 @@ import type { TimeSlice } from './time-slice.ts'
 export interface GossipListener {
   /** A key in the table of another node has changed. A value of 0 means that it is absent. */
   changed(node: NodeId, key: string, value: number, before: number): void
+  /** The table is complete, and has a newer version. */
+  advanced?(node: NodeId): void
   /** All keys of an evicted node were removed, each with a call of `changed`. */
   reset?(node: NodeId): void
   /** Another node knows a table of ours with this incarnation or a newer one. Ours is higher from now on. */
@@ -435,6 +437,7 @@ export class GossipReceiver {
   #advanced(replica: RemoteTable): void {
     this.#parts.replicas.changed(replica)
     this.#parts.sender.changed(replica)
+    for (const listener of this.#parts.listeners) listener.advanced?.(replica.node)
     this.#confirm(replica.node, replica, 0)
   }
 

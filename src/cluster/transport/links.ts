@@ -37,6 +37,8 @@ export const defaultLinkLimits: LinkLimits = {
 export interface LinksOptions {
   readonly self: NodeId
   readonly incarnation: number
+  /** Called for a new link before the modules learn of it. */
+  readonly beforeLinked?: (node: NodeId) => void
   /** Calls `then` when the incarnation is on disk. No link is opened before. */
   readonly whenStored?: (then: () => void) => void
   /** Where other nodes dial this one. */
@@ -149,6 +151,11 @@ export class Links implements Peers, LinkOwner {
     return this.#dialer.seeds
   }
 
+  /** The start of the node that has a link; 0: it has none. */
+  incarnationOf(node: NodeId): number {
+    return this.#links.get(node)?.hello.incarnation ?? 0
+  }
+
   /** Closes the link to `node`, and does not dial it again. The node may still connect. */
   forget(node: NodeId): void {
     this.#dialer.remove(node)
@@ -244,6 +251,7 @@ export class Links implements Peers, LinkOwner {
     if (target) this.#dialer.identified(target, node, address)
     this.#dialer.linked(node)
     this.#log.info({ node, remote, version, incarnation }, 'linked')
+    this.#options.beforeLinked?.(node)
     for (const module of this.#options.modules) {
       this.#modulesByFamily[module.family >>> 4] = module
       // A module may have ended the link.

@@ -7,7 +7,7 @@ import type { Table } from '../../store/tables/table.ts'
 import { hashOf } from '../hash.ts'
 
 /** A frame is one of these (u8) and an address (text). */
-const Frame = { question: 0, hasNone: 1 } as const
+const Frame = { question: 0, hasNone: 1, hasKept: 2 } as const
 /** As many as a node stores for another one by default. */
 const maxRows = 1_000_000
 
@@ -22,18 +22,30 @@ const maxRows = 1_000_000
 export class EarlyMessages {
   /** The nodes that may still have kept messages, by address. */
   readonly #awaited = new Map<string, Set<string>>()
+  /** See `keepersOf`. */
+  #keepers: { readonly address: string; readonly node: string }[] = []
+  readonly #hasBacklog: (address: string) => boolean
   readonly #rows: Table<number>
   readonly #channel: Channel
 
   /** @param mayKeep whether this node has kept messages for the destination of another one, or may still get some */
-  constructor(cluster: Cluster, store: Store, mayKeep: (address: string, host: string) => boolean) {
+  constructor(
+    cluster: Cluster,
+    store: Store,
+    mayKeep: (address: string, host: string) => boolean,
+    hasBacklog: (address: string) => boolean,
+  ) {
+    this.#hasBacklog = hasBacklog
     this.#rows = store.table('early-messages', numberCodec)
     const channel = (this.#channel = cluster.channel(ChannelKind.keptMessages, {
       frame: (from, reader) => {
         const [type, address] = [reader.u8(), reader.text()]
         if (type === Frame.hasNone) channel.whenForwarded(() => this.#end(address, from))
+        else if (type === Frame.hasKept) this.#addKeeper(address, from)
         else if (!mayKeep(address, from)) this.#send(from, Frame.hasNone, address)
       },
+      // Each wait needs all links.
+      unlinked: () => void (this.#keepers = []),
     }))
     for (const key of this.#rows.keys()) {
       const [address, node, serial] = key.split('\0') as [string, string?, string?]
@@ -45,6 +57,18 @@ export class EarlyMessages {
   /** Whether messages of the destination are still remembered. They do not move with it. */
   has(address: string): boolean {
     return this.#awaited.size > 0 && this.#awaited.has(address)
+  }
+
+  /**
+   * The nodes that are sending messages which they have also kept for a destination that this node has lost. If it took the last of
+   * them directly, these would overtake the first.
+   */
+  keepersOf(address: string): string[] {
+    return this.#keepers.filter((keeper) => keeper.address === address).map(({ node }) => node)
+  }
+
+  tellKept(node: string, address: string): void {
+    this.#send(node, Frame.hasKept, address)
   }
 
   created(address: string): void {
@@ -79,8 +103,14 @@ export class EarlyMessages {
         const member = members.get(node)
         // Earlier releases send kept messages without their serials.
         if (member === undefined || (!member.hasFeature && knowsAll)) this.#end(address, node)
-        else if (member.isReachable) this.#send(node, Frame.question, address)
+        else if (member.isReachable && !this.#hasBacklog(address)) this.#send(node, Frame.question, address)
       }
+  }
+
+  #addKeeper(address: string, node: string): void {
+    const keeper = { address, node }
+    this.#keepers.push(keeper)
+    this.#channel.whenForwarded(() => (this.#keepers = this.#keepers.filter((one) => one !== keeper)))
   }
 
   #end(address: string, node: string): void {

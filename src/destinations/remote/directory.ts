@@ -54,6 +54,10 @@ export class Directory {
     return [...(this.#ranks.get(address)?.values() ?? [])].some((rank) => rank !== Rank.retired)
   }
 
+  isRetiredOn(node: string, address: string): boolean {
+    return this.#ranks.get(address)?.get(node) === Rank.retired
+  }
+
   /** Whether a move is near its end: two nodes have all messages, and get the new ones. */
   isCopied(address: string): boolean {
     return [...(this.#ranks.get(address)?.values() ?? [])].some(isOfMove)

@@ -147,6 +147,18 @@ export class Machine {
     this.crash('kill')
   }
 
+  /** Copies the disk during a restart. @returns stops the node, and gives it the copy */
+  backUp(
+    restart = (): void => (this.testCluster.crash(this.name), void this.testCluster.restart(this.name)),
+  ): () => void {
+    const before = this.#disk
+    restart()
+    return () => {
+      this.testCluster.crash(this.name)
+      this.#disk = before.kill(this.testCluster.random, this.later())
+    }
+  }
+
   /** Replaces the disk by an empty one. */
   replaceDisk(): void {
     this.#disk = new SimDisk(this.testCluster.random.fork(this.name.charCodeAt(0)), this.later())
