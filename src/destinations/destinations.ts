@@ -267,6 +267,7 @@ export class Destinations {
     for (const hosted of this.#nextToTick()) {
       if (hosted.isLeaving) continue
       hosted.correctCreation(wallMs)
+      hosted.checkRank()
       this.#reserveOffsets(hosted)
       hosted.destination.tick(nowMs)
       hosted.checkFull()
@@ -550,6 +551,7 @@ export class Destinations {
       else tables.offsets.delete(key)
     }
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
+    for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
     this.#votes.restore()
     this.pending.restore()
     this.#isRestored = true

@@ -40,6 +40,7 @@ export interface HostContext {
   readonly formerFilters: FormerFilters
 }
 
+const maxRuns = 256
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
 /**
@@ -63,6 +64,8 @@ export class HostedDestination extends InternalSubscriber {
   #share: Share | undefined = undefined
   #isOfClient = false
   #isFull = false
+  /** At the last `checkRank`. */
+  #hasRival = false
   #usedMs: number
   /** What the nodes were told about the shares of its buffer. */
   #rooms: ReadonlySet<string> = new Set()
@@ -131,6 +134,26 @@ export class HostedDestination extends InternalSubscriber {
       this.update({ createdSeconds: Math.floor(wallMs / 1000) })
   }
 
+  /**
+   * Names the messages that a buffer gets after a start. The store may be a backup, whose next offsets have been used for other messages,
+   * here or on another node.
+   */
+  beginRun(id: string): void {
+    if (!(this.destination instanceof BufferStream)) return
+    const { log } = this.destination
+    const runs = (this.state.runs ?? []).filter(
+      ({ first }, at, all) => log.seek(first) < Math.min(all[at + 1]?.first ?? Infinity, log.end),
+    )
+    this.update({ runs: [...runs, { first: log.end, id }].slice(-maxRuns) })
+  }
+
+  /** Until an outranked part is retired, it leaves the messages of its own node to the other one. Call it regularly. */
+  checkRank(): void {
+    const { state, destination } = this
+    // Parts that were not configured may have different filters.
+    this.#hasRival = state.origin === 'configuration' && this.#context.directory.isOutranked(destination.address, state)
+  }
+
   /** A consumer may leave again before the next call of `isAbandoned`. */
   markUsed(): void {
     this.#usedMs = this.#context.parts.now()
@@ -177,6 +200,7 @@ export class HostedDestination extends InternalSubscriber {
     const { address } = this.destination
     const { earlyMessages } = this.#context
     if (this.destination.ignores(message)) return false
+    if (this.#hasRival && isSentToOthers(message) && this.#context.directory.isTakenElsewhere(address)) return false
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
     if (isHeld !== undefined) return isHeld
@@ -295,4 +319,9 @@ export class HostedDestination extends InternalSubscriber {
       tree.unsubscribe(this, parseFilter(filter))
     }
   }
+}
+
+/** Whether this node forwards the message. Some topics that begin with `$` stay on their node. */
+function isSentToOthers({ origin, topic }: Message): boolean {
+  return origin === undefined && /^(?!\$)|^\$(queue|stream)\//.test(topic.name.slice(topic.tenantPrefix.length))
 }

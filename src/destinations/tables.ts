@@ -78,6 +78,8 @@ export interface DestinationState {
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
+  /** Of a buffer: see `HostedDestination.beginRun`. */
+  readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
   readonly arrival?: ArrivalState | undefined
   /** It belongs to that node, which has not confirmed it yet. */
   readonly departure?: MoveAttempt | undefined

@@ -169,6 +169,11 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     return Math.min(offsetOf(this.#stream, start), this.end)
   }
 
+  /** Differs between two messages with one offset, of which one has entered after the restore of a backup. */
+  runOf(offset: number): string | undefined {
+    return this.hosted.state.runs?.findLast(({ first }) => first <= offset)?.id
+  }
+
   /** Adds a message for this output alone. False: its buffer is full or moves, or it reads a named stream. */
   add(message: Message): boolean {
     const { hosted } = this

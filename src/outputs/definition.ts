@@ -20,7 +20,16 @@ export interface BufferDefinition {
 }
 
 type SinkBufferMembers =
-  'hosted' | 'progress' | 'end' | 'add' | 'figures' | 'mayRun' | 'retainedOrigins' | 'state' | 'isOnlyOfThisRelease'
+  | 'hosted'
+  | 'progress'
+  | 'end'
+  | 'add'
+  | 'figures'
+  | 'runOf'
+  | 'mayRun'
+  | 'retainedOrigins'
+  | 'state'
+  | 'isOnlyOfThisRelease'
 
 export interface SinkContext {
   /** Its log adds the name of the output to each line. */

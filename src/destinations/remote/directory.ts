@@ -77,6 +77,12 @@ export class Directory {
     return false
   }
 
+  /** Whether a reachable node has a part that comes before that of this node. */
+  isTakenElsewhere(address: string): boolean {
+    const [first = ''] = this.nodesOf(address)
+    return this.#channel.nodes().includes(first) && !this.isCopied(address) && !this.isRetiredOn(first, address)
+  }
+
   /** @param state undefined: this node no longer has the destination */
   publish(address: string, state: DestinationState | undefined): void {
     this.#announce(address, state ? this.#rankOf(state) : 0)

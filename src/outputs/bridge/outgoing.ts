@@ -1,5 +1,6 @@
 import type { Host } from '../../host.ts'
 import { Reason, reasonName } from '../../mqtt/reason.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
 import type { SinkContext } from '../definition.ts'
 import type { Position } from '../sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
@@ -76,6 +77,9 @@ export class BridgeOutgoing {
   /** Outcomes in batches that were not answered when the connection ended, by offset. */
   readonly #outcomes = new Map<number, true | string>()
   #producer = ''
+  /** The run of the last message that was sent, and the producer with it. */
+  #run: string | undefined = undefined
+  #runProducer: string | undefined = undefined
   /** When a message was last settled, or the first one began to wait. */
   #progressMs = 0
   #sentMs = 0
@@ -129,6 +133,7 @@ export class BridgeOutgoing {
     const producer = `${this.#settings.name}/${stream}/${generation}`
     if (producer !== this.#producer) this.#outcomes.clear()
     this.#producer = producer
+    this.#runProducer = undefined
     if (this.#outcomes.size > 0)
       for (const message of batch.messages) {
         const outcome = this.#outcomes.get(message.offset)
@@ -236,7 +241,12 @@ export class BridgeOutgoing {
       }
       if (message.outcome === undefined) {
         if (!flight.hasRoomFor(message)) break
-        this.#transmit(flight, message, this.#producer, nowMs)
+        const run = flight.hasOffsets ? this.#context.buffer?.runOf(message.offset) : undefined
+        // The remote broker keeps the order after a refusal only within one producer.
+        if (run !== this.#run && flight.count > 0) break
+        if (run !== this.#run) [this.#run, this.#runProducer] = [run, undefined]
+        this.#runProducer ??= run === undefined ? this.#producer : `${this.#producer}/${fingerprint(run)}`
+        this.#transmit(flight, message, this.#runProducer, nowMs)
       }
       this.#messageIndex++
     }
