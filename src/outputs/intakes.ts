@@ -16,7 +16,7 @@ import type { OutputProgress } from './source.ts'
 export const intakesKey = 'intakes'
 export const maxIntakes = 32
 /** By so much the arrival times of one message on two nodes may differ. */
-const nodeSkewMs = 2000
+export const nodeSkewMs = 2000
 /** The same for two sources on one node. */
 const sourceSkewMs = 20
 
@@ -31,6 +31,8 @@ export interface OutputIntake {
   readonly toMs?: number | undefined
   /** By stream: where it has ended in the sources of the same node. Unlike a time, that is exact. */
   readonly ends?: Readonly<Record<string, number>> | undefined
+  /** The same for its beginning, unless it has begun with older messages. */
+  readonly starts?: Readonly<Record<string, number>> | undefined
   /** What the source has taken besides `filters`. */
   readonly late?: readonly LateArrival[] | undefined
   /** The next source takes over the pause of the output. */
@@ -58,7 +60,10 @@ export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs:
   const log = destination.logs[0]!
   // A stream is read from its oldest message.
   const hasOlder = !isContinued && !(destination instanceof BufferStream) && log.messages > 0
-  const fromMs = hasOlder && log.read(log.seek(0), true) !== undefined ? log.atMs : Math.floor(nowMs)
+  const fromMs =
+    hasOlder && log.read(log.seek(0), true) !== undefined
+      ? destination.arrivals!.earliestMs(log.atMs)
+      : Math.floor(nowMs)
   const { address } = destination
   return { address, stream: state.id!, filters: filtersOf(address, state.definition), fromMs, node }
 }
@@ -106,7 +111,9 @@ export function isGivenByOther(
       continue
     }
     const skewMs = node !== self && at <= entered && intake.ends !== undefined ? nodeSkewMs : 0
-    const isWithin = atMs >= fromMs - skewMs && (end === undefined ? atMs < toMs + skewMs : offset < end)
+    const start = intake.starts?.[stream]
+    const hasBegun = start === undefined ? atMs >= fromMs - skewMs : offset >= start
+    const isWithin = hasBegun && (end === undefined ? atMs < toMs + skewMs : offset < end)
     if (isWithin && intake.filters.some((filter) => topicMatches(filter, message.topic.name))) return true
     const marginMs = skewMs || sourceSkewMs
     const isLate = (late: LateArrival): boolean =>

@@ -9,6 +9,7 @@ import {
   intakesKey,
   isIntakeOf,
   maxIntakes,
+  nodeSkewMs,
   type OutputIntake,
   withLateArrival,
 } from './intakes.ts'
@@ -143,7 +144,7 @@ export class SourceChanges {
   /** Ends the intake of a source that is no longer the configured one. @param address undefined: no node has the output */
   leave(name: string, address: string | undefined): void {
     this.#endAbandoned(name)
-    this.#noteLate(name)
+    this.#widenOpen(name)
     const intakes = this.intakesOf(name)
     const last = intakes.at(-1)
     if (last === undefined || last.toMs !== undefined) return
@@ -153,14 +154,7 @@ export class SourceChanges {
       return this.#wait(name, own, address)
     this.#waiting.delete(name)
     if (last.address === address && isIntakeOf(last, own)) return
-    const { hosted, configured } = this.#destinations
-    const others = [...configured].filter(([, { kind }]) => kind === 'stream').map(([one]) => one)
-    const sources = [
-      ...intakes.map((intake) => intake.address),
-      address ?? '',
-      ...others.slice(0, maxOtherStreams),
-    ].flatMap((one) => hosted.get(one) ?? [])
-    const ends = Object.fromEntries(sources.map(({ state, destination }) => [state.id!, destination.logs[0]!.end]))
+    const ends = this.#endsOf(intakes, address)
     const toMs = Math.floor(this.#destinations.wall())
     const { outputs, logs } = own.destination
     // A source with unsent messages keeps the pause, because the output continues with it.
@@ -196,7 +190,20 @@ export class SourceChanges {
       : firstIntakeOf(name, own, nowMs, self)
     // The progress of this source changes again.
     const earlier = intakes.map((one) => (one.stream === intake.stream ? { ...one, sent: undefined } : one))
-    this.#write(name, own, [...earlier, intake].slice(-maxIntakes))
+    const starts = intake.fromMs === Math.floor(nowMs) ? this.#endsOf(intakes, address) : undefined
+    this.#write(name, own, [...earlier, { ...intake, starts }].slice(-maxIntakes))
+  }
+
+  /** The next offsets of the sources on this node that the output has read or may read, by stream. */
+  #endsOf(intakes: readonly OutputIntake[], address: string | undefined): Record<string, number> {
+    const { hosted, configured } = this.#destinations
+    const others = [...configured].filter(([, { kind }]) => kind === 'stream').map(([one]) => one)
+    const sources = [
+      ...intakes.map((intake) => intake.address),
+      address ?? '',
+      ...others.slice(0, maxOtherStreams),
+    ].flatMap((one) => hosted.get(one) ?? [])
+    return Object.fromEntries(sources.map(({ state, destination }) => [state.id!, destination.logs[0]!.end]))
   }
 
   #sourceOf({ address, stream }: OutputIntake): HostedDestination | undefined {
@@ -211,14 +218,17 @@ export class SourceChanges {
     return intake.sent?.isDue === true || this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
   }
 
-  #noteLate(name: string): void {
+  /** Adds to the open intake what has come through former filters, and the times to which the clock was set back. */
+  #widenOpen(name: string): void {
     const intakes = this.intakesOf(name)
     const last = intakes.at(-1)
     if (last === undefined || last.toMs !== undefined) return
     const own = this.#main(last.address)
     if (own?.state.id !== last.stream) return
     const arrivals = this.#destinations.formerFilters.arrivalsOf(own).filter(({ toMs }) => toMs >= last.fromMs)
-    const noted = arrivals.reduce(withLateArrival, last)
+    const nowMs = Math.floor(this.#destinations.wall())
+    const fromMs = nowMs < last.fromMs ? nowMs - nodeSkewMs : last.fromMs
+    const noted = arrivals.reduce(withLateArrival, { ...last, fromMs })
     if (!isSame(noted, last)) this.#write(name, own, intakes.with(-1, noted))
   }
 

@@ -27,6 +27,7 @@ import { searchSeeds } from '../support/search.ts'
 //   late, wait, expire    answers take 5 s; six seconds pass; the time of `keep` passes
 //   slow, fast            a slow database takes one more batch
 //   bad:N, good           message N cannot be converted, or all can again. L in the result are the dead letters
+//   clock:-60             sets all wall clocks back by a minute
 //   rewind:2, pause, resume, crash, remove
 
 interface Contents {
@@ -159,6 +160,8 @@ class Story {
       case 'gone':
       case 'back':
         return (this.#gone = value)
+      case 'clock':
+        return cluster.machines.forEach((machine) => machine.stepClock(Number(value) * 1000))
       case 'land':
         return this.#stalled.splice(0).forEach((commit) => commit())
       case 'expire':
@@ -409,12 +412,15 @@ describe('a reload of the source', () => {
     ['1 filter:u 1 1u stream:s', 'A 0 2 1'],
     ['down 3 stream:s 1 filter:t 1 up', 'A 0-4'],
     ['to:W 1 down 1 stream:s 1 up', 'W 0-2'],
+    ['2 clock:-60 2 stream:s 1', 'A 0-4'],
     ['1 pause stream:s 1', 'A 0'],
     ['1 pause 1 stream:s 1 resume', 'A 0-2'],
   ]
   test.each<[string, string]>([
     ...stories,
     ['1 down 1 stream:s crash 1 up', 'A 0-2'],
+    ['1u clock:-60 filter:u 1u stream:s', 'A 1 0'],
+    ['1u clock:-60 1u stream:u stream:s', 'A 0-1'],
     ['2 stream:s 1 rewind:0', 'A 0-2 0-2'],
     ['1 down 1 remove 1 stream:s up', 'A 0-2'],
   ])('%s', (steps, result) => expect(new Story('a').tell(steps)).toBe(result))

@@ -107,6 +107,16 @@ export class ArrivalTimes {
     return log.end
   }
 
+  /** The lowest arrival time, which is not that of the oldest message if the clock was set back. */
+  earliestMs(oldestMs: number): number {
+    return Math.min(
+      oldestMs,
+      ...this.#inUse(this.#periods)
+        .slice(1)
+        .map(({ sinceMs }) => sinceMs),
+    )
+  }
+
   /** The periods for `adopt` on another node, whose store has another time. */
   exported(): ArrivalPeriod[] {
     this.check()
