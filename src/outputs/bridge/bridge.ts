@@ -143,7 +143,9 @@ export class Bridge implements Sink {
     this.#outgoing.attach(accepted)
     this.#hasCaughtUp = false
     const shared = { mark: this.#mark, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
-    this.#connection = new BridgeConnection(accepted, { settings, context: this.#context, ...shared })
+    const { copies } = this.#exported!
+    this.#connection = new BridgeConnection(accepted, { settings, context: this.#context, copies, ...shared })
+    this.#exported!.isCompared = () => this.#connection?.isCompared === true
     log.info({ url, clientId: this.#clientId, protocol: link.version === 5 ? '5' : '3.1.1' }, 'the bridge is connected')
     const topic = settings.remoteStateTopic?.(this.#clientId)
     const { maximumQoS, retainAvailable = true } = connack.properties ?? {}

@@ -13,6 +13,7 @@ import { RetainedSync } from './retained-sync.ts'
 import { type BridgeSettings, mayOverlap } from './settings.ts'
 import { BridgeKey } from './state.ts'
 import { BridgeSubscriptions } from './subscriptions.ts'
+import type { UrlCopies } from './url-copies.ts'
 
 /** What outlasts a connection. */
 interface BridgeParts {
@@ -20,6 +21,7 @@ interface BridgeParts {
   readonly context: SinkContext
   readonly mark: LoopMark
   readonly memory: RetainedMemory
+  readonly copies: UrlCopies
   readonly echoes: Echoes
   readonly outgoing: BridgeOutgoing
 }
@@ -66,6 +68,10 @@ export class BridgeConnection {
     const mayBeGodwit = accepted.isGodwit || this.link.version === 4
     if (this.#overlaps && mayBeGodwit && !accepted.isPlain) subscriptions.askForOwnRetained()
     this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync })
+  }
+
+  get isCompared(): boolean {
+    return this.#sync.isDone
   }
 
   tick(nowMs: number): void {

@@ -8,6 +8,7 @@ import type { LoopMark } from './loop-mark.ts'
 import { retainedCopyOf } from './retained-copy.ts'
 import { type BridgeSettings, exportedTopic, isTwoWay } from './settings.ts'
 import { BridgeKey } from './state.ts'
+import { UrlCopies } from './url-copies.ts'
 
 const rowTopics = 64
 const stepTopics = 1000
@@ -29,6 +30,9 @@ interface ExportedTopic {
  * A comparison with the remote broker cannot replace this. The bridge may not be allowed to read, and others may publish there too.
  */
 export class ExportedTopics {
+  readonly copies: UrlCopies
+  /** Whether `RetainedSync` has finished on this connection. */
+  isCompared = (): boolean => false
   readonly #settings: BridgeSettings
   readonly #mark: LoopMark
   readonly #parts: Pick<BrokerServices, 'retained' | 'topics' | 'now'>
@@ -47,6 +51,7 @@ export class ExportedTopics {
     this.#mark = mark
     this.#parts = broker!.parts
     this.#buffer = buffer!
+    this.copies = new UrlCopies(settings, buffer!.state)
     for (const [key, topics] of buffer!.state.under<string[]>(BridgeKey.exported)) {
       const row = Number(key)
       this.#rows.set(row, new Set(topics))
@@ -56,7 +61,8 @@ export class ExportedTopics {
     this.#search = this.#addExisting()
   }
 
-  connected({ link, connack }: AcceptedLink): void {
+  connected({ link, connack, url }: AcceptedLink): void {
+    this.copies.connected(url)
     this.#remote = { retains: connack.properties?.retainAvailable !== false, knowsExpiry: link.version === 5 }
     this.#review = this.#reviewRegularly()
   }
@@ -77,12 +83,15 @@ export class ExportedTopics {
 
   /** Call it before the position of the buffer passes these messages. */
   settled(messages: readonly OutgoingMessage[]): void {
-    for (const { retain, localTopic, payloadStart, end, expiresAtMs, outcome } of messages) {
+    for (const { batch, retain, localTopic, payloadStart, end, expiresAtMs, outcome } of messages) {
       if (!retain) continue
       const isExpired = expiresAtMs <= this.#parts.now()
+      if (outcome === true && !isExpired) this.copies.exchanged(localTopic, batch.bytes.subarray(payloadStart, end))
       // A deletion that is refused is a dead letter, and is not repeated.
-      if (payloadStart === end && !isExpired) this.#remove(localTopic)
-      else {
+      if (payloadStart === end && !isExpired) {
+        this.#remove(localTopic)
+        this.copies.forget(localTopic)
+      } else {
         this.add(localTopic)
         const known = this.#topics.get(localTopic)
         if (known)
@@ -99,6 +108,7 @@ export class ExportedTopics {
   }
 
   #save(): void {
+    this.copies.save()
     for (const row of this.#changedRows) {
       const topics = [...this.#rows.get(row)!]
       if (topics.length === 0) this.#rows.delete(row)
@@ -128,9 +138,15 @@ export class ExportedTopics {
     let count = 0
     for (const { source } of this.#settings.out)
       for (const message of retained.matching(source as TopicFilter, now(), stepTopics)) {
-        if (message !== undefined && !this.#mark.wasEverOn(message)) this.add(message.topic.name)
+        if (message !== undefined) this.#addLocal(message)
         if (++count % stepTopics === 0 || message === undefined) yield
       }
+  }
+
+  #addLocal(message: Message): void {
+    const { name } = message.topic
+    if (!this.#mark.wasEverOn(message)) this.add(name)
+    if (this.#topics.has(name) || isTwoWay(this.#settings, name)) this.copies.existing(name, message.payload())
   }
 
   *#reviewRegularly(): Generator<void, void> {
@@ -138,6 +154,14 @@ export class ExportedTopics {
       yield* this.#waitForBuffer(0)
       const missing: string[] = []
       let count = 0
+      for (const topic of this.copies.topics()) {
+        if (this.#isMissing(topic) && this.copies.isThere(topic)) {
+          // Its deletion may have gone to another URL.
+          if (this.#isTracked(topic)) this.add(topic)
+          else if (this.isCompared()) missing.push(topic)
+        }
+        if (++count % stepTopics === 0) yield
+      }
       for (const topic of this.#topics.keys()) {
         if (this.#isMissing(topic)) missing.push(topic)
         if (++count % stepTopics === 0) yield
@@ -156,9 +180,10 @@ export class ExportedTopics {
   #deleteThere(topic: string): boolean {
     const { topics, now } = this.#parts
     const known = this.#topics.get(topic)
-    if (known === undefined || !this.#isMissing(topic)) return true
-    if (known.expiresAtMs > now() && this.#remote.retains && this.#isTracked(topic))
+    if (!this.#isMissing(topic)) return true
+    if (known !== undefined && known.expiresAtMs > now() && this.#remote.retains && this.#isTracked(topic))
       return this.#buffer.add(retainedCopyOf(new Message(topics.named(topic), 1, true, nothing)))
+    this.copies.forget(topic)
     this.#remove(topic)
     return true
   }

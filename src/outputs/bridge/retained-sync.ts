@@ -12,6 +12,7 @@ import { payloadChecksum, type RetainedMemory } from './retained-memory.ts'
 import { type BridgeRule, type BridgeSettings, importedTopic, isTwoWay } from './settings.ts'
 import { BridgeKey } from './state.ts'
 import type { BridgeSubscriptions, SubscriptionEvents } from './subscriptions.ts'
+import type { UrlCopies } from './url-copies.ts'
 
 /** `known`: this broker has the message already. */
 type RetainedVerdict = ImportKind | 'known'
@@ -21,6 +22,7 @@ interface SyncParts {
   readonly context: SinkContext
   readonly mark: LoopMark
   readonly memory: RetainedMemory
+  readonly copies: UrlCopies
   readonly lull: Lull
   readonly imported: ImportedMessages
   readonly subscriptions: BridgeSubscriptions
@@ -78,12 +80,18 @@ export class RetainedSync implements SubscriptionEvents {
   readonly #repaired = new Set<string>()
   /** Local topics that an incoming message has changed, or was kept from changing. */
   readonly #received = new Map<string, RetainedVerdict>()
+  /** Local topics whose last change went to another URL, and is not in the buffer again yet. */
+  readonly #missed = new Set<string>()
 
   constructor(accepted: AcceptedLink, parts: SyncParts) {
     this.#accepted = accepted
     this.#parts = parts
     this.#marksCopies = accepted.connack.properties?.userProperties?.[retainedCopiesProperty] !== undefined
     this.#interrupted = accepted.connack.sessionPresent ? parts.memory.openReplay : undefined
+  }
+
+  get isDone(): boolean {
+    return this.#phase === 'done' && this.#missed.size === 0
   }
 
   /** Call it before the first SUBSCRIBE. @param isDrained the remote session has no backlog */
@@ -124,10 +132,34 @@ export class RetainedSync implements SubscriptionEvents {
   }
 
   tick(): void {
+    this.#sendMissed()
     if (this.#parts.subscriptions.isAnswered && this.#steps?.next().done === true) this.#steps = undefined
   }
 
   judge(message: Message, packet: IncomingPacket): RetainedVerdict {
+    const verdict = this.#verdictOn(message, packet)
+    if (message.retain && verdict !== 'known') this.#noteRemote(message)
+    return verdict
+  }
+
+  #noteRemote(message: Message): void {
+    const { settings, copies } = this.#parts
+    const { name } = message.topic
+    this.#missed.delete(name)
+    if (isTwoWay(settings, name)) copies.exchanged(name, message.payload())
+  }
+
+  #sendMissed(): void {
+    const { buffer, broker } = this.#parts.context
+    let count = 0
+    for (const topic of this.#missed) {
+      const message = this.#retained(topic) ?? new Message(broker!.parts.topics.named(topic), 1, true, nothing)
+      if (++count > stepTopics || !buffer!.add(retainedCopyOf(message))) return
+      this.#missed.delete(topic)
+    }
+  }
+
+  #verdictOn(message: Message, packet: IncomingPacket): RetainedVerdict {
     const isMarked = this.#parts.mark.isOn(message)
     const { delivered } = this.#parts.memory
     const { name } = message.topic
@@ -170,7 +202,13 @@ export class RetainedSync implements SubscriptionEvents {
     if (!(this.#marksCopies ? hasCopyMark(message) : isCounted)) return isMarked ? 'known' : 'live'
     replay.packetIds.set(remoteTopic, packetId)
     if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
+    if (isEqual) this.#noteRemote(message)
     if (isEqual) return 'known'
+    const missed = this.#parts.copies.missed(name, message.payload())
+    if (missed === 'deletion' || (missed === 'update' && local !== undefined)) {
+      this.#missed.add(name)
+      return 'known'
+    }
     const isWaiting = this.#parts.context.buffer!.progress.offset < this.#backlogEnd
     if (!isMarked && !isEarlierOwn) return isOwn && isWaiting ? 'outdated' : 'copy'
     if (!isOwn && !isWaiting && !this.#sentSince.has(name)) return 'copy'
@@ -362,6 +400,7 @@ export class RetainedSync implements SubscriptionEvents {
       yield
       if (!this.#isCurrent(local)) return
     }
+    this.#noteRemote(deletion)
   }
 
   /** An empty message has come without its retain flag. */

@@ -23,6 +23,8 @@ export const BridgeKey = {
   showsOwn: 'shows-own',
   /** With a number: some topics of `ExportedTopics`. */
   exported: 'exported/',
+  /** With a number: some topics of `UrlCopies`. */
+  copies: 'copies/',
   /** `Rewind` */
   rewind: 'rewind',
   /** With a packet id: the `incomingChecksum` of a QoS 2 message that waits for PUBREL. */

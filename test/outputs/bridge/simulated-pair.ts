@@ -12,17 +12,19 @@ import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import { bridgeSettings, rule } from './simulated-remote.ts'
 
-export type Side = 'here' | 'there'
+export type Side = 'here' | 'there' | 'spare'
 
 export const both = (qos: 0 | 1 | 2 = 1) => ({ out: [{ ...rule('t/#'), qos }], in: [{ ...rule('t/#'), qos }] })
 
-/** Two brokers in simulated time. The one `here` has a bridge for `t/#`. */
+/** Two brokers in simulated time. The one `here` has a bridge for `t/#`. The URL `spare` adds a third one. */
 export class SimulatedPair {
   readonly world: TestCluster
   /** Changes or drops the packets that the bridge sends. */
   upstream = (packet: Packet): Packet | undefined => packet
   /** Called for each packet for the bridge. */
   downstream = (_packet: Packet): void => {}
+  /** The other URLs are not reachable. */
+  onlyUrl: string | undefined = undefined
   #outputs!: Outputs
   #isUp = true
   #close = (): void => {}
@@ -43,7 +45,8 @@ export class SimulatedPair {
     }
     const networkConditions = { latencyMs: [1, 8], syncMs: [1, 4], spikeProbability: 0.02 } as const
     this.world = new TestCluster([], { withBroker, networkConditions }, seed)
-    for (const side of ['there', 'here'] as const) {
+    for (const side of ['there', 'here', 'spare'] as const) {
+      if (side === 'spare' && !settings.urls.includes(side)) continue
       this.world.machines.set(side, new Machine(side, this.world, []))
       this.#start(side)
     }
@@ -106,9 +109,10 @@ export class SimulatedPair {
     this.#clients.set(side, this.world.client(side, 'device'))
   }
 
-  readonly #dial: DialUrl = (_url, opened, failed) => {
+  readonly #dial: DialUrl = (url, opened, failed) => {
+    const remote = this.world.machine(url === 'spare' ? url : 'there')
     const { world } = this
-    const [near, far] = [world.machine('here'), world.machine('there')].map(({ process }) => process)
+    const [near, far] = [world.machine('here'), remote].map(({ process }) => process)
     const [up, down] = [new OrderedChannel(world.time), new OrderedChannel(world.time)]
     const parser = mqttPacket.parser()
     let answers = mqttPacket.parser()
@@ -123,7 +127,7 @@ export class SimulatedPair {
       world.time.after(1, () => (near!.enter(() => bridge?.closed()), far!.enter(() => broker?.closed())))
     }
     const accept = (): StreamEvents =>
-      world.machine('there').broker.accept({
+      remote.broker.accept({
         ...{ remote: 'bridge', pause() {}, end: () => toBridge(close), destroy: close },
         write: (bytes, written) => {
           const copy = Buffer.from(bytes)
@@ -144,7 +148,7 @@ export class SimulatedPair {
     world.time.after(2, () =>
       near!.enter(() => {
         if (up.cut) return
-        if (!this.#isUp || far !== world.machine('there').process) return failed(new Error('no route'))
+        if (!this.#isUp || url !== (this.onlyUrl ?? url) || far !== remote.process) return failed(new Error('no route'))
         this.#close = close
         bridge = opened(stream)
       }),
