@@ -31,6 +31,7 @@ export const alone: Cluster = {
   assignSerial() {},
   refusal: () => undefined,
   forward: () => notForwarded,
+  missedBy: () => undefined,
   sharesWith: () => false,
   hasRoomIn: () => false,
   redeliver: () => false,

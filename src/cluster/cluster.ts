@@ -12,7 +12,7 @@ import { awaitsQos0 } from '../destinations/address.ts'
 import type { ByteStream, StreamEvents, Host } from '../host.ts'
 import type { Message } from '../mqtt/message.ts'
 import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { ParsedFilter } from '../mqtt/topic.ts'
+import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
 import type { OpenChannel } from '../services/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -26,10 +26,11 @@ import { Forwarding } from './forwarding/forwarding.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
 import { RestartedNodes } from './forwarding/restarted-nodes.ts'
-import { LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
+import { isOfNode, LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
 import {
   clientAddressKey,
+  filterKey,
   isSubscriptionKey,
   KeyKind,
   keyName,
@@ -106,6 +107,7 @@ export class ClusterNode implements Cluster {
   readonly #modules: ClusterModule[] = []
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
+  #remoteSubscriptions!: RemoteSubscriptions<NodeQueue>
   readonly #missedMoves: MissedMoves
   readonly #restarted: RestartedNodes
   readonly #evictedSenders: EvictedSenders
@@ -399,6 +401,17 @@ export class ClusterNode implements Cluster {
     return forwarded
   }
 
+  missedBy(node: NodeId, filters: readonly string[]): ((topic: Topic) => boolean) | undefined {
+    const queue = this.forwarding.findQueue(node)
+    if (queue === undefined || (queue.linked && queue.reachable && !queue.isPaused)) return undefined
+    if (filters.every((filter) => this.persistedTables.get(node, filterKey(filter)) !== 0)) return undefined
+    return (topic) => {
+      const { deliveries } = this.#remoteSubscriptions.match(topic)
+      // QoS 2 stands for a persistent subscriber.
+      return !isOfNode(topic.name) && !deliveries.some(({ subscriber, qos }) => subscriber === queue && qos === 2)
+    }
+  }
+
   sharesWith(group: string): boolean {
     return this.forwarding.sharesWith(group)
   }
@@ -426,6 +439,7 @@ export class ClusterNode implements Cluster {
   #createForwarding(): Forwarding {
     const { random } = this.#shared
     const { node, links, membership } = this
+    this.#remoteSubscriptions = new RemoteSubscriptions([random.below(0x1_0000_0000), random.below(0x1_0000_0000)])
     return new Forwarding({
       ...this.#shared,
       storedTables: this.#storedTables,
@@ -433,7 +447,7 @@ export class ClusterNode implements Cluster {
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
       fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
-      subscriptions: new RemoteSubscriptions<NodeQueue>([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),
+      subscriptions: this.#remoteSubscriptions,
     })
   }
 

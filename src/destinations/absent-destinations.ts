@@ -49,8 +49,10 @@ interface Absence {
   readonly node: string | undefined
   /** Why messages are refused. Undefined: they are kept. */
   readonly why: string | undefined
-  /** A node has it, and is getting the backlog. */
+  /** A node has it, but is getting the backlog or lacks a filter. */
   readonly exists: boolean
+  /** Only these topics of its filters are refused. */
+  readonly isMissed?: (topic: Topic) => boolean
 }
 
 /** Limits a backlog for messages that are published here. */
@@ -115,8 +117,8 @@ export class AbsentDestinations implements DestinationBacklog {
     if (qos === 0) return undefined
     const absences = this.#current()
     for (let i = 0; i < absences.length; i++) {
-      const { address, filters, why = this.#whyNoRoom(address) } = absences[i]!
-      if (why === undefined || !takes(filters, topic)) continue
+      const { address, filters, isMissed, why = this.#whyNoRoom(address) } = absences[i]!
+      if (why === undefined || !takes(filters, topic) || isMissed?.(topic) === false) continue
       if (isPublished) this.#logRefusal(address, why)
       return why
     }
@@ -255,11 +257,23 @@ export class AbsentDestinations implements DestinationBacklog {
     this.#absences = [...wanted].flatMap(([address, absence]): Absence[] => {
       if (!directory.takesMessages(address)) return [{ ...absence, address, exists: false }]
       const backlog = this.#backlogs.get(address)
-      if (backlog === undefined || backlog.head >= backlog.orderedEnd) return []
+      if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#unknownFilters(address)
       return [
         { ...absence, address, why: `${address} must first get the messages that were kept for it`, exists: true },
       ]
     })
+  }
+
+  /** A filter that was added while the node of the destination is not reachable has no subscription yet. */
+  #unknownFilters(address: string): Absence[] {
+    const { configured, directory } = this.destinations
+    const definition = configured.get(address)
+    const filters = definition === undefined ? [] : filtersOf(address, definition)
+    const node = directory.nodesOf(address)[0]!
+    const isMissed = this.#context.cluster.missedBy(node, filters)
+    if (isMissed === undefined) return []
+    const why = `${address} does not have this filter yet: its node ${node} is not reachable`
+    return [{ address, filters, node, why, exists: true, isMissed }]
   }
 
   #whyNoRoom(address: string): string | undefined {

@@ -208,6 +208,8 @@ export interface Cluster {
    * @param local the matching subscriptions of this node
    */
   forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
+  /** For a node that is not reachable, and is not known to have all these filters: whether no messages of a topic are stored for it. */
+  missedBy(node: string, filters: readonly string[]): ((topic: Topic) => boolean) | undefined
   /** Whether another node has members of this shared subscription (`$share/group/filter`). */
   sharesWith(group: string): boolean
   /** Whether a reachable node has members of this shared subscription that are not known to be full. */

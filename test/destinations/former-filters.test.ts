@@ -60,3 +60,15 @@ describe('an output gets once what has waited on another node', () => {
     expect(cluster.hostsOf('$output/out')).toEqual(changes.includes(toStream) ? [] : ['a'])
   })
 })
+
+test('a message for a new filter is refused while the node of its queue is down and would not get it', () => {
+  const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' }, 2000)
+  cluster.crash('a')
+  cluster.configure(queue, { node: 'a', filter: '+/a' }, 2000)
+  const send = (topic: string): number[] => cluster.send('b', [topic], undefined, topic)
+  expect(['t/a', 'u/a', 'u/b'].flatMap(send)).toEqual([0, 0x97, 0x10])
+  cluster.restart('a')
+  cluster.run(2000)
+  send('v/a')
+  expect(cluster.consume('b', queue).texts).toEqual(['t/a', 'v/a'])
+})

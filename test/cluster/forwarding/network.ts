@@ -255,6 +255,7 @@ export class Node implements Peers {
       assignSerial: (message) => forwarding.assignSerial(message),
       refusal: (message, durability, local) => forwarding.refusal(message, durability, local),
       forward: (message, durability, local, repeatedBy) => forwarding.forward(message, durability, local, repeatedBy),
+      missedBy: () => undefined,
       sharesWith: (group) => forwarding.sharesWith(group),
       hasRoomIn: (group, durability) => forwarding.hasRoomIn(group, durability),
       redeliver: (message, durability, group) => forwarding.move(message, durability, group),
