@@ -4,6 +4,7 @@ import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../mqtt/message.ts'
+import { markOutdated } from '../mqtt/sender-note.ts'
 import { parseFilter, type Topic } from '../mqtt/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import type { Forwarded, ForwardedMessage, RepeatedBy } from '../services/cluster-port.ts'
@@ -78,6 +79,7 @@ export class MessageRouter {
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && awaited !== true && this.#retain(message, undefined)
+    if (message.retain && !retains) this.#noteOutdated(message)
     const match = tree.match(message.topic)
     let recorded = plain && this.#parts.absentDestinations.keepForwarded(message, awaited)
     let enters = recorded
@@ -333,6 +335,15 @@ export class MessageRouter {
   #prefetch(deliveries: readonly Delivery<LocalSubscriber>[], from: number): void {
     const end = Math.min(from + prefetchCount, deliveries.length)
     for (let i = from; i < end; i++) this.#prefetched = (this.#prefetched + deliveries[i]!.subscriber.prefetch()) | 0
+  }
+
+  /** A bridge may have sent the newer message already. One of the same node would follow this one. */
+  #noteOutdated(message: Message): void {
+    const { retained, senders } = this.#parts
+    const { topic, stamp } = message
+    const current = senders.areNoted ? retained.stampOf(topic.name) : undefined
+    if (stamp && current && current.node !== stamp.node && !retained.admits(topic.name, stamp))
+      message.sender = markOutdated(message.sender)
   }
 
   /** False: not retained, because there is no room or another node has a newer message for the topic. */

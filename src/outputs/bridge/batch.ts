@@ -1,6 +1,7 @@
 import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
 import { copyInto, varintLength, writeVarint } from '../../mqtt/bytes.ts'
 import { producerOffsetProperty } from '../../mqtt/producer-offset.ts'
+import { isOutdated } from '../../mqtt/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { type Batch, type OutputRecord, type Position, RecordError, type SendResult } from '../sink.ts'
 import type { BridgeLink } from './link.ts'
@@ -112,7 +113,8 @@ export class BridgeBatch implements Batch {
     const topic = this.context.remoteTopic(message.topic)
     if (topic === undefined)
       throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
-    const { properties, source, payloadStart: from, payloadEnd: to, retain, expiresAtMs } = message
+    const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
+    const retain = message.retain && !isOutdated(message.sender)
     const start = this.#used
     const markStart = start + (properties?.length ?? 0)
     const end = markStart + mark.bytes + to - from

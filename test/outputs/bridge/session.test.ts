@@ -205,3 +205,17 @@ searchSeeds('QoS 2 passes a bridge once through crashes, moves and failovers', [
   const sorted = (list: readonly string[]) => list.toSorted((a, b) => +a - +b)
   assert.deepEqual([sorted(remote.delivered), sorted(subscriber.texts), remote.sessions.size], [texts, texts, 1])
 })
+
+test.each([0, 1] as const)('a late retained message with QoS %i does not replace a newer one there', (qos) => {
+  const { cluster, remote, publisher } = setUp()
+  cluster.run(1000)
+  cluster.partition(['c'], ['a', 'b'])
+  const cutOff = cluster.client('c', 'cut-off')
+  for (const topic of ['out/1', 'out/2']) cutOff.publish(topic, 'older', qos, { retain: true })
+  cluster.run(8000)
+  publisher.publish('out/1', 'newer', 1, { retain: true })
+  cluster.run(500)
+  cluster.heal()
+  cluster.until(() => remote.retained.size === 2)
+  expect(Object.fromEntries(remote.retained)).toEqual({ 'out/1': 'newer', 'out/2': 'older' })
+})

@@ -31,6 +31,7 @@ interface RemoteSession {
 /** An MQTT broker with QoS 2 in simulated time. Like Mosquitto, it delivers a message at its PUBREL. */
 export class SimulatedRemote {
   readonly sessions = new Map<string, RemoteSession>()
+  readonly retained = new Map<string, string>()
   readonly delivered: string[] = []
   /** Packets of this type from the bridge are lost, and so are all later ones of their connection. */
   losesFrom: Packet['cmd'] | undefined = undefined
@@ -74,6 +75,7 @@ export class SimulatedRemote {
       let isLosing = false
       parser.on('packet', (packet: Packet) => {
         if ((isLosing ||= packet.cmd === this.losesFrom)) return
+        if (packet.cmd === 'publish' && packet.retain) this.retained.set(packet.topic, String(packet.payload))
         if (packet.cmd !== 'connect') return this.#handle(session, packet, send)
         protocolVersion = packet.protocolVersion!
         session = this.#attach(packet.clientId, { send, close })
@@ -101,7 +103,8 @@ export class SimulatedRemote {
 
   #handle({ filters, held, sent }: RemoteSession, packet: Packet, send: (packet: Packet) => void): void {
     const messageId = packet.messageId!
-    if (packet.cmd === 'publish') {
+    if (packet.cmd === 'publish' && packet.qos === 1) send({ cmd: 'puback', messageId })
+    else if (packet.cmd === 'publish') {
       if (!held.has(messageId)) held.set(messageId, packet.payload.toString())
       send({ cmd: 'pubrec', messageId })
     } else if (packet.cmd === 'pubrel') {
