@@ -133,7 +133,9 @@ function resumedAt(
   const refill = within(lacks.ranges, 0, from)
   const floor = from < (periods.at(-1)?.to ?? 0) ? 0 : lacks.floor
   const isPlanned = current?.place === place && String(within(current.refill, progress.sent)) === String(refill)
-  if (isPlanned && floor <= from && (position?.generation ?? 0) <= progress.generation) return progress
+  // A generation of its own tells what follows from another history, whatever the clock has shown.
+  const least = (position?.generation ?? 0) + (theirs !== position && position?.stream === progress.stream ? 1 : 0)
+  if (isPlanned && floor <= from && least <= progress.generation) return progress
 
   const offset = refill[0]?.[0] ?? Math.max(from, floor)
   if (refill.length > 0) {

@@ -513,3 +513,13 @@ test.for([
   })
   expect(story.tell(`wait crash ${after} wait`)).toBe('A 0-3')
 })
+
+test('a dump is refilled after the restore of a backup, although the clock was ahead', () => {
+  const story = new Story('a')
+  story.tell('1')
+  const restore = story.cluster.machine('a').backUp()
+  story.tell('wait clock:7200 2 dump clock:-7200')
+  restore()
+  story.cluster.restart('a')
+  expect(story.tell('wait 3 restore wait')).toBe('A 0-5')
+})
