@@ -184,6 +184,10 @@ export class SourceChanges {
       intakes = [...intakes.slice(0, -1), { ...last, toMs: last.fromMs }]
     }
     if (last?.isPaused === true) own.destination.outputs.update(name, { isPaused: true })
+    // A crash can leave the mark of a batch on a finished source. With new messages, it would look like an unconfirmed one.
+    const end = intakes.findLast(({ stream }) => stream === own.state.id)?.ends?.[own.state.id!]
+    if (last?.stream !== own.state.id && end !== undefined && !this.hasUnsent(name, own, end))
+      own.destination.outputs.update(name, { isSending: false })
     const nowMs = this.#destinations.wall()
     const intake = last
       ? intakeOf(own, last.stream === own.state.id, nowMs, self)

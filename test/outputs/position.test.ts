@@ -338,6 +338,7 @@ describe('the position in a database', () => {
     ['1 stall 1 to:a wait land 1', 'A 0-2'],
     ['1 mute 1 boot:a to:a up 1', 'A 0-2'],
     ['1 wait boot:a to:B 1', 'A 0, B 1'],
+    ['stream:r 2 boot:a filter:t 2 wait to:B 1 stream:r 1', 'A 0-3, B 4-5'],
     ['1 wait down pause 1 resume wait boot:a to:B up', 'A 0, B 1'],
     ['1 dump stall 1 to:B wait land 1 to:A 1 restore', 'A 0 3, B 1-2'],
     ['dump 1 stall 1 to:B wait land 1 to:A 1 restore', 'A 0 3, B 1-2'],
