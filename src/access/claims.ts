@@ -18,6 +18,8 @@ export interface ClaimedIdentity {
 
 const maxGroups = 100
 const maxRules = 200
+/** The year 2001 in milliseconds. As seconds, such an expiry would never come. */
+const minExpiryMs = 1e12
 
 /** @param place names the source of the rules in explanations. @returns a description of the first error, as text */
 export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, place: string): Identity | string {
@@ -29,7 +31,8 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
     return 'the expiry is not a time in seconds'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
   if (typeof rules === 'string') return rules
-  return { user, source, ...definedOnly({ tenant, groups, expiresAt, permissions: rules }) }
+  const seconds = expiresAt !== undefined && expiresAt >= minExpiryMs ? Math.floor(expiresAt / 1000) : expiresAt
+  return { user, source, ...definedOnly({ tenant, groups, expiresAt: seconds, permissions: rules }) }
 }
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */

@@ -1,5 +1,6 @@
-import type { Bytes, Clock, DigestFunctions, HttpService, Random } from '../host.ts'
+import type { Bytes, Clock, DigestFunctions, HttpService, Log, Random } from '../host.ts'
 import { attempt } from '../platform/attempt.ts'
+import { editDistance } from '../platform/spelling.ts'
 import { identityOf, type ClaimedIdentity } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials, Identity } from './identity.ts'
 
@@ -11,6 +12,15 @@ export interface HttpHookSettings {
   readonly cacheSeconds: number
   readonly cacheEntries: number
 }
+
+interface HookHost {
+  readonly clock: Pick<Clock, 'now' | 'wall'>
+  readonly random: Random
+  readonly log: Pick<Log, 'warn'>
+}
+
+const restrictions = ['tenant', 'groups', 'permissions', 'expiresAt']
+const maxReportedFields = 20
 
 interface CachedLogIn {
   readonly identity: Identity
@@ -33,6 +43,9 @@ export class HttpHook implements Authenticator {
   readonly #clock: Pick<Clock, 'now' | 'wall'>
   readonly #settings: HttpHookSettings
   readonly #key: Bytes
+  readonly #log: HookHost['log']
+  /** Unknown fields that were logged. */
+  readonly #reported = new Set<string>()
   /** Accepted log-ins, oldest first. */
   readonly #cache = new Map<string, CachedLogIn>()
   /** Requests in progress, so that equal log-ins share one request. */
@@ -45,12 +58,13 @@ export class HttpHook implements Authenticator {
   constructor(
     service: HttpService,
     digests: DigestFunctions,
-    { clock, random }: { readonly clock: Pick<Clock, 'now' | 'wall'>; readonly random: Random },
+    { clock, random, log }: HookHost,
     settings: HttpHookSettings,
   ) {
     this.#service = service
     this.#digests = digests
     this.#clock = clock
+    this.#log = log
     this.#settings = settings
     this.#key = random.bytes(32)
   }
@@ -81,7 +95,7 @@ export class HttpHook implements Authenticator {
     if (this.#running >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
     else this.#running++
     try {
-      const answer = answerOf(await this.#service.post(json), credentials)
+      const answer = answerOf(await this.#service.post(json), credentials, (field) => this.#reportUnknown(field))
       if (typeof answer === 'object' && 'identity' in answer) return this.#accept(credentials, key, answer.identity)
       return answer
     } finally {
@@ -90,6 +104,12 @@ export class HttpHook implements Authenticator {
       if (next) next()
       else this.#running--
     }
+  }
+
+  #reportUnknown(field: string): void {
+    if (this.#reported.has(field) || this.#reported.size >= maxReportedFields) return
+    this.#reported.add(field)
+    this.#log.warn({ field }, 'an unknown field in the answer of the authentication service is ignored')
   }
 
   #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
@@ -128,7 +148,11 @@ function requestBodyOf({ clientId, username, password, remote, protocol }: Crede
   return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol })
 }
 
-function answerOf({ status, body }: { status: number; body: Bytes }, { username }: Credentials): AuthenticationResult {
+function answerOf(
+  { status, body }: { status: number; body: Bytes },
+  { username }: Credentials,
+  onUnknown: (field: string) => void,
+): AuthenticationResult {
   // An internal error of the service does not count as a failed attempt.
   if (status !== 200)
     return { denied: `http: the answer has the status ${status}`, ...(status >= 500 && { busy: true }) }
@@ -138,6 +162,15 @@ function answerOf({ status, body }: { status: number; body: Bytes }, { username 
   if (result === 'ignore') return 'not-mine'
   if (result === 'deny') return { denied: 'http: denied' }
   if (result !== 'allow') return { denied: 'http: the answer has no result: allow, deny or ignore' }
+  for (const key of Object.keys(claimed)) {
+    if (key === 'user' || restrictions.includes(key)) continue
+    const field = key.slice(0, 64)
+    // Services may send fields for other readers, so only a misspelt restriction denies.
+    const meant = restrictions.find((name) => editDistance(field.toLowerCase(), name.toLowerCase()) <= 1)
+    if (meant !== undefined && !(meant in claimed))
+      return { denied: `http: the answer has ${JSON.stringify(field)} instead of "${meant}"` }
+    onUnknown(field)
+  }
   const identity = identityOf({ ...claimed, user: claimed.user ?? username }, 'http', 'HTTP hook')
   return typeof identity === 'string' ? { denied: `http: ${identity}` } : { identity }
 }

@@ -1,7 +1,8 @@
 import type * as jose from 'jose'
 import type { JWK, JWTPayload } from 'jose'
+import type { Log } from '../host.ts'
 import { lazyModule } from '../platform/descriptors.ts'
-import { identityOf } from './claims.ts'
+import { type ClaimedIdentity, identityOf } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from './identity.ts'
 import type { JwtKey } from './jwt-keys.ts'
 import type { JwksSource, RemoteKeys } from './remote-keys.ts'
@@ -36,6 +37,11 @@ type Imported = Awaited<ReturnType<Jose['importJWK']>>
 
 const maxTokenBytes = 16_384
 const noKey = 'token: no configured key matches it'
+const effectsOfAbsence = [
+  ['tenant', 'the client shares its topics with all users without a tenant'],
+  ['groups', 'no rule for a group applies to the client, not even one that denies'],
+  ['permissions', 'only the rules of the broker apply; without any, the client may do everything'],
+] as const
 
 /** Authenticates clients whose password is a signed token. The user name in CONNECT is ignored. */
 export class JwtAuthenticator implements Authenticator {
@@ -47,12 +53,22 @@ export class JwtAuthenticator implements Authenticator {
   /** Imported keys by key and algorithm. */
   readonly #imported = new WeakMap<JwtKey, Map<string, Promise<Imported>>>()
   readonly #remote: RemoteKeys | undefined
+  readonly #log: Pick<Log, 'warn'> | undefined
+  /** The keys of `claims` whose absence was logged. */
+  readonly #reported = new Set<string>()
 
   /**
    * @param now returns the current time
    * @param remote has the keys of `settings.source`
    */
-  constructor(settings: JwtSettings, now: () => Date, load: () => Promise<Jose> = loadJose, remote?: RemoteKeys) {
+  constructor(
+    settings: JwtSettings,
+    now: () => Date,
+    load: () => Promise<Jose> = loadJose,
+    remote?: RemoteKeys,
+    log?: Pick<Log, 'warn'>,
+  ) {
+    this.#log = log
     this.#remote = settings.source && remote
     this.#settings = settings
     this.#now = now
@@ -129,8 +145,7 @@ export class JwtAuthenticator implements Authenticator {
 
   #identity(payload: JWTPayload, signedWith: JwtKey): AuthenticationResult {
     const { user, tenant, groups, permissions } = this.#settings.claims
-    const claim = (name: string | undefined): unknown =>
-      name !== undefined && Object.hasOwn(payload, name) ? payload[name] : undefined
+    const claim = (name: string | undefined): unknown => (name === undefined ? undefined : claimIn(payload, name))
     const claimed = {
       user: claim(user),
       tenant: claim(tenant),
@@ -139,8 +154,37 @@ export class JwtAuthenticator implements Authenticator {
       expiresAt: payload.exp,
     }
     const identity = identityOf(claimed, 'jwt', 'token')
-    return typeof identity === 'string' ? { denied: `token: ${identity}` } : { identity: { ...identity, signedWith } }
+    if (typeof identity === 'string') return { denied: `token: ${identity}` }
+    // The library takes an expiry in milliseconds for a distant one.
+    if ((identity.expiresAt! + this.#settings.leewaySeconds) * 1000 <= this.#now().getTime())
+      return { denied: 'token: it has expired' }
+    this.#reportAbsent(claimed)
+    return { identity: { ...identity, signedWith } }
   }
+
+  /** A token may leave a claim out on purpose, but a misspelt name looks the same. */
+  #reportAbsent(claimed: ClaimedIdentity): void {
+    for (const [key, effect] of effectsOfAbsence) {
+      const claim = this.#settings.claims[key]
+      if (claim === undefined || claimed[key] !== undefined || this.#reported.has(key)) continue
+      this.#reported.add(key)
+      this.#log?.warn(
+        { key: `auth.jwt.claims.${key}`, claim, user: claimed.user, effect },
+        'a token lacks a configured claim',
+      )
+    }
+  }
+}
+
+/** A dot is part of a name, as in a URL, or else leads into an object. */
+function claimIn(claims: unknown, name: string): unknown {
+  if (typeof claims !== 'object' || claims === null) return undefined
+  if (Object.hasOwn(claims, name)) return (claims as JWTPayload)[name]
+  for (const [key, inner] of Object.entries(claims)) {
+    const value = name.startsWith(`${key}.`) ? claimIn(inner, name.slice(key.length + 1)) : undefined
+    if (value !== undefined) return value
+  }
+  return undefined
 }
 
 /** A token has three parts separated by dots, and the first is a JSON object. No usual password has this form. */

@@ -101,8 +101,16 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
   })
 }
 
+/** Rules that are valid, but probably allow more than is meant. */
+export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
+  const claim = auth?.jwt?.claims.permissions
+  if (claim === undefined || permissions.length > 0 || auth?.acl) return joinedTopicWarnings({ permissions })
+  const message = `unless rules are stored, a token without the claim "${claim}" may do everything; add a rule to permissions`
+  return [{ source: 'auth.jwt.claims.permissions', message }]
+}
+
 /** In YAML, `- a, b` is one filter. It is valid, but a rule with it applies to neither topic. */
-export function ruleWarnings({ permissions = [] }: Pick<Config, 'permissions'>): Problem[] {
+function joinedTopicWarnings({ permissions = [] }: Pick<Config, 'permissions'>): Problem[] {
   return permissions.flatMap(({ topics, place }, at) =>
     topics.flatMap((filter, index) => {
       const message = joinedFilterWarning(filter, true)

@@ -1,4 +1,4 @@
-import { closest } from '../services/spelling.ts'
+import { closest } from '../platform/spelling.ts'
 
 /** `, did you mean "listeners"?`, or nothing. */
 export function didYouMean(word: string, known: Iterable<string>): string {

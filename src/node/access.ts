@@ -137,7 +137,7 @@ export class NodeAccess {
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [
       ...auths.flatMap((one) => one?.warnings ?? []),
-      ...ruleWarnings({ permissions }),
+      ...ruleWarnings({ permissions, auth }),
       ...tenantWarnings(config),
     ]
     if (warnings.length > 0)

@@ -52,7 +52,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
   const factories: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
-    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys),
+    jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys, host.log),
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }

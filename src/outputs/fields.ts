@@ -1,4 +1,4 @@
-import { closest } from '../services/spelling.ts'
+import { closest } from '../platform/spelling.ts'
 import { isMap } from './cel/types.ts'
 import { keysIn } from './large-object.ts'
 import type { OutputRecord } from './sink.ts'

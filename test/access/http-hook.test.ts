@@ -14,6 +14,7 @@ interface Posted {
 /** An authentication service whose answers the test controls. */
 class FakeService {
   readonly posted: Posted[] = []
+  readonly warnings: object[] = []
   nowMs = 1000
   wallMs = 1_800_000_000_000
   readonly hook: HttpHook
@@ -32,7 +33,8 @@ class FakeService {
     }
     const clock = { now: () => this.nowMs, wall: () => this.wallMs }
     const given = { concurrency: 2, waiting: 2, cacheSeconds: 10, cacheEntries: 3, ...settings }
-    this.hook = new HttpHook(service, digests, { clock, random: new SeededRandom(1) }, given)
+    const log = { warn: (fields: object) => void this.warnings.push(fields) }
+    this.hook = new HttpHook(service, digests, { clock, log, random: new SeededRandom(1) }, given)
   }
 
   async ask(credentials: Credentials, body?: unknown, status?: number): Promise<unknown> {
@@ -239,4 +241,23 @@ test('limits concurrent and waiting requests, and refuses further ones as busy',
   // All requests have ended.
   for (const name of ['f', 'g']) void Promise.resolve(service.hook.authenticate(credentialsOf(name, 'x')))
   expect(service.posted.length).toBe(6)
+})
+
+test.for([
+  [{ permission: [] }, 'the answer has "permission" instead of "permissions"'],
+  [{ tennant: 'north' }, 'the answer has "tennant" instead of "tenant"'],
+  [{ Groups: ['g'] }, 'the answer has "Groups" instead of "groups"'],
+  [{ expires_at: 1 }, 'the answer has "expires_at" instead of "expiresAt"'],
+  [{ expiresAt: 1_799_999_999_000 }, 'expiresAt is in the past'],
+] as const)('an answer with %j denies the log-in', async ([fields, why]) => {
+  const answer = await new FakeService().ask(credentialsOf('anna', 'p'), { result: 'allow', ...fields })
+  expect(answer).toEqual({ denied: `http: ${why}` })
+})
+
+test('other unknown fields are logged once', async () => {
+  const service = new FakeService()
+  const answer = { result: 'allow', tenantId: 7, group: 'g', groups: ['g'] }
+  for (const user of ['anna', 'berta'])
+    expect(await service.ask(credentialsOf(user, 'p'), answer)).toHaveProperty('identity')
+  expect(service.warnings).toEqual([{ field: 'tenantId' }, { field: 'group' }])
 })

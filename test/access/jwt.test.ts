@@ -320,3 +320,32 @@ describe('keys', () => {
     expect(() => publicJwk({ kty: 'EC', crv: 'P-256', x: 'a', y: 'b' })).toThrow(/^contains no public key$/)
   })
 })
+
+describe('configured claims', () => {
+  const tokenWith = (more: object): Promise<string> => sign(Buffer.from(secret), 'HS256', { ...good, ...more })
+
+  test.for([
+    ['app.org', { app: { org: 'north' } }],
+    ['app.org', { 'app.org': 'north', app: { org: 'south' } }],
+    ['https://id.example/app.org', { 'https://id.example/app': { org: 'north' } }],
+  ] as const)('%s is found in %j', async ([tenant, payload]) => {
+    const given = settings([secretOf()], { claims: { user: 'sub', tenant } })
+    expect(await check(await tokenWith(payload), given)).toEqual({ ...anna, tenant: 'north' })
+  })
+
+  test('each one that a valid token lacks is logged once', async () => {
+    const lines: object[] = []
+    const log = { warn: (fields: object) => void lines.push(fields) }
+    const now = (): Date => new Date(nowSeconds * 1000)
+    const authenticator = new JwtAuthenticator(settings([secretOf()]), now, undefined, undefined, log)
+    for (const more of [{ exp: 1 }, { groups: [] }, { groups: [] }])
+      await authenticator.authenticate(credentialsOf(undefined, await tokenWith(more)))
+    expect(lines).toMatchObject([{ claim: 'org' }, { claim: 'mqtt' }])
+  })
+
+  test('an expiry in milliseconds takes effect', async () => {
+    const given = settings([secretOf()])
+    expect(await check(await tokenWith({ exp: good.exp * 1000 }), given)).toEqual(anna)
+    expect(await check(await tokenWith({ exp: (nowSeconds - 1) * 1000 }), given)).toBe('token: it has expired')
+  })
+})

@@ -13,7 +13,7 @@ export function closest(word: string, known: Iterable<string>): string | undefin
 }
 
 // Optimal string alignment distance, which counts swapped neighbours as one edit.
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   let older: number[] = []
   let last = Array.from({ length: b.length + 1 }, (_, at) => at)
   for (let i = 1; i <= a.length; i++) {

@@ -1,0 +1,10 @@
+import { expect, test } from 'vitest'
+import type { Config } from '../../src/config/config.ts'
+import { ruleWarnings } from '../../src/config/permissions.ts'
+
+test('a claim for permissions gets a warning if no rule limits tokens without it', () => {
+  const warningsOf = (claims: object, more = {}) => ruleWarnings({ auth: { jwt: { claims } }, ...more } as Config)
+  expect(warningsOf({ permissions: 'mqtt' })).toMatchObject([{ source: 'auth.jwt.claims.permissions' }])
+  expect(warningsOf({ permissions: 'mqtt' }, { permissions: [{ topics: ['a'] }] })).toEqual([])
+  expect(warningsOf({})).toEqual([])
+})
