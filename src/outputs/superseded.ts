@@ -11,8 +11,7 @@ interface RetainedValues {
 export interface RetainedOrigin {
   readonly atMs: number
   readonly offset: number
-  /** The message in the buffer, if it is a replay. */
-  readonly replayed: Message | undefined
+  readonly isReplay: boolean
 }
 
 const maxTopics = 50_000
@@ -31,30 +30,33 @@ export function withoutRetain(message: Message): Message {
   return copy
 }
 
-export function originOf({ atMs, offset, firstOffset, message }: OutputRecord): RetainedOrigin {
-  return { atMs, offset: firstOffset ?? offset, replayed: firstOffset === undefined ? undefined : message.keep() }
+export function originOf({ atMs, offset, firstOffset }: OutputRecord): RetainedOrigin {
+  return { atMs, offset: firstOffset ?? offset, isReplay: firstOffset !== undefined }
 }
 
-/** From which messages an output has computed the retained values of its topics. */
+/** From which messages an output has computed the retained values of its topics. Where it is not known, no replay is retained. */
 export class RetainedOrigins {
   readonly #latest = new Map<string, RetainedOrigin>()
+  /** `#latest` has the topics of all messages from here on, until it is full. The time excludes the offsets of an earlier buffer. */
+  #completeFrom: Omit<RetainedOrigin, 'isReplay'> | undefined = undefined
+
+  /** Call it when the output starts. @param offset the end of its buffer */
+  begin(atMs: number, offset: number): void {
+    this.#completeFrom ??= { atMs, offset }
+  }
 
   /** Whether a message may be retained on a topic. If so, it becomes the latest one there. */
-  admit(topic: string, origin: RetainedOrigin, retained: RetainedValues): boolean {
-    if (!this.#isLatest(topic, origin, retained)) return false
-    if (this.#latest.size >= maxTopics) this.#latest.clear()
-    if (topic.length <= maxTopicLength)
-      this.#latest.set(topic, origin.replayed ? { ...origin, replayed: undefined } : origin)
+  admit(topic: string, origin: RetainedOrigin): boolean {
+    if (topic.length > maxTopicLength) return !origin.isReplay
+    if (origin.isReplay && !this.#isLatest(topic, origin)) return false
+    if (this.#latest.size < maxTopics || this.#latest.has(topic)) this.#latest.set(topic, origin)
     return true
   }
 
-  #isLatest(topic: string, { atMs, offset, replayed }: RetainedOrigin, retained: RetainedValues): boolean {
-    if (replayed === undefined) return true
+  #isLatest(topic: string, { atMs, offset }: RetainedOrigin): boolean {
     const latest = this.#latest.get(topic)
     if (latest) return (atMs - latest.atMs || offset - latest.offset) >= 0
-    // After a restart, only the retained messages tell the order.
-    if (replayed.retain && !isSuperseded(replayed, retained)) return true
-    const isDeleted = replayed.retain && retained.get(replayed.topic.name) === undefined
-    return !isDeleted && retained.get(topic) === undefined
+    const from = this.#completeFrom
+    return from !== undefined && this.#latest.size < maxTopics && atMs >= from.atMs && offset >= from.offset
   }
 }

@@ -292,8 +292,7 @@ export class TopicSink implements Sink {
   }
 
   #inOrder(message: Message, origin: RetainedOrigin | undefined): Message {
-    const { buffer, broker } = this.#context
-    const isLate = origin && buffer?.retainedOrigins.admit(message.topic.name, origin, broker!.parts.retained) === false
+    const isLate = origin && this.#context.buffer?.retainedOrigins.admit(message.topic.name, origin) === false
     return isLate ? withoutRetain(message) : message
   }
 

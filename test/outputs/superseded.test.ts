@@ -1,11 +1,14 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { loadConfig } from '../../src/config/config.ts'
+import { RetainedOrigins } from '../../src/outputs/superseded.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 
+const outputsOf = (config: object) =>
+  loadConfig({ flags: { config: 'godwit.yaml' }, env: {}, readFile: () => JSON.stringify(config) }).outputs
+
 async function start(config: object, data = temporaryFolder()) {
-  const { outputs } = loadConfig({ flags: { config: 'godwit.yaml' }, env: {}, readFile: () => JSON.stringify(config) })
-  const broker = await startBroker({ data, config: { outputs } })
+  const broker = await startBroker({ data, config: { outputs: outputsOf(config) } })
   const admin = adminMethods(() => broker.node.api)
   const publish = (values: Record<string, string>, retain = true): void => {
     for (const [topic, payload] of Object.entries(values))
@@ -17,7 +20,8 @@ async function start(config: object, data = temporaryFolder()) {
     await broker.node.drain()
     return [next, data]
   }
-  return { ...broker, ...admin, publish, shows, restart }
+  const configure = (next: object) => broker.reload(undefined, { outputs: outputsOf(next) })
+  return { ...broker, configure, ...admin, publish, shows, restart }
 }
 
 function retainedOf({ node }: TestBroker, ...topics: string[]): (string | undefined)[] {
@@ -38,13 +42,17 @@ test.for([
   site.publish({ 'a/changed': 'old', 'a/deleted': 'old', 'a/twice': 'first' }, retain)
   site.publish({ 'a/twice': 'second' }, retain)
   await site.shows({ deadLetters: 4 })
-  site = await start(...(await site.restart(copying({ retain: true }))))
+  await site.configure(copying({ retain: true }))
   site.publish({ 'a/changed': 'new', 'a/deleted': retain ? '' : 'new' }, retain)
   await site.shows({ sent: 2 })
   if (restarts) site = await start(...(await site.restart(copying({ retain: true }))))
   await site.deadLetters.replay({ all: true })
   await site.shows({ sent: restarts ? 4 : 6 })
-  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual(['new', retain ? undefined : 'new', 'second'])
+  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual([
+    'new',
+    retain ? undefined : 'new',
+    restarts ? undefined : 'second',
+  ])
 })
 
 test('a replay over a bridge retains only what this broker retains', async () => {
@@ -75,4 +83,26 @@ test('a rewind sends a replayed message once', async () => {
     await site.outputs.rewind('o', offset)
     await site.shows({ sent: 4 + 2 * offset })
   }
+})
+
+test('after a restart, a replay leaves what another source has set or deleted', async () => {
+  let site = await start(copying({ payload: 'payload.absent' }))
+  site.publish({ 'a/changed/1': 'old', 'a/deleted/1': 'old' })
+  await site.shows({ deadLetters: 2 })
+  await site.configure(copying({}))
+  site.publish({ 'a/changed/2': 'new', 'a/deleted/2': '' })
+  await site.shows({ sent: 2 })
+  site = await start(...(await site.restart(copying({}))))
+  await site.deadLetters.replay({ all: true })
+  await site.shows({ sent: 2 })
+  expect(retainedOf(site, 'changed', 'deleted')).toEqual(['new', undefined])
+})
+
+test('a replay is not retained on a topic whose order is not recorded', () => {
+  const origins = new RetainedOrigins()
+  const replay = { atMs: 1, offset: 0, isReplay: true }
+  origins.begin(0, 0)
+  expect([origins.admit('a', replay), origins.admit('a'.repeat(300), replay)]).toEqual([true, false])
+  for (let offset = 1; offset <= 50_001; offset++) origins.admit(String(offset), { atMs: 1, offset, isReplay: false })
+  expect(origins.admit('50001', replay)).toBe(false)
 })
