@@ -26,6 +26,7 @@ test('bans a device that is connected to another node, and lists a reconnect loo
   await shows(ui.main, /Banned until .*: client lamp-7\./)
   await ui.follow('Show the bans')
   await ui.act(ui.main, 'Add ban', 'Banned address 192.0.2.0/24.', { 'Address or range': '192.0.2.9/24' })
+  await ui.act(ui.main, 'Add ban', 'Banned client pump.', { 'Client id': 'pump ' })
   await shows(ui.card('Reconnect loops'), /fan-2 operator .* 4 Ban/)
   await ui.inspect('bans', 'floods the broker')
   await ui.act(rows(ui.main, 'lamp-7'), 'Remove', 'Removed the ban of client lamp-7.')

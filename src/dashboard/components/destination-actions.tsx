@@ -6,7 +6,7 @@ import { call } from '../api.ts'
 import { many, withLocalZone, words } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 import { Action } from './action.tsx'
-import { Field, Select, TextArea, type Values } from './form.tsx'
+import { Field, Select, singleFilter, TextArea, type Values } from './form.tsx'
 
 interface Setting {
   readonly label: string
@@ -73,7 +73,8 @@ function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?
   )
 }
 
-function save(kind: DestinationKind, name: string, values: Values): Promise<SourceDetails> {
+function save(kind: DestinationKind, name: string, values: Values, filterBefore?: unknown): Promise<SourceDetails> {
+  if (values.filter && values.filter !== filterBefore) singleFilter(values.filter, `A ${kind} has only one.`)
   const given = Object.entries(settings).map(([key, { isNumber, options }]): [string, unknown] => {
     const text = values[key]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
@@ -124,7 +125,7 @@ export function DestinationActions({ kind, of }: { kind: DestinationKind; of: So
   const messages = many(of.messages, 'message')
   const deleted = (answer: { messages: number }): string => `${many(answer.messages, 'message')} deleted from ${name}.`
   const change = async (values: Values): Promise<string> => {
-    const { node } = await save(kind, name, values)
+    const { node } = await save(kind, name, values, of.settings.filter)
     const moves = values.node !== undefined && values.node !== node && node !== 'alone'
     return `The settings of ${name} were saved.${moves ? ` It is moving to node ${values.node}.` : ''}`
   }

@@ -7,7 +7,21 @@ import { type Parent, Problem } from './display.tsx'
 export type Values = Readonly<Record<string, string | undefined>>
 
 export function valuesOf(form: HTMLFormElement): Values {
-  return Object.fromEntries([...new FormData(form)].filter(([, value]) => value !== '')) as Values
+  const data = new FormData(form)
+  for (const { type, name, value, defaultValue } of form.querySelectorAll('input')) {
+    const isTyped = type === 'text' && name !== 'payload' && value !== defaultValue
+    // Spaces around a name are invisible. A blank field keeps them, because an empty one can mean "all".
+    if (isTyped && data.has(name)) data.set(name, value.trim() || value)
+  }
+  return Object.fromEntries([...data].filter(([, value]) => value !== '')) as Values
+}
+
+/** @throws Error for `a, b`, which is a valid filter that matches neither topic */
+export function singleFilter(text: string, remedy: string): string {
+  if (!/[,;]/.test(text)) return text.trim()
+  throw new Error(
+    `"${text}" would be one topic filter. ${remedy} If the topic has a comma or semicolon, use the command line.`,
+  )
 }
 
 interface FormProps extends Parent {

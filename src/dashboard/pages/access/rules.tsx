@@ -4,7 +4,7 @@ import type { RulePage } from '../../../api/access.ts'
 import { api } from '../../../api/index.ts'
 import { call } from '../../api.ts'
 import { Badge, Card, Code } from '../../components/display.tsx'
-import { Field, Form, Select, TextArea, type Values } from '../../components/form.tsx'
+import { Field, Form, Select, singleFilter, TextArea, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
@@ -64,6 +64,14 @@ function RuleActions({ rule }: { rule: Rule }): VNode {
   )
 }
 
+/** @param before the filters that the rule has, which stay as they are */
+function filtersOf(text = '', before: readonly string[] = []): string[] {
+  const lines = text.split(/\r?\n/)
+  return lines
+    .map((line) => (before.includes(line) ? line : singleFilter(line, 'Write one on each line.')))
+    .filter(Boolean)
+}
+
 /** Adds a rule, or replaces the given one. */
 function SaveRule({ rule }: { rule?: Rule }): VNode {
   const who = rule?.clients ?? {}
@@ -77,7 +85,7 @@ function SaveRule({ rule }: { rule?: Rule }): VNode {
         ...(values.everybody && { everybody: true }),
       },
       actions: actions.filter((action) => values[action]),
-      topics: values.topics?.split(/\r?\n/).filter(Boolean) ?? [],
+      topics: filtersOf(values.topics, rule?.topics),
       ...{ replaces: rule?.id, dryRun },
     })
   }
