@@ -12,6 +12,7 @@ import { maxTopicBytes, type QoS, type Topic } from '../../mqtt/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
 import { bridgeClientId, type SinkContext } from '../definition.ts'
 import type { OutputState } from '../states.ts'
+import { withoutRetain } from '../superseded.ts'
 import type { AcceptedLink } from './connector.ts'
 import type { Echoes } from './echoes.ts'
 import type { ImportedMessages } from './imported.ts'
@@ -20,7 +21,7 @@ import { circling, type LoopMark } from './loop-mark.ts'
 import type { Lull } from './lull.ts'
 import type { RetainedMemory } from './retained-memory.ts'
 import type { RetainedSync } from './retained-sync.ts'
-import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
+import { type BridgeRule, type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
 import { BridgeKey, incomingChecksum } from './state.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
@@ -41,11 +42,14 @@ interface MappedTopic {
   readonly local: Topic
   /** For `changeBridgeId`. */
   readonly change: number
+  /** Only an entry that `in` no longer has matches it. */
+  readonly isFormer: boolean
 }
 
 /** Above this, the connection is not read. Below it, acknowledgements of outgoing messages still arrive. */
 const maxWaitingBytes = 8 * 1024 * 1024
 const frameOverheadBytes = 100
+const maxFormerRules = 1000
 const refusalShownMs = 60_000
 
 /**
@@ -61,6 +65,8 @@ export class BridgeIncoming {
   readonly #broker: Broker
   readonly #mayRun: () => boolean
   readonly #state: OutputState
+  /** The remote session may still have messages for them. */
+  readonly #formerRules: readonly BridgeRule[]
   readonly #reader = new ByteReader()
   readonly #properties = new CheckedProperties()
   #waiting: IncomingFrame[] = []
@@ -88,6 +94,11 @@ export class BridgeIncoming {
     this.#broker = broker
     this.#mayRun = context.buffer!.mayRun
     this.#state = context.buffer!.state
+    const stored = this.#state.get<BridgeRule[]>(BridgeKey.inRules) ?? []
+    const sources = new Set(settings.in.map(({ source }) => source))
+    this.#formerRules = stored.filter(({ source }) => !sources.has(source)).slice(0, maxFormerRules)
+    const rules = [...settings.in, ...this.#formerRules]
+    if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
     imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
     lull.isBlocked = () => this.#waiting.length > 0
     lull.isSettled = () => this.#waiting.length + this.#acks.length + this.#syncs === 0
@@ -172,7 +183,8 @@ export class BridgeIncoming {
     const { topics } = this.#broker.parts
     const remote = topics.at(chunk, start, end)
     if (remote === this.#lastTopic?.remote) return this.#lastTopic
-    const rule = ruleFor(this.#settings.in, remote.name)
+    const current = ruleFor(this.#settings.in, remote.name)
+    const rule = current ?? ruleFor(this.#formerRules, remote.name)
     const name = rule && mappedTopic(rule, remote.name)
     if (name === undefined) throw new MqttError(Reason.notAuthorized, 'godwit', 'no entry of `in` allows its topic')
     if (Buffer.byteLength(name) > maxTopicBytes) throw invalidTopic('with the local prefix, its topic is too long')
@@ -180,14 +192,15 @@ export class BridgeIncoming {
     const address = this.#broker.admission.address('bridge', local)
     const denial = address instanceof MqttError ? address : this.#broker.admission.eventDenial(address)
     if (denial !== undefined) throw denial
-    return (this.#lastTopic = { remote, local, change: local === remote ? 0 : topicChange(remote.bytes, local.wire) })
+    const change = local === remote ? 0 : topicChange(remote.bytes, local.wire)
+    return (this.#lastTopic = { remote, local, change, isFormer: current === undefined })
   }
 
   /** Reads the rest of a PUBLISH. Undefined: this broker has the message already. */
   #message(
     first: number,
     packetId: number,
-    { remote, local, change }: MappedTopic,
+    { remote, local, change, isFormer }: MappedTopic,
     packetBytes: number,
   ): Message | undefined {
     const { mark, echoes, sync, imported } = this.#parts
@@ -210,17 +223,20 @@ export class BridgeIncoming {
     // The remote broker may have the state from `out`, or as the will.
     if (local.name === this.#settings.localStateTopic) return undefined
     if (!retain && echoes.take(remote.name, payload)) return undefined
+    // If the entry returns, its subscription brings the current retained message, which a replay must not replace.
+    if (isFormer)
+      throw this.#keepAsLetter('output-rejected', withoutRetain(message), false, 'its entry of `in` was removed')
     const kind = sync.judge(message, { remoteTopic: remote.name, packetId, isRepeated: (first & 8) !== 0 })
     if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
     if (mark.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
     const limit =
       packetBytes > limits.packetBytes ? 'packetBytes' : payload.length > limits.payloadBytes && 'payloadBytes'
-    if (limit) throw this.#keepAsLetter(message, kind !== 'live', `it is larger than limits.${limit}`)
+    if (limit) throw this.#keepAsLetter('too-large', message, kind !== 'live', `it is larger than limits.${limit}`)
     return imported.formOf(message, kind)
   }
 
   /** The remote broker has acknowledged the message to its publisher, and does not send it again. */
-  #keepAsLetter(message: Message, isCopy: boolean, why: string): MqttError {
+  #keepAsLetter(loss: 'too-large' | 'output-rejected', message: Message, isCopy: boolean, why: string): MqttError {
     const { name } = this.#settings
     const { memory } = this.#parts
     const error = new MqttError(Reason.implementationError, 'godwit', why)
@@ -229,7 +245,7 @@ export class BridgeIncoming {
     if (isCopy && memory.tooLarge.get(message.topic.name) === sum) return error
     if (message.retain) memory.tooLarge.set(message.topic.name, sum)
     message.sender = senderNote('', bridgeClientId(name), '')
-    this.#broker.parts.deadLetters.add('too-large', bufferAddress(name), message, 1, `an incoming message: ${why}`)
+    this.#broker.parts.deadLetters.add(loss, bufferAddress(name), message, 1, `an incoming message: ${why}`)
     return error
   }
 

@@ -25,6 +25,8 @@ export const BridgeKey = {
   exported: 'exported/',
   /** With a number: some topics of `UrlCopies`. */
   copies: 'copies/',
+  /** The current and former entries of `in`, the latest first. */
+  inRules: 'in-rules',
   /** `Rewind` */
   rewind: 'rewind',
   /** With a packet id: the `incomingChecksum` of a QoS 2 message that waits for PUBREL. */
