@@ -32,6 +32,16 @@ test('the Paho example publishes results, and leaves a job that raises an except
   await untilQueue({ messages: 1, acknowledged: 20, consumers: 0 })
 })
 
+test('the Paho example has sent the result of each acknowledged job when it fails', async () => {
+  const { broker, port, publish, untilQueue } = await startJobs('prefetch: 100')
+  await broker.queues.set('results', { filter: 'result' })
+  await publish([...numberedJobs(0, 60), 'bad'])
+  await pahoWorker(port, 5, `def work(job): return int(job)`).ended()
+  await untilQueue({ consumers: 0 })
+  const [left, results] = [await broker.queues.get('jobs'), await broker.queues.get('results')]
+  expect(left.messages + results.messages).toBeGreaterThanOrEqual(61)
+})
+
 test('the Node-RED example handles each job of a queue, and each message for a consumer group', async () => {
   const { broker, port, results, publish, untilQueue } = await startJobs()
   await broker.streams.set('history', { filter: 'job/#' })
