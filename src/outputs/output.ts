@@ -44,7 +44,6 @@ export class LocalOutput implements HostedOutput {
     this.#running = { reader, target: this.#newTarget() }
     buffer.onReadable = reader.wake
     buffer.isBusy = () => reader.isBusy
-    buffer.retainedOrigins.begin(Math.floor(this.#broker.parts.clock.wall()), buffer.end)
     buffer.losesRetain = (message) =>
       this.#definition?.kind === 'bridge' && isSuperseded(message, this.#broker.parts.retained)
     this.#apply()

@@ -37,13 +37,6 @@ export function originOf({ atMs, offset, firstOffset }: OutputRecord): RetainedO
 /** From which messages an output has computed the retained values of its topics. Where it is not known, no replay is retained. */
 export class RetainedOrigins {
   readonly #latest = new Map<string, RetainedOrigin>()
-  /** `#latest` has the topics of all messages from here on, until it is full. The time excludes the offsets of an earlier buffer. */
-  #completeFrom: Omit<RetainedOrigin, 'isReplay'> | undefined = undefined
-
-  /** Call it when the output starts. @param offset the end of its buffer */
-  begin(atMs: number, offset: number): void {
-    this.#completeFrom ??= { atMs, offset }
-  }
 
   /** Whether a message may be retained on a topic. If so, it becomes the latest one there. */
   admit(topic: string, origin: RetainedOrigin): boolean {
@@ -55,8 +48,6 @@ export class RetainedOrigins {
 
   #isLatest(topic: string, { atMs, offset }: RetainedOrigin): boolean {
     const latest = this.#latest.get(topic)
-    if (latest) return (atMs - latest.atMs || offset - latest.offset) >= 0
-    const from = this.#completeFrom
-    return from !== undefined && this.#latest.size < maxTopics && atMs >= from.atMs && offset >= from.offset
+    return latest !== undefined && (atMs - latest.atMs || offset - latest.offset) >= 0
   }
 }

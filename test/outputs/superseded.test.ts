@@ -48,11 +48,7 @@ test.for([
   if (restarts) site = await start(...(await site.restart(copying({ retain: true }))))
   await site.deadLetters.replay({ all: true })
   await site.shows({ sent: restarts ? 4 : 6 })
-  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual([
-    'new',
-    retain ? undefined : 'new',
-    restarts ? undefined : 'second',
-  ])
+  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual(['new', retain ? undefined : 'new', undefined])
 })
 
 test('a replay over a bridge retains only what this broker retains', async () => {
@@ -101,7 +97,7 @@ test('after a restart, a replay leaves what another source has set or deleted', 
 test('a replay is not retained on a topic whose order is not recorded', () => {
   const origins = new RetainedOrigins()
   const replay = { atMs: 1, offset: 0, isReplay: true }
-  origins.begin(0, 0)
+  origins.admit('a', { atMs: 0, offset: 0, isReplay: false })
   expect([origins.admit('a', replay), origins.admit('a'.repeat(300), replay)]).toEqual([true, false])
   for (let offset = 1; offset <= 50_001; offset++) origins.admit(String(offset), { atMs: 1, offset, isReplay: false })
   expect(origins.admit('50001', replay)).toBe(false)
