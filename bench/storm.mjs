@@ -1,6 +1,6 @@
 // A fleet of persistent clients that reconnects at once, with passwords.
 //
-//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|pbkdf2] [--seconds N] [--presence] [--main FILE]
+//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|generated|pbkdf2] [--seconds N] [--presence] [--main FILE]
 //
 // The fleet connects three times: to a new broker, while its old connections are open, and after a restart of the broker. Like
 // MQTT.js, a client waits 30 s for CONNACK and tries again after 1 s. One more client measures the time to its PINGRESP, on a thread
@@ -15,16 +15,17 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import mqttPacket from 'mqtt-packet'
-import { hashPassword } from '../dist/access/password-hash.js'
+import { hashGeneratedPassword, hashPassword } from '../dist/access/password-hash.js'
 import { blockingHasher, hashNow } from '../dist/platform/passwords/password-work.js'
 import { godwit } from './contenders.mjs'
 import { freePorts, memoryOf, startServer, temporaryFolder } from './processes.mjs'
 
 const [connackMs, retryMs] = [30_000, 1000]
 const password = Buffer.from('secret')
-/** With the default costs of `godwit users add` and of mosquitto_passwd 2.0. */
+/** With the default costs of `godwit users add`, of its option --generate, and of mosquitto_passwd 2.0. */
 const hashes = {
   argon2id: () => hashPassword(blockingHasher, { bytes: randomBytes }, password),
+  generated: () => hashGeneratedPassword(blockingHasher, { bytes: randomBytes }, password),
   pbkdf2() {
     const salt = randomBytes(12)
     const hash = hashNow({ kind: 'pbkdf2', digest: 'sha512', password, salt, iterations: 101, bytes: 64 })
@@ -51,7 +52,7 @@ async function main() {
   if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number, 1 or more')
   if (!(seconds > 0)) throw new Error('--seconds must be more than 0')
   if (!['fleet', 'each'].includes(values.users)) throw new Error('--users must be fleet or each')
-  if (!Object.hasOwn(hashes, values.hash)) throw new Error('--hash must be argon2id or pbkdf2')
+  if (!Object.hasOwn(hashes, values.hash)) throw new Error('--hash must be argon2id, generated or pbkdf2')
 
   const userOf = (at) => (values.users === 'each' ? `device-${at}` : 'fleet')
   const packets = Array.from({ length: clients }, (_, at) => connectPacket(`device-${at}`, userOf(at)))

@@ -82,6 +82,12 @@ const cost = { memoryKiB: 19_456, passes: 2, lanes: 1 }
 const saltBytes = 16
 const hashBytes = 32
 
+/**
+ * The cost of a hash protects passwords that can be guessed, and 128 random bits cannot. So a fleet is imported, and logs in after a
+ * restart, in seconds instead of minutes. Unlike a new kind of hash, this one also works on nodes of earlier releases.
+ */
+const generatedCost = { memoryKiB: 8, passes: 1, lanes: 1 }
+
 /** The hash to store for a new password. */
 export async function hashPassword(
   hasher: PasswordHasher,
@@ -94,12 +100,9 @@ export async function hashPassword(
   return argon2idText(salt, hash, costs)
 }
 
-/**
- * For a result of `generatePassword` only. The cost of a hash protects passwords that can be guessed, and 128 random bits
- * cannot. So a fleet is imported, and logs in after a restart, in seconds instead of minutes.
- */
+/** For a result of `generatePassword` only. */
 export function hashGeneratedPassword(hasher: PasswordHasher, random: Random, password: Bytes): Promise<string> {
-  return hashPassword(hasher, random, password, { memoryKiB: 64, passes: 1, lanes: 1 })
+  return hashPassword(hasher, random, password, generatedCost)
 }
 
 /** A hash with the cost of a new one that no password matches. */

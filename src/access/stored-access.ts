@@ -52,7 +52,7 @@ export interface StoredAccess {
   /** Why these changes cannot give the name of a deleted user to a new one now. */
   reuseFault(users: NonNullable<AccessChanges['users']>): string | undefined
   /** Hashes a new password. Rejects with BusyError when too many hashes are waiting. */
-  secretsOf(password: string): Promise<Pick<StoredUser, 'password' | 'scram'>>
+  secretsOf(password: string, isGenerated?: boolean): Promise<Pick<StoredUser, 'password' | 'scram'>>
   /**
    * Resolves when the changes are durable, in effect here, and applied by the reachable nodes. Rejects with
    * AccessChangeError before anything is changed.

@@ -1,6 +1,6 @@
 import { maxBannedName } from '../access/bans.ts'
 import { type Identity, isName, maxNameChars } from '../access/identity.ts'
-import { hashPassword, parseHash } from '../access/password-hash.ts'
+import { hashGeneratedPassword, hashPassword, parseHash } from '../access/password-hash.ts'
 import { makeVerifier, parseVerifier } from '../access/scram.ts'
 import { Slices } from '../access/steps.ts'
 import {
@@ -132,9 +132,9 @@ export class NodeStoredAccess implements StoredAccess {
     return undefined
   }
 
-  async secretsOf(password: string): Promise<Pick<StoredUser, 'password' | 'scram'>> {
+  async secretsOf(password: string, isGenerated = false): Promise<Pick<StoredUser, 'password' | 'scram'>> {
     const { hasher, random } = this.#host
-    const hash = await hashPassword(hasher, random, Buffer.from(password))
+    const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(hasher, random, Buffer.from(password))
     const scram = this.#config.auth?.scram ? await makeVerifier(hasher, digests, random, password) : undefined
     return { password: hash, ...(scram !== undefined && { scram }) }
   }

@@ -118,7 +118,7 @@ describe('users import of a CSV file', () => {
     expect([await opens('=Tür', password), await opens('fan', 'own')]).toEqual([true, true])
     // Only a generated password may have a cheap hash.
     expect(users().get('fan')!.password!.text).toContain('m=19456,t=2')
-    expect(users().get('=Tür')!.password!.text).toContain('m=64,t=1')
+    expect(users().get('=Tür')!.password!.text).toContain('m=8,t=1')
     expect((await run(written)).err).toMatch(/^0 users imported.*\n1 user already/)
   })
 

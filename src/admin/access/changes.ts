@@ -51,7 +51,7 @@ export class AccessAdmin {
   async addUser({ body }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
     const { name, password = generatePassword(this.#random), tenant, groups } = body
     this.#checkWritable(name)
-    const secrets = await this.#secretsOf(password)
+    const secrets = await this.#secretsOf(password, body.password === undefined)
     await this.#inTurn(() => {
       if (this.#stored.users.has(name)) throw exists(name)
       return this.#change({ users: [[name, { ...secrets, ...affiliation(tenant, groups) }]] })
@@ -63,7 +63,7 @@ export class AccessAdmin {
     const { name, generatePassword: generates, dryRun, ...given } = request.body
     if (generates && given.password !== undefined) throw malformed('password: leave it out with generatePassword')
     const password = generates ? generatePassword(this.#random) : given.password
-    const secrets = password === undefined ? undefined : await this.#secretsOf(password)
+    const secrets = password === undefined ? undefined : await this.#secretsOf(password, generates === true)
     const result = await this.#run(request, () => {
       const { tenant, groups, ...oldSecrets } = this.#user(name)
       const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
@@ -204,8 +204,8 @@ export class AccessAdmin {
     return this.#stored.change(changes).catch(refusal)
   }
 
-  #secretsOf(password: string): ReturnType<StoredAccess['secretsOf']> {
-    return this.#stored.secretsOf(password).catch(refusal)
+  #secretsOf(password: string, isGenerated: boolean): ReturnType<StoredAccess['secretsOf']> {
+    return this.#stored.secretsOf(password, isGenerated).catch(refusal)
   }
 
   /** The stored members of a group, as they would be without it. */

@@ -1,6 +1,6 @@
 import { generatePassword } from '../../access/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
-import { hashPassword } from '../../access/password-hash.ts'
+import { hashGeneratedPassword, hashPassword } from '../../access/password-hash.ts'
 import { makeVerifier } from '../../access/scram.ts'
 import { userSummary, type UserSummary } from '../../access/user-summary.ts'
 import { isTenantName, tenantNameRule } from '../../mqtt/tenant-name.ts'
@@ -49,7 +49,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
   const generated = flags.generate && generatePassword(random)
-  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false, flags.generate)
   await changeUsers(file, (users) => {
     if (users.users.has(name)) throw userExists(name, file)
     users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
@@ -67,7 +67,7 @@ export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise
   // An existing SCRAM verifier belongs to the old password, so it is replaced, too.
   const scram = flags.scram ?? user.scram !== undefined
   const generated = flags.generate && generatePassword(random)
-  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram, flags.generate)
   await changeUsers(file, (users) => {
     if (!users.users.has(name)) throw userMissing(name, file)
     users.set(name, { scram: null, ...secrets })
@@ -91,8 +91,12 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
-export async function secretsOf(password: string, scram: boolean): Promise<{ password: string; scram?: string }> {
-  const hash = await hashPassword(blockingHasher, random, Buffer.from(password))
+export async function secretsOf(
+  password: string,
+  scram: boolean,
+  isGenerated = false,
+): Promise<{ password: string; scram?: string }> {
+  const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(blockingHasher, random, Buffer.from(password))
   if (!scram) return { password: hash }
   const verifier = await makeVerifier(blockingHasher, digests, random, password)
   if (verifier === undefined) throw usageError('the password contains a character that SCRAM does not allow')
