@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { freePorts, removeFolder, temporaryFolder } from './processes.mjs'
+import { freePorts, pinned, removeFolder, temporaryFolder } from './processes.mjs'
 
 const startMs = 20_000
 const watcher = new URL('cluster.watch.mjs', import.meta.url).href
@@ -18,9 +18,10 @@ const unlimited =
 /**
  * @param options.watched whether nodes report the stalls of their event loops (`Node.watched`)
  * @param options.replica the configuration key `replica`
+ * @param options.core the core that all nodes are pinned to
  * @returns a cluster whose nodes are all connected
  */
-export async function startCluster(main, names, { watched = false, replica } = {}) {
+export async function startCluster(main, names, { watched = false, replica, core } = {}) {
   const folder = temporaryFolder()
   const identity = path.join(folder, 'identity')
   const init = spawnSync(process.execPath, [main, 'cluster', 'init', identity], { encoding: 'utf8' })
@@ -30,7 +31,16 @@ export async function startCluster(main, names, { watched = false, replica } = {
   const add = async (name) => {
     const [port, link] = await freePorts(2)
     const seeds = nodes.map((node) => node.link)
-    const node = new Node(main, name, { port, link, identity, data: path.join(folder, name), seeds, watched, replica })
+    const node = new Node(main, name, {
+      port,
+      link,
+      identity,
+      data: path.join(folder, name),
+      seeds,
+      watched,
+      replica,
+      core,
+    })
     nodes.push(node)
     return node
   }
@@ -58,8 +68,8 @@ export class Node {
   #ended = Promise.resolve()
   #admin
 
-  constructor(main, name, { port, link, identity, data, seeds, watched, replica }) {
-    Object.assign(this, { main, name, port, link, identity, data, seeds, replica, isWatched: watched })
+  constructor(main, name, { port, link, identity, data, seeds, watched, replica, core }) {
+    Object.assign(this, { main, name, port, link, identity, data, seeds, replica, core, isWatched: watched })
   }
 
   get pid() {
@@ -86,7 +96,7 @@ export class Node {
     writeFileSync(config, `limits: ${unlimited}\n${this.replica ? `replica: ${JSON.stringify(this.replica)}` : ''}`)
     const stdio = ['ignore', 'pipe', 'pipe', ...(this.isWatched ? ['ipc'] : [])]
     const watch = this.isWatched ? ['--import', watcher] : []
-    const child = spawn(process.execPath, [...watch, ...args, '--config', config], { stdio })
+    const child = spawn(...pinned(this.core, [process.execPath, ...watch, ...args, '--config', config]), { stdio })
     this.#child = child
     running.add(child)
     this.#ended = new Promise((resolve) => child.once('exit', resolve)).finally(() => running.delete(child))

@@ -8,14 +8,12 @@
 //   godwit-node     with the sockets of Node.js
 //   godwit-thread   with one I/O thread, on the same core. "core µs" is then the CPU time of the core's thread alone.
 //   godwit-cores    with all cores, which it shares with the generator
-import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
-import path from 'node:path'
+import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { generate } from 'selfsigned'
 import { contenders } from './contenders.mjs'
-import { freePorts, memoryOf, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
+import { createKeyPair, load, median } from './mqload.mjs'
+import { freePorts, memoryOf, removeFolder, startServer, temporaryFolder } from './processes.mjs'
 
 /** Arguments of mqload. All have QoS 1. */
 const scenarios = {
@@ -61,16 +59,6 @@ for (const id of ids) if (!Object.hasOwn(scenarios, id)) throw new Error(`--only
 for (const name of names) if (!brokers.has(name)) throw new Error(`--contenders: there is no broker ${name}`)
 for (const name of names) if (brokers.get(name).missing) console.error(brokers.get(name).missing)
 
-const mqload = path.join(temporaryFolder(), 'mqload')
-execFileSync('cc', [
-  '-O2',
-  '-w',
-  '-o',
-  mqload,
-  fileURLToPath(new URL('mqload.c', import.meta.url)),
-  '-lssl',
-  '-lcrypto',
-])
 const keyPair = await createKeyPair()
 
 printRow('scenario', 'broker', ['per second', 'user µs', 'system µs', 'core µs', 'p50 µs', 'p99 µs', 'peak MB', 'lost'])
@@ -107,33 +95,11 @@ async function measure({ command, env, isUnpinned }, scenario) {
   return { figures: [rate, ...cpuUs, result.p50_us ?? 0, result.p99_us ?? 0, peakMb], lost }
 }
 
-/** @param publishing called when the clients are connected and begin to publish */
-async function load(port, scenario, publishing) {
-  const command = [mqload, '-j', '-p', `${port}`, '-q', '1', ...scenario.split(' ')]
-  const onOutput = (text) => String(text).includes('publishing') && publishing?.()
-  const { stdout, stderr } = await runToEnd(1, command, 120, {}, onOutput)
-  if (stdout === '') throw new Error(`mqload has failed: ${stderr}`)
-  return JSON.parse(stdout)
-}
-
 /** User and system time of the process, and the total of its main thread. */
 function cpuTicks(pid) {
   const ticksIn = (file) => readFileSync(file, 'utf8').split(') ').at(-1).split(' ').slice(11, 13).map(Number)
   const [user, system] = ticksIn(`/proc/${pid}/task/${pid}/stat`)
   return [...ticksIn(`/proc/${pid}/stat`), user + system]
-}
-
-async function createKeyPair() {
-  const pems = await generate([{ name: 'commonName', value: 'localhost' }], { keySize: 2048, algorithm: 'sha256' })
-  const folder = temporaryFolder()
-  const files = { cert: path.join(folder, 'cert.pem'), key: path.join(folder, 'key.pem') }
-  writeFileSync(files.cert, pems.cert)
-  writeFileSync(files.key, pems.private)
-  return files
-}
-
-function median(numbers) {
-  return numbers.toSorted((a, b) => a - b)[numbers.length >> 1]
 }
 
 function printRow(scenario, broker, cells) {

@@ -19,9 +19,12 @@ export function isOnPath(program) {
 }
 
 /** @param core the core that the process is pinned to; undefined: any core */
-function launch(core, [program, ...args], options) {
-  const pinned = canPin && core !== undefined ? ['taskset', ['-c', String(core), program, ...args]] : [program, args]
-  const child = spawn(...pinned, options)
+export function pinned(core, [program, ...args]) {
+  return canPin && core !== undefined ? ['taskset', ['-c', String(core), program, ...args]] : [program, args]
+}
+
+function launch(core, command, options) {
+  const child = spawn(...pinned(core, command), options)
   children.add(child)
   const ended = new Promise((resolve) => {
     child.on('error', (error) => resolve(error.message))
