@@ -1,11 +1,19 @@
+/** `Buffer.alloc` creates a buffer of up to this size in V8's heap, which is many times faster than memory outside it. */
+export const maxHeapBytes = 64
+
 /**
  * Copies `bytes[start, end)` into memory of its own. `Buffer.slice` would keep the whole chunk in memory, and a pooled
  * buffer 8 KiB.
  */
 export function copyBytes(bytes: Uint8Array, start: number, end: number): Uint8Array {
-  const own = Buffer.allocUnsafeSlow(end - start)
-  own.set(bytes.subarray(start, end))
+  const own = end - start <= maxHeapBytes ? Buffer.alloc(end - start) : Buffer.allocUnsafeSlow(end - start)
+  copyInto(own, 0, bytes, start, end)
   return own
+}
+
+/** As `subarray`, which is slower for a Buffer. */
+export function viewOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  return new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start)
 }
 
 /** Whether `own` equals `bytes[start, end)`. */
@@ -24,8 +32,7 @@ export function sameBytes(own: Uint8Array, bytes: Uint8Array, start: number, end
 
 /** Copies `from[start, end)` to `to` at `at`. For short ranges, a loop is faster than creating a view. */
 export function copyInto(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
-  // `subarray` of a Buffer is slower than this constructor.
-  if (end - start > 128) return to.set(new Uint8Array(from.buffer, from.byteOffset + start, end - start), at)
+  if (end - start > 128) return to.set(viewOf(from, start, end), at)
   // V8 checks both arrays again in each round, so eight bytes for each round take half the time.
   for (; end - start >= 8; start += 8, at += 8) {
     to[at] = from[start]!
@@ -57,7 +64,7 @@ export function writeVarint(to: Uint8Array, at: number, value: number): number {
 
 /** Copies between the same two arrays before views of them are worth their creation. */
 const copiesBeforeViews = 4
-const viewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new DataView(buffer, byteOffset, length)
+const dataViewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new DataView(buffer, byteOffset, length)
 
 /**
  * `copyInto` for a caller that often copies between the same two arrays, such as the messages of one chunk to one page.
@@ -66,7 +73,7 @@ const viewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new Dat
 export class RepeatedCopy {
   #to: Uint8Array = Buffer.alloc(0)
   #from = this.#to
-  #toView = viewOf(this.#to)
+  #toView = dataViewOf(this.#to)
   #fromView = this.#toView
   #copies = 0
 
@@ -95,8 +102,8 @@ export class RepeatedCopy {
     }
     if (this.#copies === copiesBeforeViews) return true
     if (++this.#copies < copiesBeforeViews) return false
-    this.#toView = viewOf(to)
-    this.#fromView = viewOf(from)
+    this.#toView = dataViewOf(to)
+    this.#fromView = dataViewOf(from)
     return true
   }
 }

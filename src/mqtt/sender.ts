@@ -23,7 +23,7 @@ export class PacketSender extends Output {
   /** The client has set Request Problem Information explicitly: acknowledgements then name the durability. */
   #sendsDurability = false
   #maximumPacketBytes = noPacketLimit
-  #aliases: Map<Topic, number> | undefined = undefined
+  #aliases: Map<string, number> | undefined = undefined
   #aliasMaximum = 0
 
   constructor(stream: ByteStream, turn: OutputTurn, limitBytes: number, clock: Clock) {
@@ -115,12 +115,12 @@ export class PacketSender extends Output {
   }
 
   /** The alias of a topic: negative when this PUBLISH must set it, 0 when all aliases are in use. */
-  #alias(topic: Topic): number {
-    const aliases = (this.#aliases ??= new Map<Topic, number>())
-    const alias = aliases.get(topic)
+  #alias({ name }: Topic): number {
+    const aliases = (this.#aliases ??= new Map<string, number>())
+    const alias = aliases.get(name)
     if (alias !== undefined) return alias
     if (aliases.size >= this.#aliasMaximum) return 0
-    aliases.set(topic, aliases.size + 1)
+    aliases.set(name, aliases.size + 1)
     return -aliases.size
   }
 

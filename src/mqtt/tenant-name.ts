@@ -20,7 +20,7 @@ export function isTenantName(value: unknown): value is string {
  */
 export function hiddenPrefixLength(topic: string): number {
   const start = tenantLevel.length + 1
-  if (!topic.startsWith(`${tenantLevel}/`)) return 0
+  if (topic[0] !== '$' || !topic.startsWith(`${tenantLevel}/`)) return 0
   const end = topic.indexOf('/', start)
   return end > 0 && isTenantName(topic.slice(start, end)) ? end + 1 : 0
 }

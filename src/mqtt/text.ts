@@ -13,14 +13,19 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
     if (byte >= 0x80) ascii = false
     else if (byte < 0x20 || byte === 0x7f) throw controlFault(byte)
   }
-  const view = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start)
-  if (ascii) return view.toString('latin1')
-  const text = decode(view)
+  if (ascii) return asciiText(bytes, start, end)
+  const text = decode(bytes.subarray(start, end))
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i)
     if ((code >= 0x80 && code <= 0x9f) || (code >= 0xfdd0 && code <= 0xfdef) || code >= 0xfffe) throw controlFault(code)
   }
   return text
+}
+
+/** Decodes `bytes[start, end)`, which has only ASCII characters. */
+export function asciiText(bytes: Uint8Array, start: number, end: number): string {
+  const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  return buffer.toString('latin1', start, end)
 }
 
 /**

@@ -1,8 +1,8 @@
-import { copyBytes, copyInto, sameBytes } from './bytes.ts'
+import { copyBytes, copyInto, maxHeapBytes, sameBytes } from './bytes.ts'
 import { MqttError, Reason } from './reason.ts'
 import { malformed, protocolError } from './reader.ts'
 import { hiddenPrefixLength } from './tenant-name.ts'
-import { readText } from './text.ts'
+import { asciiText, readText } from './text.ts'
 
 /** A checked topic filter without its `$share/group/` prefix. */
 export type TopicFilter = string & { readonly brand: 'TopicFilter' }
@@ -30,7 +30,7 @@ export interface TopicAccount {
   copies: number
 }
 
-/** A checked topic name. `TopicTable` has one object for each name in use, so results can be cached on it. */
+/** A checked topic name. `TopicTable` reuses the objects of frequent names, so results can be cached on them. */
 export class Topic {
   route: CachedRoute | undefined = undefined
   durability: CachedDurability | undefined = undefined
@@ -52,7 +52,7 @@ export class Topic {
     readonly bytes: Uint8Array,
   ) {
     this.hiddenBytes = hiddenPrefixLength(name)
-    this.wire = this.hiddenBytes === 0 ? bytes : bytes.subarray(this.hiddenBytes)
+    this.wire = this.hiddenBytes === 0 ? bytes : withoutPrefix(bytes, this.hiddenBytes)
   }
 
   /** The name without the tenant prefix, for rules, hooks and messages. */
@@ -64,6 +64,11 @@ export class Topic {
   get tenantPrefix(): string {
     return this.name.slice(0, this.hiddenBytes)
   }
+}
+
+/** A view would move a short name out of V8's heap, which takes longer than a copy. */
+function withoutPrefix(bytes: Uint8Array, length: number): Uint8Array {
+  return bytes.length <= maxHeapBytes ? copyBytes(bytes, length, bytes.length) : bytes.subarray(length)
 }
 
 export interface ParsedFilter {
@@ -180,7 +185,7 @@ function levelsOf(text: string): number {
   return levels
 }
 
-const generationTopics = 131_072
+const generationTopics = 32_768
 /** Memory of a topic with its cached match, in addition to its name. */
 const topicBytes = 512
 /** A generation is also full when its names have this many bytes: one name may have 65,535. */
@@ -193,6 +198,9 @@ const generationBytes = 8 * 1024 * 1024
  *
  * A topic that is found in `old` is added to `young` again. So topics in use are kept, and memory is limited without a
  * list in order of use.
+ *
+ * Once a generation has been full, only a random one of 64 unknown names is added. Frequent names still get in soon. The objects of
+ * the others are freed with their message, which costs a tenth of keeping them until their generation is dropped.
  */
 export class TopicTable {
   readonly #seed: number
@@ -200,6 +208,8 @@ export class TopicTable {
   #young: Generation
   #youngBytes = 0
   #old: Generation
+  /** State of a linear congruential generator. */
+  #random: number
   /** Buffer for a tenant prefix followed by the client's topic. */
   #prefixedName = new Uint8Array(256)
 
@@ -208,7 +218,7 @@ export class TopicTable {
    * @param limit topics in a generation; up to twice as many are kept
    */
   constructor(seed = 0x811c9dc5, limit = generationTopics) {
-    this.#seed = seed | 0
+    this.#seed = this.#random = seed | 0
     this.#limit = limit
     this.#young = new Generation(1024)
     this.#old = new Generation(16)
@@ -227,9 +237,16 @@ export class TopicTable {
     let hash = this.#seed
     for (let i = start; i < end; i++) hash = Math.imul(hash ^ bytes[i]!, 0x01000193)
     hash ^= hash >>> 15
-    const known = this.#young.find(hash, bytes, start, end)
-    if (known) return known
-    const topic = this.#old.find(hash, bytes, start, end) ?? this.#checked(bytes, start, end)
+    return this.#young.find(hash, bytes, start, end) ?? this.#add(hash, bytes, start, end)
+  }
+
+  #add(hash: number, bytes: Uint8Array, start: number, end: number): Topic {
+    let topic = this.#old.find(hash, bytes, start, end)
+    if (topic === undefined) {
+      topic = new Topic(readTopicName(bytes, start, end), copyBytes(bytes, start, end))
+      this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0
+      if (this.#old.size > 0 && this.#random >>> 26 !== 0) return topic
+    }
     if (this.#young.size >= this.#limit || this.#youngBytes >= generationBytes) {
       this.#youngBytes = 0
       this.#old = this.#young
@@ -265,11 +282,19 @@ export class TopicTable {
     const bytes = Buffer.from(name, 'utf8')
     return this.at(bytes, 0, bytes.length)
   }
+}
 
-  #checked(bytes: Uint8Array, start: number, end: number): Topic {
-    const name = parseTopicName(readText(bytes, start, end))
-    return new Topic(name, copyBytes(bytes, start, end))
+/** Checks the usual name, of printable ASCII characters, in one pass. */
+function readTopicName(bytes: Uint8Array, start: number, end: number): string {
+  let levels = 1
+  let at = start
+  for (; at < end; at++) {
+    const byte = bytes[at]!
+    if (byte === slash) levels++
+    else if (byte < 0x20 || byte >= 0x7f || byte === plus || byte === hash) break
   }
+  const isUsual = at === end && end > start && levels <= maxLevels
+  return isUsual ? asciiText(bytes, start, end) : parseTopicName(readText(bytes, start, end))
 }
 
 /** A hash table with open addressing and linear probing. It grows when three quarters are in use. */

@@ -130,6 +130,11 @@ export class LargeMatches<S extends Subscriber> {
   }
 }
 
+/** An array that grew by `push` has room for 16 more. */
+export function compact<T>(items: readonly T[]): readonly T[] {
+  return items.length === 0 ? noRecipients : items.slice()
+}
+
 function entries<S extends Subscriber>(route: CachedMatch<S>): number {
   return route.deliveries.length + route.groups.length
 }

@@ -4,7 +4,7 @@ import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
-import { SubscriptionChanges, CachedMatch, LargeMatches } from './cached-match.ts'
+import { SubscriptionChanges, CachedMatch, compact, LargeMatches } from './cached-match.ts'
 import { type SubscriberSlot, SubscriberTable } from './subscriber-table.ts'
 import { SharedGroup } from './shared.ts'
 
@@ -46,6 +46,9 @@ export class SubscriptionTree<S extends Subscriber> {
   readonly #groupPath: TopicPath
   readonly #listHeads: number[] = []
   readonly #pace: { steps: number }
+  /** The last match that was merged since a subscription has changed, and its lists. */
+  #lastMerged: CachedMatch<S> | undefined = undefined
+  #lastHeads: readonly number[] = []
   #matchCount = 0
   #size = 0
 
@@ -180,6 +183,15 @@ export class SubscriptionTree<S extends Subscriber> {
 
   /** Merges the first `count` lists into the match. */
   #mergeLists(route: CachedMatch<S>, heads: readonly number[], count: number): void {
+    const last = this.#lastMerged
+    // Topics that follow each other often match the same filters, such as the `#` of a backend.
+    if (last !== undefined && last.version === this.#changes.version && this.#areLastHeads(heads, count)) {
+      this.#largeMatches.update(route, last.deliveries, last.groups)
+      route.version = last.version
+      return
+    }
+    this.#lastMerged = route
+    this.#lastHeads = heads.slice(0, count)
     const deliveries: MergedDelivery<S>[] = []
     const groups: SharedGroup<S>[] = []
     const match = ++this.#matchCount
@@ -189,9 +201,15 @@ export class SubscriptionTree<S extends Subscriber> {
         if (owner >= 0) merge(deliveries, this.#subscribers.get(owner), this.#lists.grant(entry), match)
         else groups.push(this.#groups[this.#lists.grant(entry)]!)
       }
-    // `slice` allocates the exact length; an array that grew by `push` has room for 16 more.
-    this.#largeMatches.update(route, deliveries.slice(), groups.slice())
+    this.#largeMatches.update(route, compact(deliveries), compact(groups))
     route.version = this.#changes.version
+  }
+
+  #areLastHeads(heads: readonly number[], count: number): boolean {
+    const last = this.#lastHeads
+    if (last.length !== count) return false
+    for (let i = 0; i < count; i++) if (last[i] !== heads[i]) return false
+    return true
   }
 
   #add(number: number, subscriber: S, grant: number): boolean {
@@ -276,6 +294,7 @@ export class SubscriptionTree<S extends Subscriber> {
   }
 
   #markChanged(): void {
+    this.#lastMerged = undefined
     this.#changes.add(this.#path, this.#filters.levels)
   }
 }

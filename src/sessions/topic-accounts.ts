@@ -33,7 +33,7 @@ const maxPrefixLength = 200
  * The account is cached on the topic, so a message costs some additions.
  */
 export class TopicAccounts {
-  readonly #byFilter = new Map<string, PrefixAccount>()
+  readonly #byPrefix = new Map<string, PrefixAccount>()
   readonly #others = new PrefixAccount('#')
   readonly #counts = [0, 0]
 
@@ -42,28 +42,27 @@ export class TopicAccounts {
   }
 
   *[Symbol.iterator](): Generator<PrefixAccount> {
-    yield* this.#byFilter.values()
+    yield* this.#byPrefix.values()
     yield this.#others
   }
 
   #find({ name, hiddenBytes }: Topic): PrefixAccount {
     const first = name.indexOf('/', hiddenBytes)
-    const second = first < 0 ? -1 : name.indexOf('/', first + 1)
-    const oneLevel = first < 0 ? name : name.slice(0, first)
+    if (first < 0) return this.#open(name, 0) ?? this.#others
+    const second = name.indexOf('/', first + 1)
     const twoLevels = second < 0 ? name : name.slice(0, second)
-    return (first < 0 ? undefined : this.#open(twoLevels, 1)) ?? this.#open(oneLevel, 0) ?? this.#others
+    return this.#open(twoLevels, 1) ?? this.#open(name.slice(0, first), 0) ?? this.#others
   }
 
   /** Undefined: there are too many. */
   #open(prefix: string, kind: 0 | 1): PrefixAccount | undefined {
     if (prefix.length > maxPrefixLength) return undefined
-    const filter = `${prefix}/#`
-    const known = this.#byFilter.get(filter)
+    const known = this.#byPrefix.get(prefix)
     if (known !== undefined || this.#counts[kind]! >= maxPrefixes) return known
     this.#counts[kind]!++
     // Copied, because a slice would keep the whole topic in memory.
-    const account = new PrefixAccount(Buffer.from(filter).toString())
-    this.#byFilter.set(account.filter, account)
+    const account = new PrefixAccount(Buffer.from(`${prefix}/#`).toString())
+    this.#byPrefix.set(Buffer.from(prefix).toString(), account)
     return account
   }
 }

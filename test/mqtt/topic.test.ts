@@ -141,14 +141,22 @@ describe('the topic table', () => {
     const table = new TopicTable(1, 100)
     const used = table.named('used')
     const first = table.named('0')
-    for (let n = 0; n < 10_000; n++) {
-      expect(table.named('used')).toBe(used)
+    for (let n = 0; n < 20_000; n++) {
+      if (table.named('used') !== used) expect.fail(`dropped after ${n} names`)
       table.named(String(n))
       if (n === 98) expect(table.named('0')).toBe(first)
     }
     expect(table.named('0')).not.toBe(first)
-    // After a topic was removed from the table, equal names share a new object.
-    expect(table.named('0')).toBe(table.named('0'))
+  })
+
+  test('that has been full adds few rare names, but each frequent one', () => {
+    const table = new TopicTable(1, 100)
+    const isKept = (name: string) => table.named(name) === table.named(name)
+    const kept = Array.from({ length: 1100 }, (_, n) => isKept(String(n)))
+    expect(kept.slice(0, 100)).not.toContain(false)
+    expect(kept.slice(100).filter(Boolean).length).toBeLessThan(50)
+    for (let n = 0; n < 1000; n++) table.named(`frequent/${n % 2}`)
+    expect(['frequent/0', 'frequent/1'].map(isKept)).toEqual([true, true])
   })
 
   test('grows, and distinguishes names with equal hashes', { tags: 'slow' }, () => {

@@ -73,7 +73,7 @@ export interface PublishRecipients {
 
 /** Writes the messages of one link. */
 export class PublishWriter {
-  readonly #topics = new Map<Topic, number>()
+  readonly #topics = new Map<string, number>()
   readonly #isEntry: boolean
   readonly #self: NodeId | undefined
 
@@ -139,12 +139,12 @@ export class PublishWriter {
   }
 
   #topic(writer: RecordWriter, topic: Topic): void {
-    const { bytes } = topic
+    const { bytes, name } = topic
     if (!this.#isEntry) {
-      const known = this.#topics.get(topic)
+      const known = this.#topics.get(name)
       if (known !== undefined) return writer.varint(known)
       const number = this.#topics.size < maxTopics ? this.#topics.size + 1 : 0
-      if (number > 0) this.#topics.set(topic, number)
+      if (number > 0) this.#topics.set(name, number)
       writer.varint(number)
     }
     writer.block(bytes, 0, bytes.length)
