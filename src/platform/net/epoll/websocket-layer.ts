@@ -2,6 +2,8 @@ import type { Server } from 'node:http'
 import { Duplex } from 'node:stream'
 import type { WebSocket } from 'ws'
 import type { Bytes } from '../../../host.ts'
+import { copyInto } from '../../../mqtt/bytes.ts'
+import { chunkOf } from '../chunks.ts'
 import { WebSocketStream } from '../websocket-stream.ts'
 import { upgradeServer } from '../websocket-upgrade.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
@@ -28,6 +30,30 @@ export class WebSocketLayer {
       })
     this.#servers.set(path, server)
     return server
+  }
+}
+
+/** Longer payloads have another header. */
+const maxFrameBytes = 65_535
+const frame = Buffer.allocUnsafeSlow(4 + maxFrameBytes)
+
+/** Writes frames directly to the wire while nothing waits. The streams of Node.js would cost more than the rest of a message. */
+class WireWebSocket extends WebSocketStream {
+  tryWrite(bytes: Bytes, length: number): number {
+    const { socket } = this
+    if (socket.readyState !== socket.OPEN || socket.bufferedAmount > 0 || length > maxFrameBytes) return 0
+    // A final binary frame without a mask (RFC 6455, 5.2).
+    frame[0] = 0x82
+    frame[1] = Math.min(length, 126)
+    const start = length < 126 ? 2 : frame.writeUInt16BE(length, 2)
+    copyInto(frame, start, bytes, 0, length)
+    return (this.transport as WireSocket).writeNow(frame, start + length) ? length : 0
+  }
+
+  override write(bytes: Bytes, written: () => void): void {
+    // An I/O thread waits in this way for the rest of a frame. It needs no empty frame.
+    if (bytes.length === 0 && this.socket.readyState === this.socket.OPEN) this.transport.write(bytes, written)
+    else super.write(bytes, written)
   }
 }
 
@@ -68,9 +94,16 @@ class WireSocket extends Duplex {
   upgraded(webSocket: WebSocket): void {
     this.#webSocket = webSocket
     const identified = (): void => void (this.#isIdentified = true)
-    const stream = new WebSocketStream(webSocket, this, { remote: '', openedMs: 0, identified })
+    const stream = new WireWebSocket(webSocket, this, { remote: '', openedMs: 0, identified })
     stream.feed(this.events)
     this.events.opened(stream, this.#certificate)
+  }
+
+  /** False: the wire has taken nothing. If it takes only a part, the rest is queued. */
+  writeNow(bytes: Bytes, length: number): boolean {
+    const sent = this.#below.tryWrite?.(bytes, length) ?? 0
+    if (sent > 0 && sent < length) this.write(chunkOf(bytes, sent, length))
+    return sent > 0
   }
 
   override _read(): void {
