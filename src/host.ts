@@ -54,6 +54,8 @@ export interface ByteStream {
    * @param isShared the bytes are part of a message that other clients may get too
    */
   write(bytes: Bytes, written: () => void, isShared?: boolean): void
+  /** As `write` for each piece, but with fewer system calls. @returns false when this stream cannot do that; nothing is queued then */
+  writeAll?(pieces: readonly Bytes[], written: () => void): boolean
   /** Gives the kernel as much of `bytes[0, length)` as it takes now, unless earlier writes wait. @returns how much */
   tryWrite?(bytes: Bytes, length: number): number
   /**
@@ -74,6 +76,8 @@ export interface ByteStream {
 /** Events of a stream. `closed` is the last one. */
 export interface StreamEvents {
   data(chunk: Bytes): void
+  /** Where the rest of a large packet belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
+  room?(): Bytes | undefined
   /** `fault` is undefined after an orderly close. */
   closed(error?: Error): void
 }

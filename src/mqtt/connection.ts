@@ -196,6 +196,10 @@ export class Connection<S> implements StreamEvents {
     }
   }
 
+  room(): Bytes | undefined {
+    return this.#frames?.room()
+  }
+
   #decode(chunk: Bytes): void {
     const { clock, turn } = this.#context
     const frames = (this.#frames ??= new FrameDecoder(this, turn.partialPackets))

@@ -1,5 +1,11 @@
-import { varintLength } from './bytes.ts'
+import { copyInto, varintLength } from './bytes.ts'
 import { malformed } from './reader.ts'
+
+/** A shorter rest of a packet is not worth a read of its own. */
+const minRoomBytes = 32 * 1024
+
+/** The largest buffer for an incomplete packet. A client must send much before it gets one that saves further copies. */
+const capacityFor = (receivedBytes: number): number => receivedBytes * (receivedBytes < minRoomBytes ? 2 : 8)
 
 /** Receives the packets. */
 export interface FrameSink {
@@ -59,6 +65,13 @@ export class FrameDecoder {
     if (!this.#held && !this.#backlog) return this.#decode(chunk)
     ;(this.#backlog ??= []).push(chunk)
     return false
+  }
+
+  /** The free part of the buffer of a large incomplete packet. Data that is read into its start is not copied by `receive`. */
+  room(): Uint8Array | undefined {
+    const partial = this.#partial
+    if (partial === undefined || this.#held || this.#backlog) return undefined
+    return partial.length - this.#received < minRoomBytes ? undefined : partial.subarray(this.#received)
   }
 
   /** Keeps all data until `release`. Can be called while a packet is handled. */
@@ -137,10 +150,9 @@ export class FrameDecoder {
 
   /** Copies the start of a packet that continues in the next chunk. */
   #startPartial(chunk: Uint8Array, at: number): void {
-    this.#setPartial(Buffer.allocUnsafeSlow(Math.max(16, chunk.length - at)))
     this.#received = this.#frameBytes = 0
+    this.#readHeader(chunk, at, chunk.length)
     this.#append(chunk, at, chunk.length)
-    this.#readHeader()
   }
 
   /** Adds data to the incomplete packet. Returns how much of the chunk belongs to it. */
@@ -148,7 +160,7 @@ export class FrameDecoder {
     let at = 0
     while (this.#frameBytes === 0 && at < chunk.length) {
       this.#append(chunk, at, ++at)
-      this.#readHeader()
+      this.#readHeader(this.#partial!, 0, this.#received)
     }
     if (this.#frameBytes === 0) return at
     const end = Math.min(chunk.length, at + this.#frameBytes - this.#received)
@@ -161,13 +173,12 @@ export class FrameDecoder {
     return end
   }
 
-  #readHeader(): void {
-    const partial = this.#partial!
-    const length = this.#longLength(partial, 0, this.#received)
+  #readHeader(bytes: Uint8Array, start: number, end: number): void {
+    const length = this.#longLength(bytes, start, end)
     if (length < 0) return
     this.#bodyStart = 1 + varintLength(length)
     this.#frameBytes = this.#bodyStart + length
-    this.#sink.checkHeader(partial[0]!, length)
+    this.#sink.checkHeader(bytes[start]!, length)
   }
 
   #setPartial(partial: Uint8Array | undefined): void {
@@ -177,14 +188,15 @@ export class FrameDecoder {
 
   #append(chunk: Uint8Array, start: number, end: number): void {
     if (end === start) return
-    let partial = this.#partial!
-    if (this.#received + end - start > partial.length) {
-      const wanted = Math.max(this.#received + end - start, Math.min(partial.length * 2, this.#frameBytes || 16))
-      partial = Buffer.allocUnsafeSlow(wanted)
-      partial.set(this.#partial!.subarray(0, this.#received))
+    const received = this.#received + end - start
+    let partial = this.#partial
+    if (partial === undefined || received > partial.length) {
+      partial = Buffer.allocUnsafeSlow(Math.max(16, Math.min(capacityFor(received), this.#frameBytes)))
+      if (this.#partial) copyInto(partial, 0, this.#partial, 0, this.#received)
       this.#setPartial(partial)
     }
-    partial.set(chunk.subarray(start, end), this.#received)
-    this.#received += end - start
+    // A chunk from `room` is already in its place.
+    if (chunk.buffer !== partial.buffer) copyInto(partial, this.#received, chunk, start, end)
+    this.#received = received
   }
 }

@@ -1,6 +1,7 @@
 import type { ByteStream } from '../host.ts'
-import { copyInto, RepeatedCopy, varintLength, writeVarint } from './bytes.ts'
+import { copyInto, RepeatedCopy, varintLength, viewOf, writeVarint } from './bytes.ts'
 import type { Message } from './message.ts'
+import { largePageBytes, OutputPages } from './output-pages.ts'
 import { assert } from './reason.ts'
 
 // The data that waits for one client.
@@ -9,44 +10,18 @@ import { assert } from './reason.ts'
 //   other packets ──▶ page: encoded here ◀────────────────────────────────────────────────────────┘
 //                       └──▶ written to the stream once per turn
 //
-// A page has 256 bytes, and is replaced by one of 2 KiB or 64 KiB when more is needed. An idle client has no page.
+// A page has 256 bytes, and is replaced by a larger one when more is needed. An idle client has no page. Large payloads are not
+// copied: they are written together with the pages between them.
 
-const tinyPageBytes = 256
-const smallPageBytes = 2 * 1024
-const largePageBytes = 64 * 1024
 /** Most data that may wait for a client while memory is low. */
 const lowMemoryBytes = 64 * 1024
-/** Payloads and runs from this size on are written to the stream without a copy. */
+/** Payloads and runs from this size on may be written to the stream without a copy. */
 export const directWriteBytes = 4 * 1024
-
-/** A pool of pages. */
-export class OutputPages {
-  readonly #tiny: Uint8Array[] = []
-  readonly #small: Uint8Array[] = []
-  readonly #large: Uint8Array[] = []
-  /** Bytes of the pages in use. */
-  lentBytes = 0
-
-  /** @param bytes at most those of the largest page */
-  take(bytes: number): Uint8Array {
-    const size = bytes <= tinyPageBytes ? tinyPageBytes : bytes <= smallPageBytes ? smallPageBytes : largePageBytes
-    this.lentBytes += size
-    return this.#freeList(size).pop() ?? Buffer.allocUnsafeSlow(size)
-  }
-
-  release(page: Uint8Array): void {
-    const { length } = page
-    this.lentBytes -= length
-    const freeList = this.#freeList(length)
-    // A message to a whole fleet needs a page for each client.
-    if (freeList.length < (length === tinyPageBytes ? 16_384 : length === smallPageBytes ? 2048 : 256))
-      freeList.push(page)
-  }
-
-  #freeList(size: number): Uint8Array[] {
-    return size === tinyPageBytes ? this.#tiny : size === smallPageBytes ? this.#small : this.#large
-  }
-}
+/** Below this size a copy is faster, unless the pages in use exceed `copyingPagesBytes`, as for a message to a whole fleet. */
+const alwaysDirectBytes = 16 * 1024
+const copyingPagesBytes = 4 * 1024 * 1024
+/** More for one client, or for all, is written before the end of the turn, while it is still in the CPU's cache. */
+const maxGatheredBytes = { client: 256 * 1024, all: 1024 * 1024 }
 
 /** Counts the packets and bytes of connections. */
 export class Traffic {
@@ -86,6 +61,8 @@ export class OutputTurn {
   /** Bytes of incomplete packets of all clients, and their limit. A client that exceeds it is closed. */
   readonly partialPackets = { bytes: 0 }
   maxPartialBytes = Infinity
+  /** Bytes of full pages and large payloads that wait for the end of the turn. */
+  gatheredBytes = 0
   readonly traffic = new Traffic()
   #dirty: Output[] = []
   #scheduled = false
@@ -122,6 +99,9 @@ interface OpenWrites {
   readonly pages: (Uint8Array | undefined)[]
   readonly lengths: number[]
   readonly written: () => void
+  /** The last of them, which the stream has not got yet. */
+  gathered: Uint8Array[]
+  gatheredBytes: number
   /** True during `stream.write`. */
   isWriting: boolean
 }
@@ -194,7 +174,7 @@ export class Output {
   forwardAs(message: Message, packetId: number): void {
     this.traffic.messagesOut++
     const { source, frameStart, frameEnd } = message
-    const large = frameEnd - frameStart >= directWriteBytes
+    const large = this.#isDirect(frameEnd - frameStart)
     // Of a large packet, only the part before the payload is copied, as it changes.
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
     const at = this.#reserve(copied - frameStart)
@@ -228,7 +208,7 @@ export class Output {
     const topicLength = alias > 0 ? 0 : topic.length
     const payloadLength = message.payloadEnd - message.payloadStart
     const whole = 2 + topicLength + (packetId ? 2 : 0) + (properties < 0 ? 0 : varintLength(properties) + properties)
-    const isPayloadDirect = payloadLength >= directWriteBytes
+    const isPayloadDirect = this.#isDirect(payloadLength)
     let at = this.#reserve(1 + varintLength(whole + payloadLength) + whole + (isPayloadDirect ? 0 : payloadLength))
     const page = this.#page!
     page[at++] = header
@@ -306,7 +286,7 @@ export class Output {
     // This comes before `#dirty` is reset, or it would schedule another flush.
     this.#appendRun()
     this.#dirty = false
-    if (this.unsentBytes > 0 && !this.#closed) return
+    if (this.unsentBytes > 0 && !this.#closed) return this.#flushGathered()
     const page = this.#page
     if (!isIdle || page === undefined || this.#stream.tryWrite === undefined || this.#closed) return this.#writePage()
     const sent = this.#stream.tryWrite(page, this.#used)
@@ -321,6 +301,7 @@ export class Output {
   end(): void {
     this.#appendRun()
     this.#writePage()
+    this.#writeGathered()
     this.#stream.end()
   }
 
@@ -328,9 +309,14 @@ export class Output {
   close(): void {
     this.#closed = true
     this.#dropPage()
+    this.#dropGathered()
     this.#runSource = undefined
     this.#runStart = this.#runEnd = 0
     this.listener = undefined
+  }
+
+  #isDirect(bytes: number): boolean {
+    return bytes >= directWriteBytes && (bytes >= alwaysDirectBytes || this.#turn.pages.lentBytes > copyingPagesBytes)
   }
 
   #markDirty(): void {
@@ -377,7 +363,7 @@ export class Output {
     const end = this.#runEnd
     this.#runSource = undefined
     this.#runStart = this.#runEnd = 0
-    if (end - start >= directWriteBytes) this.#writeDirect(source, start, end)
+    if (this.#isDirect(end - start)) this.#writeDirect(source, start, end)
     else {
       const at = this.#reserve(end - start)
       copyInto(this.#page!, at, source, start, end)
@@ -391,26 +377,75 @@ export class Output {
     const used = this.#used
     this.#page = undefined
     this.#used = 0
-    this.#write(page.subarray(from, used), page.length <= largePageBytes ? page : undefined)
+    this.#gather(viewOf(page, from, used), page.length <= largePageBytes ? page : undefined)
+    this.#writeIfDue()
   }
 
   #writeDirect(source: Uint8Array, start: number, end: number): void {
     this.#writePage()
     // Several writes, so that a slow client shows progress during a large message.
     for (; start < end; start += largePageBytes)
-      this.#write(source.subarray(start, Math.min(end, start + largePageBytes)), undefined, true)
+      this.#gather(viewOf(source, start, Math.min(end, start + largePageBytes)), undefined)
+    this.#writeIfDue()
   }
 
-  #write(bytes: Uint8Array, page: Uint8Array | undefined, isShared = false): void {
+  #gather(bytes: Uint8Array, page: Uint8Array | undefined): void {
     if (this.#closed) return
     this.unsentBytes += bytes.length
     this.traffic.bytesOut += bytes.length
-    const open = (this.#open ??= { pages: [], lengths: [], written: this.#written.bind(this), isWriting: false })
+    const open = (this.#open ??= {
+      pages: [],
+      lengths: [],
+      written: this.#written.bind(this),
+      gathered: [],
+      gatheredBytes: 0,
+      isWriting: false,
+    })
     open.pages.push(page)
     open.lengths.push(bytes.length)
+    open.gathered.push(bytes)
+    open.gatheredBytes += bytes.length
+    this.#turn.gatheredBytes += bytes.length
+  }
+
+  #writeIfDue(): void {
+    const { client, all } = maxGatheredBytes
+    if (!this.#dirty || (this.#open?.gatheredBytes ?? 0) >= client || this.#turn.gatheredBytes >= all)
+      this.#writeGathered()
+  }
+
+  #flushGathered(): void {
+    if (this.unsentBytes === this.#open?.gatheredBytes) this.#writePage()
+    this.#writeGathered()
+  }
+
+  #writeGathered(): void {
+    const open = this.#open
+    if (open === undefined || open.gathered.length === 0) return
+    const { gathered, pages, written } = open
+    const first = pages.length - gathered.length
+    this.#resetGathered(open)
     open.isWriting = true
-    this.#stream.write(bytes, open.written, isShared)
+    if (gathered.length === 1 || this.#stream.writeAll?.(gathered, written) !== true)
+      for (let at = 0; at < gathered.length; at++)
+        this.#stream.write(gathered[at]!, written, pages[first + at] === undefined)
     open.isWriting = false
+  }
+
+  #dropGathered(): void {
+    const open = this.#open
+    if (open === undefined) return
+    const first = open.pages.length - open.gathered.length
+    for (const page of open.pages.splice(first)) if (page) this.#turn.pages.release(page)
+    this.unsentBytes -= open.gatheredBytes
+    open.lengths.length = first
+    this.#resetGathered(open)
+  }
+
+  #resetGathered(open: OpenWrites): void {
+    this.#turn.gatheredBytes -= open.gatheredBytes
+    open.gathered = []
+    open.gatheredBytes = 0
   }
 
   // Writes complete in order, so they share one callback.

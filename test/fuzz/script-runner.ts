@@ -1,7 +1,7 @@
 import { Broker } from '../../src/broker/broker.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
-import { OutputPages } from '../../src/mqtt/output.ts'
+import { OutputPages } from '../../src/mqtt/output-pages.ts'
 import { MqttError, reasonName } from '../../src/mqtt/reason.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'

@@ -55,6 +55,30 @@ describe('a single packet', () => {
 })
 
 describe('frames', () => {
+  test('are complete, and stay unchanged, if reads go into `room` and the decoder is held at any time', () => {
+    const random = new SeededRandom(1)
+    const sent = Array.from({ length: 60 }, (_, n) => frameOf(n, random.pick([0, 200, 40_000, 100_000, 700_000])))
+    const [all, frames, partial] = [Buffer.concat(sent), [] as Uint8Array[], { bytes: 0 }]
+    const decoder = new FrameDecoder(
+      { checkHeader() {}, frame: (chunk, start, _, end) => frames.push(chunk.subarray(start, end)) },
+      partial,
+    )
+    let inPlace = 0
+    for (let at = 0; at < all.length;) {
+      const room = decoder.room()
+      const into = room ?? Buffer.alloc(65_536)
+      const length = all.copy(into, 0, at, at + random.pick([1, 1400, 50_000, 500_000]))
+      if (random.below(8) === 0) decoder.hold()
+      decoder.receive(into.subarray(0, length))
+      if (random.below(2) === 0) decoder.release()
+      if (room) inPlace += length
+      at += length
+    }
+    decoder.release()
+    expect(frames.map((frame, n) => sent[n]!.equals(frame))).toEqual(sent.map(() => true))
+    expect([inPlace > all.length / 3, partial.bytes]).toEqual([true, 0])
+  })
+
   test('`receive` tells whether a chunk has completed a packet', () => {
     const framer = new FrameDecoder(new Sink())
     const results = ['30', '02', 'aa', 'bb30', '00', 'c00030'].map((chunk) => framer.receive(hex(chunk)))

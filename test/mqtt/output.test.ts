@@ -36,6 +36,41 @@ function arrived(...lengths: number[]): { chunk: Buffer; messages: Message[] } {
   return { chunk, messages }
 }
 
+const bytesOf = (pieces: readonly Uint8Array[]) => pieces.reduce((sum, { length }) => sum + length, 0)
+
+describe('large payloads', () => {
+  const send = (output: Output, message: Message) => output.publish(message, 0x30, 0, -1, 0, -1, undefined)
+
+  test('of a turn are written in one call, with the packets between and behind them', () => {
+    const { turn, stream, output } = setup()
+    const calls: Buffer[] = []
+    Object.assign(stream, { writeAll: (pieces: Uint8Array[]) => calls.push(Buffer.concat(pieces)) > 0 })
+    const { chunk, messages } = arrived(5000, 20_000, 100, 70_000, 10)
+    for (const message of messages) send(output, message)
+    turn.flush()
+    expect([calls.map((bytes) => bytes.equals(chunk)), stream.writes, turn.gatheredBytes]).toEqual([[true], [], 0])
+  })
+
+  test('are not copied for each client of a fleet', () => {
+    const { turn } = setup()
+    const { messages } = arrived(9000)
+    for (let count = 0; count < 500; count++) send(setup(turn).output, messages[0]!)
+    expect(turn.pages.lentBytes).toBeLessThan(5_000_000)
+  })
+
+  test('that are not written yet are dropped with the connection', () => {
+    const { turn, stream, output } = setup()
+    const { messages } = arrived(20_000)
+    send(output, messages[0]!)
+    turn.flush()
+    send(output, messages[0]!)
+    output.close()
+    turn.flush()
+    stream.take()
+    expect([stream.writes.length, output.waitingBytes, turn.gatheredBytes, turn.pages.lentBytes]).toEqual([2, 0, 0, 0])
+  })
+})
+
 describe('a turn', () => {
   test.each([0, 1, 4])('writes at its end without a callback; the socket takes %i of 4 bytes', (taken) => {
     const runs: (() => void)[] = []
@@ -161,7 +196,7 @@ describe('pages', () => {
     output.shortPacket(0xd0, 0)
     expect(turn.pages.lentBytes).toBe(256)
     output.frame(Buffer.alloc(smallPage, 1))
-    expect(turn.pages.lentBytes).toBe(largePage)
+    expect(turn.pages.lentBytes).toBe(8 * 1024)
     output.frame(Buffer.alloc(30_000, 2))
     expect(turn.pages.lentBytes).toBe(largePage)
     turn.flush()
@@ -173,11 +208,11 @@ describe('pages', () => {
     expect(turn.pages.lentBytes).toBe(0)
   })
 
-  test('a full page is sent at once, and the next one begins', () => {
+  test('full pages are sent before the end of the turn when they have 256 KiB', () => {
     const { turn, stream, output } = setup()
-    const frames = Array.from({ length: 10 }, (_, n) => Buffer.alloc(30_000, n))
+    const frames = Array.from({ length: 14 }, (_, n) => Buffer.alloc(30_000, n))
     for (const frame of frames) output.frame(frame)
-    expect(stream.writes.length).toBe(4)
+    expect(stream.writes.length).toBe(5)
     turn.flush()
     stream.take()
     turn.flush()
@@ -322,7 +357,8 @@ test('sends all data complete and in order, for any turns and any write speed', 
         default:
           stream.take(random.below(4))
       }
-      const waiting = expected.reduce((sum, { length }) => sum + length, 0) - stream.bytes.length + output.unsentBytes
+      const taken = stream.writes.slice(0, stream.writes.length - stream.untaken)
+      const waiting = bytesOf(expected) - bytesOf(taken)
       if (output.waitingBytes !== waiting) expect.fail(`seed ${seed}: ${output.waitingBytes} wait, not ${waiting}`)
     }
     do {

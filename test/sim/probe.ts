@@ -1,4 +1,4 @@
-import { OutputPages } from '../../src/mqtt/output.ts'
+import { OutputPages } from '../../src/mqtt/output-pages.ts'
 import { type Timed, TimingWheel } from '../../src/sessions/wheel.ts'
 import { patch } from './patch.ts'
 

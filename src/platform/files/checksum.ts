@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib'
+import { viewOf } from '../../mqtt/bytes.ts'
 
 /** CRC-32 of bytes[start, end), going on from `seed`. */
 export function checksum(bytes: Uint8Array, start: number, end: number, seed: number): number {
-  return crc32(bytes.subarray(start, end), seed)
+  return crc32(viewOf(bytes, start, end), seed)
 }

@@ -6,3 +6,22 @@ export function chunkOf(from: Uint8Array, start: number, end: number): Buffer {
   copyInto(chunk, 0, from, start, end)
   return chunk
 }
+
+const collectionBytes = 8 * 1024 * 1024
+let receivedBytes = 0
+let collectYoung: (() => void) | undefined
+
+/**
+ * Makes this thread collect its young generation after every few MiB that it receives. Large messages create few objects, so V8 would
+ * free their chunks only in collections of the whole heap, which then take a third of the time.
+ */
+export function freeChunksEarly(collect: () => void): void {
+  collectYoung = collect
+}
+
+export function countReceived(bytes: number): void {
+  receivedBytes += bytes
+  if (receivedBytes < collectionBytes) return
+  receivedBytes = 0
+  collectYoung?.()
+}

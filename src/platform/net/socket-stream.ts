@@ -30,6 +30,13 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
     this.socket.write(bytes, written)
   }
 
+  writeAll(pieces: readonly Bytes[], written: () => void): boolean {
+    this.socket.cork()
+    for (const bytes of pieces) this.socket.write(bytes, written)
+    this.socket.uncork()
+    return true
+  }
+
   /** `socket.write` creates a request and a tick for each call, which costs more than handling a small message. */
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this

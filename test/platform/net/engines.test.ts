@@ -33,6 +33,9 @@ function interrupted(real: SystemCalls): SystemCalls {
     ...real,
     recv: sometimes(real.recv),
     send: sometimes((fd, bytes, length, flags) => real.send(fd, bytes, Math.min(length, 50_001), flags)),
+    writev: sometimes((fd, [first], _count: number) =>
+      real.writev(fd, [{ ...first!, length: Math.min(first!.length, 50_001) }], 1),
+    ),
     accept4: sometimes(real.accept4),
     errno: () => errno ?? real.errno(),
   }

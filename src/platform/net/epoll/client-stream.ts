@@ -70,6 +70,10 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.wire.write(bytes, written, isShared)
   }
 
+  writeAll(pieces: readonly Bytes[], written: () => void): boolean {
+    return this.wire.writeAll?.(pieces, written) ?? false
+  }
+
   tryWrite(bytes: Bytes, length: number): number {
     return this.wire.tryWrite?.(bytes, length) ?? 0
   }
@@ -117,6 +121,10 @@ export class ClientStream implements ByteStream, LayerEvents {
 
   received(bytes: number): void {
     this.arrival?.pending.count(bytes)
+  }
+
+  room(): Bytes | undefined {
+    return this.#broker?.room?.()
   }
 
   data(chunk: Bytes): void {

@@ -1,15 +1,17 @@
 import type { Bytes } from '../../../host.ts'
 import { lingerMs } from '../base-stream.ts'
-import { type EpollEngine, readBytes, Ready, type Watched } from './engine.ts'
-import { EAGAIN, EINTR, systemError } from './system-calls.ts'
+import { countReceived } from '../chunks.ts'
+import { type EpollEngine, Ready, type Watched } from './engine.ts'
+import { EAGAIN, EINTR, type IoVector, systemError } from './system-calls.ts'
 import { noEvents, type Wire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
 const readsPerTurn = 4
+/** Linux allows 1,024, but a socket takes fewer at once. */
+const piecesPerWrite = 64
 const shutDownWriting = 1
 
-interface Unsent {
-  bytes: Bytes
+interface Unsent extends IoVector {
   readonly written: () => void
 }
 
@@ -44,12 +46,19 @@ export class EpollSocket implements Wire, Watched {
 
   write(bytes: Bytes, written: () => void): void {
     const sent = this.tryWrite(bytes, bytes.length)
-    if (this.#unsent !== undefined) this.#unsent.push({ bytes, written })
+    if (this.#unsent !== undefined) this.#unsent.push({ bytes, length: bytes.length, written })
     else if (sent === bytes.length || this.#fd < 0 || this.#linger !== undefined) this.#engine.confirm(written)
     else {
-      this.#unsent = [{ bytes: bytes.subarray(sent), written }]
+      this.#unsent = [{ bytes: bytes.subarray(sent), length: bytes.length - sent, written }]
       this.#watch()
     }
+  }
+
+  writeAll(pieces: readonly Bytes[], written: () => void): boolean {
+    if (this.#unsent !== undefined || this.#linger !== undefined || this.#fd < 0) return false
+    this.#unsent = pieces.map((bytes) => ({ bytes, length: bytes.length, written }))
+    if (!this.#sendUnsent()) this.#watch()
+    return true
   }
 
   pause(paused: boolean): void {
@@ -78,7 +87,10 @@ export class EpollSocket implements Wire, Watched {
   }
 
   ready(events: number): void {
-    if (events & Ready.write) this.#sendUnsent()
+    if (events & Ready.write && this.#sendUnsent()) {
+      this.#watch()
+      this.#allSent()
+    }
     // A failure is reported until the socket is closed, so it is read to its end even while it is paused.
     if (events & Ready.failed) return this.#hasPeerEnded ? this.destroy() : this.#read()
     if (events & Ready.read && !this.#isPaused) this.#read()
@@ -93,11 +105,14 @@ export class EpollSocket implements Wire, Watched {
     const engine = this.#engine
     const { calls } = engine
     for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
-      const length = calls.recv(this.#fd, engine.input, readBytes, 0)
+      const room = this.events.room?.()
+      const into = room ?? engine.input
+      const length = calls.recv(this.#fd, into, into.length, 0)
       if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
-      this.events.data(engine.take(length))
-      if (length < readBytes || this.#isPaused) return
+      this.events.data(room === undefined ? engine.take(length) : room.subarray(0, length))
+      countReceived(length)
+      if (length < into.length || this.#isPaused) return
     }
   }
 
@@ -117,15 +132,29 @@ export class EpollSocket implements Wire, Watched {
     return 0
   }
 
-  #sendUnsent(): void {
-    for (let first = this.#unsent?.[0]; first !== undefined; first = this.#unsent?.[0]) {
-      const sent = this.#send(first.bytes, first.bytes.length)
-      if (sent < first.bytes.length) return void (first.bytes = first.bytes.subarray(sent))
-      this.#engine.confirm(this.#unsent!.shift()!.written)
+  /** @returns whether the kernel has taken everything */
+  #sendUnsent(): boolean {
+    const unsent = this.#unsent ?? []
+    while (unsent.length > 0) {
+      const pieces = unsent.slice(0, piecesPerWrite)
+      let sent = this.#engine.calls.writev(this.#fd, pieces, pieces.length)
+      if (sent < 0) {
+        this.#failed('write')
+        return false
+      }
+      for (const piece of pieces) {
+        if (sent < piece.length) {
+          piece.bytes = piece.bytes.subarray(sent)
+          piece.length -= sent
+          return false
+        }
+        sent -= piece.length
+        unsent.shift()
+        this.#engine.confirm(piece.written)
+      }
     }
     this.#unsent = undefined
-    this.#watch()
-    this.#allSent()
+    return true
   }
 
   #allSent(): void {

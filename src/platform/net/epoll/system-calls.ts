@@ -15,6 +15,7 @@ export interface SystemCalls {
   /** For sockets, these two take less time than `read` and `write`. Node.js ignores SIGPIPE, so a closed socket gives an error. */
   readonly recv: (fd: number, into: Uint8Array, bytes: number, flags: number) => number
   readonly send: (fd: number, from: Uint8Array, bytes: number, flags: number) => number
+  readonly writev: (fd: number, pieces: readonly IoVector[], count: number) => number
   readonly fcntl: (fd: number, command: number, value: number) => number
   readonly shutdown: (fd: number, how: number) => number
   readonly close: (fd: number) => number
@@ -30,6 +31,12 @@ export interface SystemCalls {
   /** Calls `readable` from the event loop while the descriptor can be read. */
   readonly poll: (fd: number, readable: () => void) => { close(): void }
   readonly eventLayout: EventLayout
+}
+
+/** `struct iovec` */
+export interface IoVector {
+  bytes: Uint8Array
+  length: number
 }
 
 /** `struct epoll_event` in words of 32 bits. Its first word has the events. */
@@ -69,6 +76,7 @@ async function load(): Promise<SystemCalls | undefined> {
   const { default: koffi } = await import('koffi')
   // The symbols of the process include those of its C library, whether that is glibc or musl.
   const libc = koffi.load(null)
+  const ioVector = koffi.struct({ bytes: 'void*', length: 'size_t' })
   return {
     socket: libc.func('int socket(int, int, int)'),
     setsockopt: libc.func('int setsockopt(int, int, int, void*, int)'),
@@ -81,6 +89,7 @@ async function load(): Promise<SystemCalls | undefined> {
     write: libc.func('long write(int, void*, size_t)'),
     recv: libc.func('long recv(int, void*, size_t, int)'),
     send: libc.func('long send(int, void*, size_t, int)'),
+    writev: libc.func('writev', 'long', ['int', koffi.pointer(ioVector), 'int']),
     fcntl: libc.func('int fcntl(int, int, int)'),
     shutdown: libc.func('int shutdown(int, int)'),
     close: libc.func('int close(int)'),

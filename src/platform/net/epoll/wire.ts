@@ -8,7 +8,10 @@ import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 //   └──────── in the core's thread, or in an I/O thread: ─ ThreadConnection ═ rings ═ ThreadWire ┘
 
 /** A byte stream without the client's identity. */
-export type Wire = Pick<ByteStream, 'write' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified' | 'catchUp'>
+export type Wire = Pick<
+  ByteStream,
+  'write' | 'writeAll' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified' | 'catchUp'
+>
 
 export interface WireEvents extends StreamEvents {
   /**

@@ -1,6 +1,6 @@
 import { Worker } from 'node:worker_threads'
 import type { Bytes } from '../../../host.ts'
-import { chunkOf } from '../chunks.ts'
+import { chunkOf, countReceived } from '../chunks.ts'
 import { MqttError, type Reason } from '../../../mqtt/reason.ts'
 import type { EpollEngine } from '../epoll/engine.ts'
 import type { LayerSettings } from '../epoll/layers.ts'
@@ -147,6 +147,7 @@ export class IoThread extends RingChannel {
     const wire = this.#wires[fd]!
     if (kind !== ToCore.data) this.#control(wire, kind, fd, value, chunkOf(bytes, start, end))
     else if (wire.isOpen) wire.events.data(chunkOf(bytes, start, end))
+    countReceived(end - start)
   }
 
   #control(wire: ThreadWire, kind: number, fd: number, value: number, bytes: Bytes): void {
