@@ -7,6 +7,7 @@ import { problemText } from '../config/problem.ts'
 import type { Log } from '../host.ts'
 import type { RunningNode } from '../node.ts'
 import type { ConfigurationSource } from '../node/reloads.ts'
+import { tuneForClients } from '../platform/broker-runtime.ts'
 import { lazyModule } from '../platform/descriptors.ts'
 import { clock } from '../platform/host.ts'
 import { availableMemory } from '../platform/memory.ts'
@@ -45,6 +46,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   let isReloadDue = false
   const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
   const { node, config, log } = await openNode(flags, io).finally(offEarlyReload)
+  const stopTuning = tuneForClients()
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
@@ -57,6 +59,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   log.info({}, 'stopped')
   // Removed last, because SIGHUP without a handler would end the process during the shutdown.
   offReload()
+  stopTuning()
   stopped.off()
   await throwIfFailed(node)
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)

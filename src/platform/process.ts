@@ -40,6 +40,7 @@ export function growYoungGeneration(): () => Promise<void> {
   setFlagsFromString('--semi-space-growth-factor=2')
   return () => {
     setFlagsFromString('--semi-space-growth-factor=1')
+    adjustHeadroom()
     return freeMemory()
   }
 }
@@ -51,11 +52,12 @@ const minHeadroomBytes = 32 * 1024 * 1024
  * that, so under load it would collect several times a second. Large heaps keep V8's own rule.
  */
 export function keepHeapHeadroom(): void {
-  const adjust = (): void => {
-    const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
-    setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
-  }
-  setInterval(adjust, 1000).unref()
+  setInterval(adjustHeadroom, 1000).unref()
+}
+
+function adjustHeadroom(): void {
+  const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
+  setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
 }
 
 /** Collects garbage and, unlike the function `gc`, makes the young generation small. Blocks: 0.1 s for 100,000 sessions. */
@@ -67,12 +69,14 @@ async function freeMemory(): Promise<void> {
   session.disconnect()
 }
 
-/** @returns a function that collects garbage synchronously */
-export function garbageCollector(): () => void {
+let gc: ((options?: { type: 'minor' }) => void) | undefined
+
+/** @returns a function that collects garbage synchronously, in the whole heap or in its young generation */
+export function garbageCollector(part: 'all' | 'young' = 'all'): () => void {
   setFlagsFromString('--expose-gc')
-  const collect = runInNewContext('gc') as () => void
+  const collect = (gc ??= runInNewContext('gc') as NonNullable<typeof gc>)
   setFlagsFromString('--no-expose-gc')
-  return () => collect()
+  return part === 'all' ? () => collect() : () => collect({ type: 'minor' })
 }
 
 /** File descriptors for the store, reloads, links and the log. */
