@@ -202,7 +202,7 @@ export class Connection<S> implements StreamEvents {
 
   #decode(chunk: Bytes): void {
     const { clock, turn } = this.#context
-    const frames = (this.#frames ??= new FrameDecoder(this, turn.partialPackets))
+    const frames = (this.#frames ??= new FrameDecoder(this, turn.partialPackets, turn.maxPartialBytes))
     if (this.#holds > 0) frames.hold()
     const seenMs = this.#lastSeenMs
     this.#lastSeenMs = clock.now()

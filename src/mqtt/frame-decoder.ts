@@ -3,9 +3,7 @@ import { malformed } from './reader.ts'
 
 /** A shorter rest of a packet is not worth a read of its own. */
 const minRoomBytes = 32 * 1024
-
-/** The largest buffer for an incomplete packet. A client must send much before it gets one that saves further copies. */
-const capacityFor = (receivedBytes: number): number => receivedBytes * (receivedBytes < minRoomBytes ? 2 : 8)
+const maxSpareBytes = 64 * 1024 * 1024
 
 /** Receives the packets. */
 export interface FrameSink {
@@ -34,6 +32,8 @@ export function bodyOfSinglePacket(chunk: Uint8Array): number {
 export class FrameDecoder {
   readonly #sink: FrameSink
   readonly #partialPackets: { bytes: number }
+  /** While all incomplete packets need less, buffers grow in larger steps. */
+  readonly #spareBytes: number
   #partial: Uint8Array | undefined = undefined
   #received = 0
   /** Length of the packet in `#partial`; 0 while its fixed header is incomplete. */
@@ -43,8 +43,12 @@ export class FrameDecoder {
   #closed = false
   #backlog: Uint8Array[] | undefined = undefined
 
-  /** @param partialPackets counts the bytes of incomplete packets, for all decoders that share it */
-  constructor(sink: FrameSink, partialPackets = { bytes: 0 }) {
+  /**
+   * @param partialPackets counts the bytes of incomplete packets, for all decoders that share it
+   * @param maxPartialBytes their limit, which the caller enforces
+   */
+  constructor(sink: FrameSink, partialPackets = { bytes: 0 }, maxPartialBytes = Infinity) {
+    this.#spareBytes = Math.min(maxPartialBytes / 4, maxSpareBytes) | 0
     this.#sink = sink
     this.#partialPackets = partialPackets
   }
@@ -186,12 +190,19 @@ export class FrameDecoder {
     this.#partial = partial
   }
 
+  /** A buffer with room for the rest saves copies. A client must send much before it gets a large one. */
+  #capacityFor(received: number): number {
+    const ahead = Math.min(received * (received < minRoomBytes ? 2 : 8), this.#frameBytes)
+    const doubled = Math.min(2 * (this.#partial?.length ?? 0), this.#frameBytes)
+    return Math.max(16, received, this.#partialPackets.bytes + ahead <= this.#spareBytes ? ahead : doubled)
+  }
+
   #append(chunk: Uint8Array, start: number, end: number): void {
     if (end === start) return
     const received = this.#received + end - start
     let partial = this.#partial
     if (partial === undefined || received > partial.length) {
-      partial = Buffer.allocUnsafeSlow(Math.max(16, Math.min(capacityFor(received), this.#frameBytes)))
+      partial = Buffer.allocUnsafeSlow(this.#capacityFor(received))
       if (this.#partial) copyInto(partial, 0, this.#partial, 0, this.#received)
       this.#setPartial(partial)
     }
