@@ -2,6 +2,7 @@
 
 import { Message } from '../mqtt/message.ts'
 import type { OutputRecord } from './sink.ts'
+import type { OutputState } from './states.ts'
 
 interface RetainedValues {
   get(topicName: string): Message | undefined
@@ -12,8 +13,12 @@ export interface RetainedOrigin {
   readonly atMs: number
   readonly offset: number
   readonly isReplay: boolean
+  /** It is the replay of a retained message that its own topic no longer has. */
+  readonly isOutdated: boolean
 }
 
+/** In the `OutputState`: the output has deleted a retained value at some time. */
+const hasDeletedKey = 'has-deleted'
 const maxTopics = 50_000
 const maxTopicLength = 256
 
@@ -30,24 +35,42 @@ export function withoutRetain(message: Message): Message {
   return copy
 }
 
-export function originOf({ atMs, offset, firstOffset }: OutputRecord): RetainedOrigin {
-  return { atMs, offset: firstOffset ?? offset, isReplay: firstOffset !== undefined }
+export function originOf(
+  { atMs, offset, firstOffset, message }: OutputRecord,
+  retained: RetainedValues,
+): RetainedOrigin {
+  const isReplay = firstOffset !== undefined
+  const isOutdated = isReplay && message.retain && isSuperseded(message, retained)
+  return { atMs, offset: firstOffset ?? offset, isReplay, isOutdated }
 }
 
-/** From which messages an output has computed the retained values of its topics. Where it is not known, no replay is retained. */
+/** From which messages an output has computed the retained values of its topics. Where that is not known, a replay replaces no value. */
 export class RetainedOrigins {
   readonly #latest = new Map<string, RetainedOrigin>()
+  /** Whether `#latest` may lack a deletion; undefined before the first message. */
+  #lacksDeletions: boolean | undefined = undefined
 
   /** Whether a message may be retained on a topic. If so, it becomes the latest one there. */
-  admit(topic: string, origin: RetainedOrigin): boolean {
-    if (topic.length > maxTopicLength) return !origin.isReplay
-    if (origin.isReplay && !this.#isLatest(topic, origin)) return false
-    if (this.#latest.size < maxTopics || this.#latest.has(topic)) this.#latest.set(topic, origin)
+  admit(
+    message: Message,
+    origin: RetainedOrigin,
+    retained: RetainedValues,
+    state: Pick<OutputState, 'get' | 'set'>,
+  ): boolean {
+    const topic = message.topic.name
+    this.#lacksDeletions ??= state.get(hasDeletedKey) === true
+    if (origin.isReplay && !this.#isLatest(topic, origin, retained)) return false
+    const hasRoom = this.#latest.size < maxTopics && topic.length <= maxTopicLength
+    if (hasRoom || this.#latest.has(topic)) this.#latest.set(topic, origin)
+    if (message.payloadLength > 0) return true
+    this.#lacksDeletions ||= !this.#latest.has(topic)
+    if (state.get(hasDeletedKey) !== true) state.set(hasDeletedKey, true)
     return true
   }
 
-  #isLatest(topic: string, { atMs, offset }: RetainedOrigin): boolean {
+  #isLatest(topic: string, { atMs, offset, isOutdated }: RetainedOrigin, retained: RetainedValues): boolean {
     const latest = this.#latest.get(topic)
-    return latest !== undefined && (atMs - latest.atMs || offset - latest.offset) >= 0
+    if (latest === undefined) return !isOutdated && !this.#lacksDeletions && retained.get(topic) === undefined
+    return (atMs - latest.atMs || offset - latest.offset) >= 0
   }
 }

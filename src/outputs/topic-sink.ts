@@ -132,7 +132,8 @@ export class TopicSink implements Sink {
       part: (record) => {
         const { offset, atMs, element } = record
         const message = this.#compute(record)
-        const origin = message?.retain ? originOf(record) : undefined
+        const { broker } = this.#context
+        const origin = broker && message?.retain ? originOf(record, broker.parts.retained) : undefined
         return { offset, atMs, elements: (element?.index ?? 0) + 1, message, origin }
       },
       sizeOf: ({ message }) => message?.bytes ?? 0,
@@ -292,7 +293,9 @@ export class TopicSink implements Sink {
   }
 
   #inOrder(message: Message, origin: RetainedOrigin | undefined): Message {
-    const isLate = origin && this.#context.buffer?.retainedOrigins.admit(message.topic.name, origin) === false
+    const { buffer, broker } = this.#context
+    const isLate =
+      origin && buffer?.retainedOrigins.admit(message, origin, broker!.parts.retained, buffer.state) === false
     return isLate ? withoutRetain(message) : message
   }
 

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { loadConfig } from '../../src/config/config.ts'
-import { RetainedOrigins } from '../../src/outputs/superseded.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 
 const outputsOf = (config: object) =>
@@ -48,7 +47,11 @@ test.for([
   if (restarts) site = await start(...(await site.restart(copying({ retain: true }))))
   await site.deadLetters.replay({ all: true })
   await site.shows({ sent: restarts ? 4 : 6 })
-  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual(['new', retain ? undefined : 'new', undefined])
+  expect(retainedOf(site, 'changed', 'deleted', 'twice')).toEqual([
+    'new',
+    retain ? undefined : 'new',
+    retain && restarts ? undefined : 'second',
+  ])
 })
 
 test('a replay over a bridge retains only what this broker retains', async () => {
@@ -94,11 +97,14 @@ test('after a restart, a replay leaves what another source has set or deleted', 
   expect(retainedOf(site, 'changed', 'deleted')).toEqual(['new', undefined])
 })
 
-test('a replay is not retained on a topic whose order is not recorded', () => {
-  const origins = new RetainedOrigins()
-  const replay = { atMs: 1, offset: 0, isReplay: true }
-  origins.admit('a', { atMs: 0, offset: 0, isReplay: false })
-  expect([origins.admit('a', replay), origins.admit('a'.repeat(300), replay)]).toEqual([true, false])
-  for (let offset = 1; offset <= 50_001; offset++) origins.admit(String(offset), { atMs: 1, offset, isReplay: false })
-  expect(origins.admit('50001', replay)).toBe(false)
+test('a replay restores no deleted value on a topic that is too long to be recorded', async () => {
+  const long = 'x'.repeat(300)
+  const site = await start(copying({ payload: 'payload.absent' }))
+  site.publish({ [`a/${long}/1`]: 'old' })
+  await site.shows({ deadLetters: 1 })
+  await site.configure(copying({}))
+  site.publish({ [`a/${long}/2`]: '' })
+  await site.deadLetters.replay({ all: true })
+  await site.shows({ sent: 2 })
+  expect(retainedOf(site, long)).toEqual([undefined])
 })

@@ -39,7 +39,7 @@ test('the Paho example has sent the result of each acknowledged job when it fail
   await pahoWorker(port, 5, `def work(job): return int(job)`).ended()
   await untilQueue({ consumers: 0 })
   const [left, results] = [await broker.queues.get('jobs'), await broker.queues.get('results')]
-  expect(left.messages + results.messages).toBeGreaterThanOrEqual(61)
+  expect(left!.messages + results!.messages).toBeGreaterThanOrEqual(61)
 })
 
 test('the Node-RED example handles each job of a queue, and each message for a consumer group', async () => {
