@@ -250,7 +250,12 @@ export class BridgeIncoming {
   }
 
   #submit(message: Message): boolean {
-    this.#whyWaiting = this.#broker.admission.submit('bridge', message)?.message
+    const refusal = this.#broker.admission.submit('bridge', message)
+    // A queue that does not exist may never be created, and all other topics would wait for it.
+    const isFinal = refusal?.reason === Reason.topicNameInvalid
+    if (isFinal)
+      this.#refuse(message.topic.name, this.#keepAsLetter('output-rejected', message, false, refusal.message))
+    this.#whyWaiting = isFinal ? undefined : refusal?.message
     return this.#whyWaiting === undefined
   }
 

@@ -18,3 +18,20 @@ test('the backlog of a removed entry of `in` becomes dead letters with its local
   await here.has(['cc/1 x', 'far/c/1 x'])
   expect(local.retained('far/c/1')).toBeUndefined()
 })
+
+test.for([1, 2] as const)(
+  'a message of QoS %i for a missing queue is a dead letter, and holds no other',
+  async (qos) => {
+    const remote = await scriptedRemote()
+    const local = await startSite({
+      url: remote.url,
+      in: ['c/#', { filter: '+', remotePrefix: 'q/', localPrefix: '$queue/' }],
+    })
+    const here = await watch(local.port)
+    await local.connected()
+    for (const [at, topic] of ['q/absent', 'c/1'].entries())
+      remote.send({ cmd: 'publish', topic, payload: 'x', qos, messageId: at + 1, dup: false, retain: false })
+    await here.has(['c/1 x'])
+    expect(local.node.broker.parts.deadLetters.size).toBe(1)
+  },
+)
