@@ -173,11 +173,17 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       return node.clients
     },
     publish: ({ topic, payload, qos = 0, retain = false }) =>
-      node.broker.inject({ topic, payload: typeof payload === 'string' ? Buffer.from(payload) : payload, qos, retain }),
+      node.broker.inject({ topic, payload: bytesOf(payload), qos, retain }),
     on: (name, listener) => events.on(name, listener),
     close: () => node.drain(),
     ...adminMethods(() => node.api),
   }
+}
+
+function bytesOf(payload: string | Uint8Array): Uint8Array {
+  if (typeof payload === 'string') return Buffer.from(payload)
+  if (ArrayBuffer.isView(payload)) return payload
+  throw new TypeError('payload: must be a string or a Uint8Array; use JSON.stringify for other values')
 }
 
 const optionKinds = {

@@ -51,7 +51,7 @@ export interface ExchangeAnswer {
 type MaybePromise<T> = T | Promise<T>
 
 /**
- * Decides about log-ins, publishes and subscriptions. An error, `false`, or no answer in time denies the request. Throw
+ * Decides about log-ins, publishes and subscriptions. An error, `false`, `null`, or no answer in time denies the request. Throw
  * `Denied` to choose the reason code for MQTT 5 clients.
  */
 export interface Hooks {
@@ -130,7 +130,8 @@ function isThenable<T>(answer: T | PromiseLike<T>): answer is PromiseLike<T> {
 }
 
 function resultOf<T>(value: T): HookResult<T> {
-  return value === false ? { denied: new Denied() } : { value }
+  // `user && user.isActive` can give null, 0 or ''. A hook that only throws gives undefined.
+  return value !== undefined && !value ? { denied: new Denied() } : { value }
 }
 
 function denial(error: unknown): MqttError {

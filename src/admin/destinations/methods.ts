@@ -55,7 +55,7 @@ export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
     ...destinationMethods(call, api.queues),
     set: (name, settings) => call(api.queues.set, { ...settings, name }),
-    purge: (name) => call(api.queues.purge, { name }),
+    purge: (name, options?: unknown) => dryRunRefusal(options) ?? call(api.queues.purge, { name }),
   }
 }
 
@@ -64,7 +64,7 @@ export function streamMethods(call: ApiCall): StreamMethods {
   return {
     ...destinationMethods(call, streams),
     set: (name, settings) => call(streams.set, { ...settings, name }),
-    trim: (name, before) => call(streams.trim, { name, before }),
+    trim: (name, before, options?: unknown) => dryRunRefusal(options) ?? call(streams.trim, { name, before }),
     offsets: (name, options) => call(streams.groups, { ...options, name }),
     reset: (name, group, to) => call(streams.resetGroup, { name, group, to }),
     rewind: (name, group, by) => call(streams.rewindGroup, { ...by, name, group }),
@@ -80,12 +80,18 @@ function destinationMethods(
   return {
     list: (options = {}) => call(routes.list, options),
     get: (name) => unlessMissing(call(routes.show, { name })),
-    delete: (name) => call(routes.delete, { name }),
+    delete: (name, options?: unknown) => dryRunRefusal(options) ?? call(routes.delete, { name }),
     async peek(name, options) {
       const page = await call(routes.peek, { ...options, name, payload: true })
       return { ...page, items: page.items.map(withBytes) }
     },
   }
+}
+
+/** Other methods have this option, so a program without types may rely on it here. */
+function dryRunRefusal(options: unknown): Promise<never> | undefined {
+  const isDryRun = (options as { dryRun?: unknown } | undefined)?.dryRun === true
+  return isDryRun ? Promise.reject(new TypeError('dryRun: this method has no such option')) : undefined
 }
 
 function withBytes({ payload = '', encoding, ...rest }: DestinationItem): SourceMessage {
