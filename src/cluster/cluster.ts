@@ -44,6 +44,7 @@ import { Epochs } from './handover/epochs.ts'
 import { EvictedSenders } from './handover/evicted-senders.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
+import { Incarnation } from './incarnation.ts'
 import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
@@ -62,8 +63,6 @@ export { type ClusterOptions, type ClusterSettings, defaultClusterSettings } fro
 export type { NodeStatus } from './status.ts'
 
 const tickMs = 100
-/** A later time is a wrong clock. As an incarnation, it would give serials of more than 53 bits, which the store cannot read. */
-const latestStartMs = Date.UTC(2200, 0)
 /** Longest time that the other nodes have to confirm our table for a new session, and at the end of a drain. */
 const confirmMs = 5000
 
@@ -126,21 +125,14 @@ export class ClusterNode implements Cluster {
     this.node = node
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
-    this.incarnation = Math.max(
-      Math.min(Math.floor(host.clock.wall()), latestStartMs),
-      (tables.node.get('incarnation') ?? 0) + 1,
-    )
-    const isRestart = tables.node.has('incarnation')
-    tables.node.set('incarnation', this.incarnation)
-    const { incarnation } = this
-    const lsn = isRestart ? store.sync() : 0
-    // Otherwise a crash and a clock that is set back could give the next start a lower incarnation, which the peers refuse.
-    const whenStored = (then: () => void): void => (store.full ? then() : store.whenDurable(lsn, then, 'fsync'))
+    const { value: incarnation, whenStored, superseded } = new Incarnation(tables.node, store, host)
+    this.incarnation = incarnation
     this.links = new Links({
       ...options,
       self: node,
       incarnation,
       whenStored,
+      superseded,
       beforeLinked: (other) => this.#restarted.notice(other),
       wire: wireVersions,
       modules: this.#modules,
@@ -148,6 +140,7 @@ export class ClusterNode implements Cluster {
     const { clock, random, log } = host
     this.#shared = { clock, random, log, self: node, incarnation, peers: this.links, store, topics: options.topics }
     this.membership = new Membership({ ...this.#shared, address: options.address })
+    this.membership.on({ superseded })
     this.#addresses = new PeerAddresses(tables.addresses, this.links, this.membership)
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)

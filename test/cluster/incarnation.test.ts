@@ -39,3 +39,28 @@ test('a node that starts with its clock centuries ahead stores messages that it 
   cluster.run(500)
   expect(reader.texts).toEqual(['kept'])
 })
+
+test.for([false, true])('a node whose clock was once ahead joins with an empty disk; evicted: %s', (evicts) => {
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  const machine = cluster.machine('c')
+  const restart = (meanwhile = (): void => {}): void => {
+    cluster.crash('c')
+    meanwhile()
+    cluster.restart('c')
+    cluster.run(8000)
+  }
+  for (const ms of [86_400_000, -86_400_000]) restart(() => machine.stepClock(ms))
+  restart(() => {
+    machine.replaceDisk()
+    cluster.run(8000)
+    if (evicts) cluster.node('a').evict('c')
+    cluster.run(1000)
+  })
+  restart()
+  expect(['a', 'b'].map((node) => cluster.node(node).membership.state('c'))).toEqual(['alive', 'alive'])
+  expect(machine.log.filter(({ message }) => message.includes('restart it to join'))).toHaveLength(1)
+  const subscriber = cluster.persistentSubscriber('c', 's', 't')
+  cluster.publish(cluster.client('a', 'p'), 't', ['joined'], 2)
+  cluster.audit()
+  expect(subscriber.texts).toEqual(['joined'])
+})

@@ -77,6 +77,8 @@ export interface MembershipListener {
   discovered?(node: NodeId, address: string): void
   /** A node was evicted. It may be this one: then it must be restarted. */
   evicted?(node: NodeId, incarnation: number): void
+  /** Another node knows this higher incarnation of ours, and so ignores what this start says about itself. */
+  superseded?(incarnation: number): void
 }
 
 /** Content of a frame beside the pending updates. */
@@ -296,6 +298,8 @@ export class Membership implements ClusterModule {
   /** Another node reports something about this one. */
   #refute(update: MemberUpdate): void {
     const self = this.#self
+    if (update.incarnation > self.incarnation)
+      for (const listener of this.#listeners) listener.superseded?.(update.incarnation)
     if (update.incarnation !== self.incarnation || self.isRemoved) return
     if (update.status === 'evicted') {
       this.#table.removeSelf('evicted', this.#clock.now())

@@ -40,6 +40,8 @@ export interface LinkOwner {
   readonly frameBytes: number
   /** The peer has sent its hello. The owner calls `welcome` or `refuse`. */
   helloReceived(link: Link): void
+  /** The peer refuses us, and has accepted this incarnation of our name before. */
+  refusedAfter(incarnation: number): void
   /** Both nodes have welcomed each other. */
   up(link: Link): void
   frame(link: Link, type: number, reader: RecordReader): void
@@ -172,6 +174,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   #goodbye(reader: RecordReader): void {
     const end = reader.text()
     const why = reader.text()
+    if (end === 'refused' && reader.left > 0) this.#owner.refusedAfter(reader.varint())
     if (end === 'refused') this.abort('refused', `${this.node} refuses us: ${why}`)
     else this.abort(end === 'duplicate' || end === 'itself' ? end : 'closed', why)
   }
@@ -223,12 +226,16 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.end()
   }
 
-  /** Tells the peer why, and closes the link in order. */
-  refuse(end: LinkEnd, why: string): void {
+  /**
+   * Tells the peer why, and closes the link in order.
+   * @param laterStart the incarnation that the peer must exceed
+   */
+  refuse(end: LinkEnd, why: string, laterStart?: number): void {
     if (this.state === 'over') return
     const writer = this.begin(FrameType.goodbye)
     writer.text(end)
     writer.text(why)
+    if (laterStart !== undefined) writer.varint(laterStart)
     this.end()
     this.#end(end, why, true)
   }

@@ -41,6 +41,8 @@ export interface LinksOptions {
   readonly beforeLinked?: (node: NodeId) => void
   /** Calls `then` when the incarnation is on disk. No link is opened before. */
   readonly whenStored?: (then: () => void) => void
+  /** A node refuses this start, because it knows one with this incarnation. */
+  readonly superseded?: (incarnation: number) => void
   /** Where other nodes dial this one. */
   readonly address: string
   readonly clusterId: string
@@ -232,6 +234,8 @@ export class Links implements Peers, LinkOwner {
       return link.refuse('itself', 'it is the node itself')
     const refusal = this.#refusalReason(hello, node)
     if (refusal !== undefined) return link.refuse('refused', refusal)
+    const outdated = this.#newerStart(hello)
+    if (outdated !== undefined) return link.refuse('refused', outdated, this.#incarnations.get(node)!.incarnation)
     for (const other of this.#openLinksTo(node)) {
       if (other === link || other.state === 'hello') continue
       if (other.hello.incarnation < hello.incarnation) other.abort('closed', 'the node has restarted')
@@ -241,6 +245,10 @@ export class Links implements Peers, LinkOwner {
     const { incarnation, address } = hello
     this.#incarnations.set(node, { incarnation, address })
     link.welcome(Math.min(this.#options.wire.newest, hello.newest), this.#clock.now())
+  }
+
+  refusedAfter(incarnation: number): void {
+    this.#options.superseded?.(incarnation)
   }
 
   up(link: Link): void {
@@ -314,14 +322,15 @@ export class Links implements Peers, LinkOwner {
     if (node === self) return `the node at ${address} is called ${self}, too: each needs a name of its own`
     if (oldest > wire.newest || newest < wire.oldest)
       return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`
-    return this.#newerStart(hello)
+    return undefined
   }
 
   /** A later start of a node with the same name was accepted before. */
   #newerStart({ node, incarnation, address }: Hello): string | undefined {
     const accepted = this.#incarnations.get(node)
     if (accepted === undefined || incarnation >= accepted.incarnation) return undefined
-    if (accepted.address === address) return `it is an earlier start of ${node}: a later one has been here`
+    if (accepted.address === address)
+      return `it is an earlier start of ${node}: a later one has been here. If that has ended, restart ${node}`
     return `another node, at ${accepted.address}, is called ${node}, too, and has started later: each needs a name of its own`
   }
 

@@ -1,0 +1,49 @@
+import type { Host, Log } from '../host.ts'
+import type { Lsn, Store } from '../store/port.ts'
+import type { Table } from '../store/tables/table.ts'
+
+/** A later time is a wrong clock. As an incarnation, it would give serials of more than 53 bits, which the store cannot read. */
+const latestStartMs = Date.UTC(2200, 0)
+/** No node reaches this incarnation by counting from `latestStartMs`. */
+const highestIncarnation = Date.UTC(2240, 0)
+/** Serials begin at 1,024 times the incarnation, so this distance leaves 61 million of them to a start that the store has lost. */
+const lostStartMs = 60_000
+const row = 'incarnation'
+
+/** The number of this start: its time, but above that of each start that the store knows. */
+export class Incarnation {
+  readonly value: number
+  readonly #rows: Table<number>
+  readonly #store: Store
+  readonly #log: Log
+  readonly #lsn: Lsn
+
+  constructor(rows: Table<number>, store: Store, { clock, log }: Host) {
+    this.#rows = rows
+    this.#store = store
+    this.#log = log
+    const last = rows.get(row)
+    this.value = Math.max(Math.min(Math.floor(clock.wall()), latestStartMs), (last ?? 0) + 1)
+    rows.set(row, this.value)
+    this.#lsn = last === undefined ? 0 : store.sync()
+  }
+
+  /** Before that, a crash and a clock that is set back could give the next start a lower incarnation, which the peers refuse. */
+  readonly whenStored = (then: () => void): void =>
+    this.#store.full ? then() : this.#store.whenDurable(this.#lsn, then, 'fsync')
+
+  /**
+   * Another node knows a start with a higher number, which the next one will exceed. This one cannot change its number: the serials
+   * and streams that it has stored depend on it.
+   */
+  readonly superseded = (known: number): void => {
+    if (known <= this.#rows.get(row)! || known > highestIncarnation) return
+    this.#rows.set(row, known + lostStartMs)
+    const report = (): void =>
+      this.#log.error(
+        { incarnation: this.value, known },
+        'the cluster knows a later start of this node: unless another process has its name, restart it to join',
+      )
+    this.#store.whenDurable(this.#store.sync(), report, 'fsync')
+  }
+}
