@@ -23,6 +23,7 @@ import { Drain, type DrainProgress } from './drain.ts'
 import { Leases } from './failover/leases.ts'
 import { convertClusterState } from './format-4.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
+import { LostRelays } from './forwarding/lost-relays.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
 import { RestartedNodes } from './forwarding/restarted-nodes.ts'
@@ -89,6 +90,7 @@ export class ClusterNode implements Cluster {
   readonly gossip: Gossip
   readonly forwarding: Forwarding
   readonly persistedTables: PersistedTables
+  readonly lostRelays: LostRelays
   readonly nodes: KnownNodes
   readonly handover: Handover
   readonly requests: NodeRequests
@@ -154,6 +156,7 @@ export class ClusterNode implements Cluster {
       persistedTables: this.persistedTables,
       apply: (...change) => this.#tableChanged(...change),
     })
+    this.lostRelays = new LostRelays(this, tables.node)
     this.#restarted = new RestartedNodes(this, (other, key) => this.#tableChanged(other, key, 0, 0))
     this.#evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
     this.handover = this.#createHandover()
@@ -175,6 +178,7 @@ export class ClusterNode implements Cluster {
   /** Dials the other nodes. Call it after the broker was restored. */
   start(): void {
     const { host, join } = this.#options
+    this.lostRelays.tick()
     this.gossip.own.set(KeyKind.start, StartState.restored)
     this.#readiness.start()
     this.#readiness.whenReady(() => {
@@ -439,6 +443,7 @@ export class ClusterNode implements Cluster {
       settings: this.#settings,
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
+      deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
       fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
       subscriptions: this.#remoteSubscriptions,
     })
@@ -556,6 +561,7 @@ export class ClusterNode implements Cluster {
     this.#addresses.tick()
     this.#missedMoves.tick()
     this.#endEvictions()
+    this.lostRelays.tick()
     this.handover.tick()
     this.#drain?.tick()
     this.inventory.tick()

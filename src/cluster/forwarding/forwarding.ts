@@ -13,13 +13,13 @@ import { type Durability, type Lsn, type RecoveredSession, type Store, whyFull }
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, parseRowKey } from '../tables.ts'
 import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
-import { decodeDurability, DurabilityCode, encodeDurability } from './publish-frame.ts'
+import { decodeDurability, DurabilityCode, encodeDurability, movedSessions } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { hasAwaiting, hasOthers, isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForOthers } from './eviction.ts'
-import { LocalFullSubscriptions, Rejects } from './full-subscriptions.ts'
+import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { type Unserved, UnservedMessages } from './unserved.ts'
@@ -39,6 +39,7 @@ export interface ForwardingParts {
   readonly keepsRemoved: (node: NodeId) => boolean
   /** The lsn of the last record that must be durable before a fence is answered. */
   readonly fenceLsn: () => Lsn
+  readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
 }
@@ -60,17 +61,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly topics: TopicTable
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
+  readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly entryPages = new QueueEntryPages()
   readonly queued = { bytes: 0 }
   readsLost = false
   /** Outboxes have no limits here: `refusal` applies those of the configuration before a message is queued. */
-  readonly limits = {
-    queueMessages: Infinity,
-    queueBytes: Infinity,
-    overflow: 'drop-newest',
-  } as const
+  readonly limits = { queueMessages: Infinity, queueBytes: Infinity, overflow: 'drop-newest' } as const
   /** Messages for shared subscriptions that had no member left on any node. */
   unserved = 0
   /** Messages that were dropped when their node was evicted. */
@@ -105,6 +103,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.storedTables = parts.storedTables
     this.topics = parts.topics
     this.incarnation = incarnation
+    this.deliverToMoved = parts.deliverToMoved
     this.settings = parts.settings
     this.#subscriptions = parts.subscriptions
     this.#delayedUnsubscribes = new DelayedUnsubscribes({
@@ -428,6 +427,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     tried: readonly NodeId[],
     wait: RemoteAckCounter | undefined,
   ): boolean {
+    if (name === movedSessions) return false
     const pendingWait = wait?.over === false ? wait : undefined
     const durability = decodeDurability(durabilityCode, this.store)
     const lsn = this.broker.deliverToGroup(message, name, durability)
@@ -452,7 +452,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   keepsForNode(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, wasSent: boolean): boolean {
     // The node may have delivered it, so no other member may get it [MQTT-4.3.3].
     if (wasSent && message.qos === 2) return true
-    if (options.groups.some(isDestinationKey)) return true
+    if (options.groups.some(isDestinationKey) || options.groups.includes(movedSessions)) return true
     const groups = options.groups.filter((name) => this.#subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)
       if (!this.#reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
@@ -578,10 +578,6 @@ interface SelectedGroups {
 const persistentQos: Delivery<Subscriber>['qos'] = 2
 const noGroups: readonly string[] = []
 const noNodes: readonly NodeId[] = []
-
-function kindOf(durabilityCode: number): number {
-  return durabilityCode === DurabilityCode.memory ? Rejects.memory : Rejects.stored
-}
 
 function subscriberIsFull(queue: NodeQueue): string {
   queue.refused++

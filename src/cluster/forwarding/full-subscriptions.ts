@@ -9,6 +9,7 @@ import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import { DurabilityCode } from './publish-frame.ts'
 import { FrameType } from '../transport/wire.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
@@ -251,4 +252,9 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
 
 function applies(rejects: number, kind: number, { reachable }: RemoteNode): boolean {
   return (rejects & kind) !== 0 && (reachable || (rejects & Rejects.whileUnreachable) !== 0)
+}
+
+/** The bit of `Rejects` that applies to a message. */
+export function kindOf(durabilityCode: number): number {
+  return durabilityCode === DurabilityCode.memory ? Rejects.memory : Rejects.stored
 }

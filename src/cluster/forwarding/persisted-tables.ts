@@ -33,6 +33,8 @@ export class PersistedTables {
   readonly #changed = new Set<NodeId>()
   /** The lsn of the last change. It must be durable before a fence is answered. */
   fenceLsn: Lsn = 0
+  /** Called before the claim of a session is removed from the store. */
+  onClaimRemoved: (node: NodeId, key: string) => void = () => {}
 
   constructor({ peerValues, peerVersions }: ClusterTables, hasDisk: boolean) {
     this.#values = peerValues
@@ -70,6 +72,12 @@ export class PersistedTables {
     return this.#values.get(rowKey(node, key)) ?? 0
   }
 
+  /** The keys of the node's claims. Reads the rows of all nodes. */
+  *claimsOf(node: NodeId): Iterable<string> {
+    const prefix = rowKey(node, KeyKind.claim)
+    for (const row of this.#values.keys()) if (row.startsWith(prefix)) yield parseRowKey(row)[1]
+  }
+
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
@@ -77,6 +85,7 @@ export class PersistedTables {
     if (!this.#hasDisk || (this.#values.get(row) ?? 0) === persistent) return
     this.#nodes.add(node)
     this.#changed.add(node)
+    if (persistent === 0 && key.startsWith(KeyKind.claim)) this.onClaimRemoved(node, key)
     this.fenceLsn = persistent === 0 ? this.#values.delete(row) : this.#values.set(row, persistent)
   }
 

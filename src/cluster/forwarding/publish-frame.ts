@@ -57,6 +57,12 @@ export interface StreamPosition {
   readonly stored: boolean
 }
 
+/**
+ * In place of a shared subscription, whose names begin with `$`: the sessions that have moved and lack the message (`LostRelays`).
+ * Earlier releases answer `unserved`, so the sender counts the copy as lost.
+ */
+export const movedSessions = 'moved'
+
 /** Who gets a message on the other node. */
 export interface PublishRecipients {
   readonly durabilityCode: number

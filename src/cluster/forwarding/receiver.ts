@@ -1,10 +1,11 @@
 import type { ForwardedMessage, BrokerSide } from '../../services/cluster-port.ts'
+import type { Message } from '../../mqtt/message.ts'
 import type { TopicTable } from '../../mqtt/topic.ts'
 import type { Durability, Lsn, Store } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, rowKey } from '../tables.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { decodeDurability, PublishReader } from './publish-frame.ts'
+import { decodeDurability, movedSessions, PublishReader } from './publish-frame.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
 /** Shared by the receivers of all nodes. */
@@ -14,6 +15,8 @@ export interface StreamReceiverContext {
   readonly storedTables: ClusterTables
   readonly topics: TopicTable
   readonly broker: BrokerSide
+  /** See `LateMessageRelay.deliverCopy`. */
+  readonly deliverToMoved: (message: Message, durability: Durability) => Lsn
   now(): number
   soon(run: () => void): void
 }
@@ -228,7 +231,11 @@ export class ForwardReceiver {
       stream.addUnserved(seq, group)
       this.#sendUnserved(index, seq, group)
     }
-    stream.add(seq, this.#context.broker.deliverForwarded(forwarded, unserved), forwarded.durability)
+    const lsn =
+      reader.plain || reader.groups[0] !== movedSessions
+        ? this.#context.broker.deliverForwarded(forwarded, unserved)
+        : this.#context.deliverToMoved(message, forwarded.durability)
+    stream.add(seq, lsn, forwarded.durability)
     if (stored) stream.record(seq)
     // A message for shared subscriptions only may have been published on a third node, which gave it the serial.
     if (reader.plain) this.receivedUpTo(message.serial)

@@ -6,6 +6,7 @@ import { channelKey, KeyKind, StartState } from '../gossip/keys.ts'
 import type { Links } from '../transport/links.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { Forwarding } from './forwarding.ts'
+import type { LostRelays } from './lost-relays.ts'
 import type { PersistedTables } from './persisted-tables.ts'
 
 interface RestartParts {
@@ -13,11 +14,13 @@ interface RestartParts {
   readonly gossip: Gossip
   readonly forwarding: Forwarding
   readonly persistedTables: PersistedTables
+  readonly lostRelays: LostRelays
 }
 
 /**
  * A node may start again without a configured queue, stream or buffer: with an empty directory, or from a backup. It would discard the
- * messages that wait here for that destination, so they are also kept in its backlog, as at an eviction.
+ * messages that wait here for that destination, so they are also kept in its backlog, as at an eviction. `LostRelays` does the
+ * like for sessions that have moved away from it.
  *
  *   first sign of a new start ─▶ its queue is paused ─▶ its table is complete ─▶ copies for what it has lost ─▶ the queue continues
  */
@@ -42,12 +45,13 @@ export class RestartedNodes {
     if (this.#startOf(node) <= (this.#compared.get(node) ?? persistedTables.versionOf(node).incarnation)) return
     const destinations = forwarding.broker.backlog.configuredOn(node).filter(({ isRetired }) => !isRetired)
     this.#before.set(node, destinations)
-    if (destinations.length > 0) forwarding.queueTo(node).isPaused = true
+    if (destinations.length > 0 || (forwarding.findQueue(node)?.messages ?? 0) > 0)
+      forwarding.queueTo(node).isPaused = true
   }
 
   /** The table of a node has a new version. */
   advanced(node: NodeId): void {
-    const { gossip, forwarding } = this.#parts
+    const { gossip, forwarding, lostRelays } = this.#parts
     // The table of a new start may equal the last one.
     this.notice(node)
     const before = this.#before.get(node)
@@ -60,9 +64,11 @@ export class RestartedNodes {
     )
     // The table of an earlier release does not tell whether more keys follow.
     if (lost.length > 0 && state === StartState.restored) this.#keepFor(node, lost)
+    const wasPaused = forwarding.findQueue(node)?.isPaused === true
+    if (wasPaused && state === StartState.restored) lostRelays.restarted(node)
     this.forget(node)
     this.#compared.set(node, table.incarnation)
-    if (before.length > 0) forwarding.queueTo(node).pump()
+    if (wasPaused) forwarding.queueTo(node).pump()
   }
 
   forget(node: NodeId): void {

@@ -3,6 +3,7 @@
 //   key                 value
 //   n                   state of the node: 1 serving, 2 draining
 //   s                   1 while the node restores its store, 2 when the table has all that it has restored
+//   b                   1 while the node has messages that have waited for another node, see `LostRelays`
 //   a<host:port>        1: clients of the node connect at this address
 //   f<filter>           subscriptions, as bits: 1 any session, 2 a persistent session, 4 an output or stream, 8 only those
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
@@ -16,6 +17,7 @@
 export const KeyKind = {
   nodeState: 'n',
   start: 's',
+  backlog: 'b',
   clientAddress: 'a',
   filter: 'f',
   group: 'g',
@@ -27,6 +29,7 @@ export const KeyKind = {
 } as const
 
 export const nodeStateKey = KeyKind.nodeState
+export const backlogKey = KeyKind.backlog
 export const NodeState = { serving: 1, draining: 2 } as const
 export const StartState = { restoring: 1, restored: 2 } as const
 

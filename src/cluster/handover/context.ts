@@ -19,6 +19,7 @@ import type { NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
 import type { Gossip } from '../gossip/gossip.ts'
+import { backlogKey } from '../gossip/keys.ts'
 import type { Forwarding } from '../forwarding/forwarding.ts'
 import type { EndedSessions } from './ended-sessions.ts'
 import type { EvictedSenders } from './evicted-senders.ts'
@@ -35,7 +36,7 @@ export interface HandoverParts {
   readonly storedTables: ClusterTables
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
-  readonly gossip: Pick<Gossip, 'whenConfirmed'>
+  readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own'>
   readonly forwarding: Pick<Forwarding, 'fence' | 'lastReceived' | 'serial'>
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
@@ -107,6 +108,8 @@ export class HandoverContext {
   readonly exportWindow = new ExportWindow()
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
+  /** The epoch of the last relay that another node has announced for a session. */
+  readonly relayedEpochs = new WeakMap<Session, number>()
   /** Sessions whose subscriptions are not in this node's table. */
   readonly #hidden = new Set<LocalSubscriber>()
   readonly #startedMs: number
@@ -195,6 +198,12 @@ export class HandoverContext {
     return false
   }
 
+  /** May a node still send copies in place of a relay that was lost? See `LostRelays`. */
+  get awaitsBacklog(): boolean {
+    const { gossip, nodes } = this.parts
+    return gossip.own.get(backlogKey) > 0 || [...nodes.valuesOf(backlogKey)].some(([, value]) => value > 0)
+  }
+
   /** May a node whose table is still expected have sessions that this one has never heard of? */
   get awaitsTables(): boolean {
     const { store, nodes } = this.parts
@@ -213,6 +222,7 @@ export class HandoverContext {
 
   /** A node relays messages for the session that it had with `epoch`. */
   filterRelayed(session: Session, epoch: number): void {
+    this.relayedEpochs.set(session, epoch)
     if (!isLater(session.epoch, epoch)) return this.duplicates.beginForMerge(session)
     this.directSince.set(session, this.directSinceOf(session))
     this.duplicates.begin(session)
@@ -223,9 +233,14 @@ export class HandoverContext {
    * @param epoch of the session for which it was relayed; 0 if that is not known
    */
   isDirect(session: Session, message: Message, epoch: number): boolean {
-    const { origin = this.parts.peers.self, qos, serial } = message
     // Another session of the client had other subscriptions.
-    if (qos === 0 || serial === 0 || !isLater(session.epoch, epoch)) return false
+    return isLater(session.epoch, epoch) && this.comesDirectly(session, message)
+  }
+
+  /** `isDirect` for a message that was meant for this session, and not for another one of its client. */
+  comesDirectly(session: Session, message: Message): boolean {
+    const { origin = this.parts.peers.self, qos, serial } = message
+    if (qos === 0 || serial === 0) return false
     const since = this.directSince.get(session)?.get(origin) ?? Infinity
     return serial > since || this.duplicates.hadBeforeImport(session, message)
   }

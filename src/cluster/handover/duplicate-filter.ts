@@ -58,6 +58,11 @@ export class DuplicateFilter {
     return this.#sessions.has(session)
   }
 
+  /** Does the filter know all that the session has received? One for a merge lacks what was acknowledged before it began. */
+  isComplete(session: Session): boolean {
+    return this.#sessions.get(session)?.received.recordsDirect === false
+  }
+
   sessions(): Iterable<Session> {
     return this.#sessions.keys()
   }

@@ -1,9 +1,11 @@
 import type { Drainable, SessionDecision, SessionRequest } from '../../services/cluster-port.ts'
+import type { Message } from '../../mqtt/message.ts'
 import { Reason } from '../../mqtt/reason.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { Lsn, RecoveredSession } from '../../store/port.ts'
+import type { Durability, Lsn, RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
+import { ImportBuffer } from './imported-session.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
 import { isLater, movedEpoch } from './epochs.ts'
@@ -319,6 +321,15 @@ export class Handover implements ClusterModule {
   relayChanged(key: string, value: number): void {
     const session = value > 0 ? this.#parts.claims.relayedSession(key) : undefined
     if (session) this.#context.filterRelayed(session, value - 1)
+  }
+
+  /** See `LateMessageRelay.deliverCopy`. */
+  deliverToMoved(message: Message, durability: Durability): Lsn {
+    const { deliveries } = this.#parts.broker().tree.match(message.topic)
+    // The owner of an arriving session gets a copy too, but may have sent the end of the queue already.
+    for (const subscriber of deliveries.map((delivery) => delivery.subscriber))
+      if (subscriber instanceof ImportBuffer) this.#importer.interrupt(subscriber.clientId)
+    return this.#relay.deliverCopy(message, durability)
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {

@@ -291,11 +291,12 @@ export class SessionImporter {
     unfenced: readonly NodeId[],
   ): void {
     const { directSince, duplicates, parts } = this.#context
+    const received = imported.receivedBefore()
     const isRelayed =
+      (this.#context.awaitsBacklog && received.recordsDirect !== true) ||
       unreachable.length > 0 ||
       !parts.nodes.hasAllTables() ||
       this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
-    const received = imported.receivedBefore()
     const here = [...pending.directSince].filter(([node]) => !unfenced.includes(node))
     directSince.set(session, imported.directSince(here, unreachable))
     const wasRelayedHere = this.#effects.adopted(session, received)
@@ -375,6 +376,12 @@ export class SessionImporter {
     this.#abandon(pending)
     if (!isKnown) this.#context.refuse(pending.from, pending.id, HandoverRefusal.notNow)
     if (pending.waiting) this.#effects.retryLater(pending.waiting)
+  }
+
+  /** Lets an import begin again, unless its session is here already. */
+  interrupt(clientId: string): void {
+    const pending = this.#imports.get(clientId)
+    if (pending && !pending.session) this.fail(pending)
   }
 
   #abandon(pending: PendingImport): void {

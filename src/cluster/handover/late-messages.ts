@@ -7,9 +7,10 @@ import { convertPropertyEntry } from '../../sessions/format-4.ts'
 import { internalQueues } from '../../services/stored/stored-sessions.ts'
 import { Session } from '../../sessions/session.ts'
 import type { SessionContext } from '../../sessions/session-context.ts'
-import { Entry, type RecoveredSession } from '../../store/port.ts'
+import { type Durability, Entry, type Lsn, type RecoveredSession } from '../../store/port.ts'
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
+import { mayStillGet } from '../forwarding/subscriptions.ts'
 import { isLater } from './epochs.ts'
 import type { Drainable } from '../../services/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
@@ -225,6 +226,38 @@ export class LateMessageRelay implements Drainable {
     if (outbox) this.onCommitted(relayed, outbox.next)
     this.#context.duplicates.queryAgain(session)
     return true
+  }
+
+  /**
+   * Takes a message that has waited for a node whose relays are lost (`LostRelays`). Only sessions that have moved and lack it get it.
+   * @returns the lsn of its record; 0: there is none
+   */
+  deliverCopy(message: Message, durability: Durability): Lsn {
+    const { broker, store } = this.#context.parts
+    message.persistent = store.hasDisk && durability !== 'memory'
+    // The notes of the duplicate filters must not be stored without the message.
+    return store.atomically(() => {
+      let isRecorded = false
+      for (const delivery of broker().tree.match(message.topic).deliveries) {
+        const { subscriber, qos, retainAsPublished } = delivery
+        // A second copy with QoS 0 could not be recognised.
+        if (qos === 0 || !(subscriber instanceof Session) || !this.#mayLack(subscriber, message)) continue
+        if (subscriber.deliver(message, delivery, retainAsPublished && message.retain)) isRecorded = true
+      }
+      return isRecorded ? store.endMessage(message, durability) : 0
+    })
+  }
+
+  /** If so, the duplicate filter decides: that of the session, or for a relay that on the session's node. */
+  #mayLack(session: Session, message: Message): boolean {
+    if (session instanceof RelayedSession) return true
+    const { duplicates, relayedEpochs } = this.#context
+    if (duplicates.isComplete(session)) return !this.#context.comesDirectly(session, message)
+    const epoch = relayedEpochs.get(session)
+    if (epoch === undefined || !duplicates.has(session)) return false
+    // Finishes reading the queue.
+    duplicates.begin(session)
+    return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)
   }
 
   /** The session belongs to another user now: drops its late messages. False if `session` is not a relayed one. */

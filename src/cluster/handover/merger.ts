@@ -345,7 +345,7 @@ export class SessionMerger {
         parts.forwarding.fence(node, 'sent', (fenced, serial) => then(fenced ? serial : undefined))
       }),
     )
-    if (!parts.nodes.hasAllTables()) return
+    if (!parts.nodes.hasAllTables() || this.#context.awaitsBacklog) return
     for (const session of [...duplicates.sessions()]) {
       if (duplicates.isPending(session) || this.#effects.isRelaying(session.clientId)) continue
       if (!this.#isElsewhere(parts.claims.keyOf(session.clientId))) duplicates.end(session)

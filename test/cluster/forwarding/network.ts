@@ -215,6 +215,7 @@ export class Node implements Peers {
     this.table.clear()
     const own = new LocalSubscriptions({ set: (key, value) => this.#tell(key, value) })
     this.forwarding = new Forwarding({
+      deliverToMoved: () => 0,
       keepsRemoved: () => false,
       peers: this,
       clock,
