@@ -108,8 +108,6 @@ export class HandoverContext {
   readonly exportWindow = new ExportWindow()
   /** For imported sessions: the serial of each node after which all its messages come directly to this node. */
   readonly directSince = new Map<Session, ReadonlyMap<NodeId, number>>()
-  /** The epoch of the last relay that another node has announced for a session. */
-  readonly relayedEpochs = new WeakMap<Session, number>()
   /** Sessions whose subscriptions are not in this node's table. */
   readonly #hidden = new Set<LocalSubscriber>()
   readonly #startedMs: number
@@ -222,10 +220,11 @@ export class HandoverContext {
 
   /** A node relays messages for the session that it had with `epoch`. */
   filterRelayed(session: Session, epoch: number): void {
-    this.relayedEpochs.set(session, epoch)
-    if (!isLater(session.epoch, epoch)) return this.duplicates.beginForMerge(session)
-    this.directSince.set(session, this.directSinceOf(session))
-    this.duplicates.begin(session)
+    if (isLater(session.epoch, epoch)) {
+      this.directSince.set(session, this.directSinceOf(session))
+      this.duplicates.begin(session)
+    } else this.duplicates.beginForMerge(session)
+    this.duplicates.noteRelay(session, epoch)
   }
 
   /**

@@ -63,6 +63,15 @@ export class DuplicateFilter {
     return this.#sessions.get(session)?.received.recordsDirect === false
   }
 
+  /** See `ReceivedMessages.relayedEpoch`. */
+  relayedEpochOf(session: Session): number | undefined {
+    return this.#sessions.get(session)?.received.relayedEpoch
+  }
+
+  noteRelay(session: Session, epoch: number): void {
+    this.#sessions.get(session)?.received.noteRelay(epoch)
+  }
+
   sessions(): Iterable<Session> {
     return this.#sessions.keys()
   }

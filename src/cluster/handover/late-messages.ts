@@ -251,10 +251,10 @@ export class LateMessageRelay implements Drainable {
   /** If so, the duplicate filter decides: that of the session, or for a relay that on the session's node. */
   #mayLack(session: Session, message: Message): boolean {
     if (session instanceof RelayedSession) return true
-    const { duplicates, relayedEpochs } = this.#context
+    const { duplicates } = this.#context
     if (duplicates.isComplete(session)) return !this.#context.comesDirectly(session, message)
-    const epoch = relayedEpochs.get(session)
-    if (epoch === undefined || !duplicates.has(session)) return false
+    const epoch = duplicates.relayedEpochOf(session)
+    if (epoch === undefined) return false
     // Finishes reading the queue.
     duplicates.begin(session)
     return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)

@@ -21,6 +21,8 @@ export class ReceivedMessages {
   readonly floors: Map<NodeId, number>
   /** Another session of the client may be merged with this one and have received the same messages, so direct ones count too. */
   recordsDirect = false
+  /** The epoch of the last relay that another node has announced for the session. That node may lose it. */
+  relayedEpoch: number | undefined = undefined
   readonly #ranges: SerialRange[]
   readonly #sets = new Map<NodeId, SerialSet>()
   readonly #spareRuns: number
@@ -54,6 +56,7 @@ export class ReceivedMessages {
     const directSince = new Map<NodeId, number>()
     for (const [index, note] of notes) {
       if (note.kind === 'records-direct') received.recordsDirect = true
+      else if (note.kind === 'relayed') received.relayedEpoch = note.epoch
       else if (note.kind === 'subscriptions-merged') {
         received.#clearRanges()
         directSince.clear()
@@ -117,6 +120,11 @@ export class ReceivedMessages {
   recordDirect(): void {
     this.recordsDirect = true
     this.#notes?.add({ kind: 'records-direct' })
+  }
+
+  noteRelay(epoch: number): void {
+    if (epoch !== this.relayedEpoch) this.#notes?.add({ kind: 'relayed', epoch })
+    this.relayedEpoch = epoch
   }
 
   /** The ranges do not hold for subscriptions that the session did not have. */

@@ -88,3 +88,38 @@ test('nothing is copied if the node still has its relay', () => {
   play('restart a', 'heal', 'move to e')
   expect([received['s'], ledger.copies]).toEqual([texts, copies])
 })
+
+test.for(['', 'restarts', 'moves', 'restarts, moves', 'moves, restarts'])(
+  'a merged session gets the messages once when the relay is lost: %s',
+  (steps) => {
+    const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
+    const apart = (left: string[], right: string[]): void => {
+      cluster.partition(left, right)
+      cluster.run(8000)
+    }
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
+    cluster.run(1000)
+    apart(['c'], ['a', 'b', 'd'])
+    cluster.publish(cluster.client('c', 'p'), 't', texts, 2)
+    apart(['a'], ['b', 'd'])
+    cluster.client('b', 's', persistent).disconnect()
+    cluster.heal()
+    apart(['c'], ['a', 'b', 'd'])
+    cluster.crash('a')
+    cluster.machine('a').replaceDisk()
+    cluster.restart('a')
+    let owner = 'b'
+    for (const step of steps.split(', ')) {
+      cluster.run(8000)
+      if (step === 'moves') cluster.client((owner = 'd'), 's', persistent).disconnect()
+      if (step !== 'restarts') continue
+      cluster.crash(owner)
+      cluster.restart(owner)
+    }
+    cluster.run(8000)
+    cluster.heal()
+    const client = cluster.client(owner, 's', persistent)
+    cluster.run(8000)
+    expect(client.texts).toEqual(texts)
+  },
+)
