@@ -100,7 +100,7 @@ interface OpenWrites {
   readonly lengths: number[]
   readonly written: () => void
   /** The last of them, which the stream has not got yet. */
-  gathered: Uint8Array[]
+  readonly gathered: Uint8Array[]
   gatheredBytes: number
   /** True during `stream.write`. */
   isWriting: boolean
@@ -422,7 +422,8 @@ export class Output {
   #writeGathered(): void {
     const open = this.#open
     if (open === undefined || open.gathered.length === 0) return
-    const { gathered, pages, written } = open
+    const { pages, written } = open
+    const gathered = open.gathered.slice()
     const first = pages.length - gathered.length
     this.#resetGathered(open)
     open.isWriting = true
@@ -444,7 +445,8 @@ export class Output {
 
   #resetGathered(open: OpenWrites): void {
     this.#turn.gatheredBytes -= open.gatheredBytes
-    open.gathered = []
+    // A discarded array in the old generation would keep the payloads until the next major collection.
+    open.gathered.length = 0
     open.gatheredBytes = 0
   }
 
