@@ -46,7 +46,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   let isReloadDue = false
   const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
   const { node, config, log } = await openNode(flags, io).finally(offEarlyReload)
-  const stopTuning = tuneForClients()
+  const stopTuning = tuneForClients((config.outputs?.length ?? 0) > 0)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()

@@ -8,13 +8,16 @@ import { freeChunksEarly } from './net/chunks.ts'
 import { garbageCollector } from './process.ts'
 
 /** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timer */
-export function tuneForClients(): () => void {
-  // Helper threads cost more than they save in a small young generation, and free chunks too late for their memory to be reused.
-  setFlagsFromString('--no-parallel-scavenge')
+export function tuneForClients(hasOutputs: boolean): () => void {
+  // Helper threads free chunks too late for their memory to be reused.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping')
   freeChunksEarly(garbageCollector('young'))
-  if (process.platform === 'linux' && availableParallelism() === 1) attempt(lowerHelperPriority)
-  return adaptYoungGeneration()
+  if (availableParallelism() === 1) {
+    setFlagsFromString('--no-parallel-scavenge')
+    if (process.platform === 'linux') attempt(lowerHelperPriority)
+  }
+  // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
+  return hasOutputs ? () => {} : adaptYoungGeneration()
 }
 
 /** On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. */
