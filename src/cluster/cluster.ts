@@ -45,7 +45,7 @@ import { Epochs } from './handover/epochs.ts'
 import { EvictedSenders } from './handover/evicted-senders.ts'
 import { Handover } from './handover/handover.ts'
 import { MissedMoves } from './handover/missed-moves.ts'
-import { Incarnation } from './incarnation.ts'
+import { OwnIncarnation } from './incarnation.ts'
 import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
@@ -127,7 +127,7 @@ export class ClusterNode implements Cluster {
     this.node = node
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
-    const { value: incarnation, whenStored, superseded } = new Incarnation(tables.node, store, host)
+    const { value: incarnation, whenStored, superseded } = new OwnIncarnation(tables.node, store, host)
     this.incarnation = incarnation
     this.links = new Links({
       ...options,

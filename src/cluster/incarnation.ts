@@ -11,7 +11,7 @@ const lostStartMs = 60_000
 const row = 'incarnation'
 
 /** The number of this start: its time, but above that of each start that the store knows. */
-export class Incarnation {
+export class OwnIncarnation {
   readonly value: number
   readonly #rows: Table<number>
   readonly #store: Store

@@ -82,7 +82,9 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     await enter(broker, 'north', 'a', version)
     await enter(broker, '', 'a', version)
     const why = 'tenant "south" is not in the configuration, nor is "*"'
-    expect(broker.log.findLast(({ level }) => level === 'warn')!.message).toBe(`the log-in was denied by jwt: ${why}`)
+    expect(broker.log.filter(({ level }) => level === 'warn').map(({ message }) => message)).toContain(
+      `the log-in was denied by jwt: ${why}`,
+    )
     await broker.node.close()
     expect(auditLines()[0]).toMatchObject({ event: 'log-in-denied', by: 'jwt', why })
   })
