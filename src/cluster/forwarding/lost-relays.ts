@@ -21,7 +21,7 @@ interface LostRelaysParts {
 }
 
 /** Messages that have waited for a node, and are not all acknowledged. */
-interface NodeBacklog {
+interface RelayBacklog {
   /** For each stream, the seq after the last of them. */
   ends: readonly (readonly [stream: OutgoingStream, next: number])[]
   /** The claims of persistent sessions that the node has withdrawn meanwhile. They are stored, too. */
@@ -41,7 +41,7 @@ const kind = 'withdrawn'
 export class LostRelays {
   readonly #parts: LostRelaysParts
   readonly #rows: Table<number>
-  readonly #backlogs = new Map<NodeId, NodeBacklog>()
+  readonly #backlogs = new Map<NodeId, RelayBacklog>()
 
   constructor(parts: LostRelaysParts, rows: Table<number>) {
     this.#parts = parts
@@ -126,7 +126,7 @@ export class LostRelays {
     this.#backlogOf(node).ends = streams.map((stream) => [stream, stream.outbox.next])
   }
 
-  #backlogOf(node: NodeId): NodeBacklog {
+  #backlogOf(node: NodeId): RelayBacklog {
     const backlog = this.#backlogs.get(node) ?? { ends: [], withdrawn: new Set<string>() }
     this.#backlogs.set(node, backlog)
     return backlog
