@@ -1,11 +1,16 @@
 // A folder of src may import only from lower layers, and from itself.
 // Only src/platform, src/cli and src/main.ts may touch Node's I/O, clock or randomness.
 const layers = [
-  ['mqtt', 'host.ts', 'version.ts'],
+  ['message', 'host.ts', 'version.ts'],
+  ['util'],
+  ['mqtt'],
   ['platform'],
   ['routing', 'store'],
   ['sessions', 'retain', 'access', 'replica'],
-  ['services'],
+  ['clients', 'collections'],
+  ['monitoring', 'authorization', 'cluster-port'],
+  ['limits', 'durability'],
+  ['broker-services.ts'],
   ['destinations'],
   ['publish'],
   ['broker'],

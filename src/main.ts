@@ -36,7 +36,7 @@ if (process.argv[2] === 'start') {
 const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
 
-const { Exit } = await import('./cli/io.ts')
+const { Exit } = await import('./cli/support/io.ts')
 process.exitCode = await run(process.argv.slice(2), processIo())
 // An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
 if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())

@@ -1,5 +1,5 @@
-import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { QoS } from '../mqtt/topic.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { QoS } from '../message/topic.ts'
 
 /** The client that a request comes from. */
 export interface ClientInfo {

@@ -1,7 +1,7 @@
 import type { PeerCertificate } from '../host.ts'
 import { attempt } from '../platform/attempt.ts'
-import type { JwtKey } from './jwt-keys.ts'
-import type { Rule } from './rules.ts'
+import type { JwtKey } from './login/jwt-keys.ts'
+import type { Rule } from './rules/rules.ts'
 
 /** Kinds of authenticators, as named in the configuration. */
 export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http'] as const

@@ -1,6 +1,6 @@
 import { digests } from '../platform/passwords/digests.ts'
 import type { Affiliation } from './identity.ts'
-import type { Rule } from './rules.ts'
+import type { Rule } from './rules/rules.ts'
 
 // Users and rules that are in the store instead of a file, and can be changed while the broker runs.
 

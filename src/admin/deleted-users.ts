@@ -1,7 +1,7 @@
 import { api, type ApiCall } from '../api/index.ts'
 import type { SessionSummary } from '../api/sessions.ts'
-import type { Accounts } from '../services/access/accounts.ts'
-import type { BrokerServices } from '../services/services.ts'
+import type { Accounts } from '../authorization/accounts.ts'
+import type { BrokerServices } from '../broker-services.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 
 const retryMs = 1000

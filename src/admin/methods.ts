@@ -8,7 +8,7 @@ import type { SessionDetails, SessionFilter, SessionName, SessionOrder, SessionS
 import type { BrokerStatus } from '../api/status.ts'
 import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/subscriptions.ts'
 import { type Verdict, verdictOf } from '../api/verdict.ts'
-import type { Reason } from '../mqtt/reason.ts'
+import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
 import { type BanMethods, banMethods } from './ban-methods.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'

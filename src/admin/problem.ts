@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import type { problemSchema } from '../api/problem.ts'
-import { MqttError } from '../mqtt/reason.ts'
+import { MqttError } from '../message/reason.ts'
 import { ControlError } from './control.ts'
 
 /**

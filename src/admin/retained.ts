@@ -4,7 +4,7 @@ import type { RetainedItem, RetainedPage, RetainedSearch } from '../api/retained
 import type { Broker } from '../broker/broker.ts'
 import { KeyedHash } from '../cluster/gossip/hash.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { parseFilter, type TopicFilter } from '../mqtt/topic.ts'
+import { parseFilter, type TopicFilter } from '../message/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Lsn } from '../store/port.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'

@@ -1,5 +1,5 @@
 import type { Broker } from '../broker/broker.ts'
-import { Reason } from '../mqtt/reason.ts'
+import { Reason } from '../message/reason.ts'
 import type { Session } from '../sessions/session.ts'
 import { type ClusterControl, ControlError } from './control.ts'
 import { selectPage } from './pages.ts'

@@ -11,10 +11,10 @@ import type {
   SubscriptionOptions,
 } from '../api/sessions.ts'
 import type { Broker } from '../broker/broker.ts'
-import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
+import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
-import { Reason } from '../mqtt/reason.ts'
-import { parseFilter } from '../mqtt/topic.ts'
+import { Reason } from '../message/reason.ts'
+import { parseFilter } from '../message/topic.ts'
 import { timeText } from '../platform/host.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import { clientIdOf, sessionKey } from '../sessions/client-key.ts'

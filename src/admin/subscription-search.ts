@@ -1,4 +1,4 @@
-import { hasTextAt } from '../mqtt/text.ts'
+import { hasTextAt } from '../message/text.ts'
 import { type SessionColumn, type BlockExpression, expression } from './session-block.ts'
 import { columns, preloadTexts } from './session-columns.ts'
 

@@ -1,4 +1,4 @@
-import type { TopicTable } from '../mqtt/topic.ts'
+import type { TopicTable } from '../message/topic.ts'
 import type { Lsn, Store } from '../store/port.ts'
 import { type AedesPacket, messageOf, packetOf, queuedPacket } from './packet.ts'
 import type { AedesQueueItem } from './queue.ts'

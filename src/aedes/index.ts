@@ -1,6 +1,6 @@
 import { silentLog } from '../api/log-level.ts'
 import type { Log } from '../host.ts'
-import type { TopicTable } from '../mqtt/topic.ts'
+import type { TopicTable } from '../message/topic.ts'
 import { checksum } from '../platform/files/checksum.ts'
 import { openDataFolder } from '../platform/files/data-folder.ts'
 import { nodeHost } from '../platform/host.ts'

@@ -1,4 +1,4 @@
-import type { TopicTable } from '../mqtt/topic.ts'
+import type { TopicTable } from '../message/topic.ts'
 import { Entry, type Lsn, type Store } from '../store/port.ts'
 import { numberCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'

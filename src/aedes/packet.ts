@@ -1,6 +1,6 @@
-import { Message } from '../mqtt/message.ts'
+import { Message } from '../message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
-import type { QoS, TopicTable } from '../mqtt/topic.ts'
+import type { QoS, TopicTable } from '../message/topic.ts'
 
 /** A PUBLISH packet of Aedes (aedes-packet, mqtt-packet), which may have more fields. */
 export interface AedesPacket {

@@ -1,5 +1,5 @@
 import type { Clock } from '../host.ts'
-import { TopicTable } from '../mqtt/topic.ts'
+import { TopicTable } from '../message/topic.ts'
 import { readable } from '../platform/files/readable.ts'
 import type { DiskStore } from '../store/disk-store.ts'
 import type { Recovered } from '../store/port.ts'

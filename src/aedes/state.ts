@@ -1,5 +1,5 @@
-import type { Message } from '../mqtt/message.ts'
-import type { TopicFilter, TopicTable } from '../mqtt/topic.ts'
+import type { Message } from '../message/message.ts'
+import type { TopicFilter, TopicTable } from '../message/topic.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import type { DiskStore } from '../store/disk-store.ts'
 import type { Lsn, Recovered, SessionState, StateSource } from '../store/port.ts'

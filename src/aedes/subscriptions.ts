@@ -1,4 +1,4 @@
-import { parseFilter, parseTopicName, type TopicTable } from '../mqtt/topic.ts'
+import { parseFilter, parseTopicName, type TopicTable } from '../message/topic.ts'
 import { type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import type { Lsn, Store } from '../store/port.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { isName } from '../access/identity.ts'
-import { actions, checkTopic } from '../access/rules.ts'
+import { actions, checkTopic } from '../access/rules/rules.ts'
 import { int, pageLimit, parsedText } from './fields.ts'
 import { pageSchema } from './pages.ts'
 import { paths } from './paths.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { fieldWithStar, maxBannedName, networkOf } from '../access/bans.ts'
-import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { fieldWithStar, maxBannedName, networkOf } from '../access/bans/bans.ts'
+import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { int, parsedText, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'

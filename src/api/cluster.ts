@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { holdingKinds } from '../services/holdings.ts'
+import { holdingKinds } from '../cluster-port/holdings.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type DeepReadonly, type Infer } from './route.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { isTenantTopic } from '../mqtt/tenant-name.ts'
+import { isTenantTopic } from '../message/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
-import type { TopicFilter } from '../mqtt/topic.ts'
+import type { TopicFilter } from '../message/topic.ts'
 import {
   type ClientDefinition,
   overflows,

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseTopicName } from '../mqtt/topic.ts'
+import { parseTopicName } from '../message/topic.ts'
 import { attempt } from '../platform/attempt.ts'
 import { int } from './fields.ts'
 import { listOf } from './pages.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { eventTypes } from '../services/monitoring/event-types.ts'
-import { traceKinds } from '../services/monitoring/trace.ts'
+import { eventTypes } from '../monitoring/event-types.ts'
+import { traceKinds } from '../monitoring/trace.ts'
 import { int, pageLimit } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseFilter } from '../mqtt/topic.ts'
+import { parseFilter } from '../message/topic.ts'
 
 // Schemas that the configuration and the admin API share. Messages are shown after the name of the key.
 

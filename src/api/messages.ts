@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'

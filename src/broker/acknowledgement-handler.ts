@@ -1,7 +1,7 @@
 import type { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
-import { Reason } from '../mqtt/reason.ts'
-import type { Client } from '../services/client.ts'
-import type { Tracing } from '../services/monitoring/trace.ts'
+import { Reason } from '../message/reason.ts'
+import type { Client } from '../clients/client.ts'
+import type { Tracing } from '../monitoring/trace.ts'
 import type { BrokerParts } from './parts.ts'
 
 /** Passes a client's acknowledgements of deliveries to the queue or stream that has sent the message, or else to its session. */

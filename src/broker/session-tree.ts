@@ -1,4 +1,4 @@
-import type { ParsedFilter, TopicFilter } from '../mqtt/topic.ts'
+import type { ParsedFilter, TopicFilter } from '../message/topic.ts'
 import { isDestinationKey, parseDestinationFilter } from '../destinations/address.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'

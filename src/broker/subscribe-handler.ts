@@ -1,9 +1,9 @@
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
-import { Message } from '../mqtt/message.ts'
-import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../mqtt/retained-end.ts'
-import { MqttError, Reason, allowedReason, subscribeReasons } from '../mqtt/reason.ts'
-import { isAboutDeadLetters, originalOf } from '../mqtt/dead-letter-topic.ts'
-import { maxTopicBytes, parseFilter, type ParsedFilter } from '../mqtt/topic.ts'
+import { Message } from '../message/message.ts'
+import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../message/retained-end.ts'
+import { MqttError, Reason, allowedReason, subscribeReasons } from '../message/reason.ts'
+import { isAboutDeadLetters, originalOf } from '../message/dead-letter-topic.ts'
+import { maxTopicBytes, parseFilter, type ParsedFilter } from '../message/topic.ts'
 import {
   type DestinationFilter,
   parseDestinationFilter,
@@ -20,11 +20,11 @@ import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
-import { type Client, clientInfo } from '../services/client.ts'
+import { type Client, clientInfo } from '../clients/client.ts'
 import { neededFilters, subscribeDenial } from '../publish/admission/permission-checks.ts'
-import { RemoteAckCounter } from '../services/cluster-port.ts'
+import { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
-import type { BrokerServices } from '../services/services.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
 type SubscribeParts = Pick<
   BrokerServices,

@@ -1,69 +1,69 @@
 import { Command, CommanderError } from 'commander'
 import { ConfigError } from '../config/problem.ts'
 import { version } from '../version.ts'
-import { chooseConfig } from './config-option.ts'
-import { userFault } from './errors.ts'
-import { examplesOf } from './examples.ts'
-import { Exit, exitMeanings, note, type Io } from './io.ts'
-import { withoutSecrets } from './secret-arguments.ts'
-import { convertValues } from './typed-values.ts'
+import { chooseConfig } from './support/config-option.ts'
+import { userFault } from './support/errors.ts'
+import { examplesOf } from './support/examples.ts'
+import { Exit, exitMeanings, note, type Io } from './support/io.ts'
+import { withoutSecrets } from './support/secret-arguments.ts'
+import { convertValues } from './support/typed-values.ts'
 
 type CommandMaker = (io: Io) => Promise<Command>
 
 /** In the order of the help. */
 const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> = {
   'Broker and clients:': {
-    start: async (io) => (await import('./start.ts')).startCommand(io),
-    init: async (io) => (await import('./init.ts')).initCommand(io),
-    pub: async (io) => (await import('./pub.ts')).pubCommand(io),
-    sub: async (io) => (await import('./sub.ts')).subCommand(io),
-    rr: async (io) => (await import('./rr.ts')).rrCommand(io),
-    bench: async (io) => (await import('./bench/command.ts')).benchCommand(io),
-    simulate: async (io) => (await import('./simulate.ts')).simulateCommand(io),
-    conformance: async (io) => (await import('./conformance.ts')).conformanceCommand(io),
+    start: async (io) => (await import('./commands/start.ts')).startCommand(io),
+    init: async (io) => (await import('./commands/init.ts')).initCommand(io),
+    pub: async (io) => (await import('./commands/pub.ts')).pubCommand(io),
+    sub: async (io) => (await import('./commands/sub.ts')).subCommand(io),
+    rr: async (io) => (await import('./commands/rr.ts')).rrCommand(io),
+    bench: async (io) => (await import('./commands/bench/command.ts')).benchCommand(io),
+    simulate: async (io) => (await import('./commands/simulate.ts')).simulateCommand(io),
+    conformance: async (io) => (await import('./commands/conformance.ts')).conformanceCommand(io),
   },
   'Look into a running broker:': {
-    status: async (io) => (await import('./status.ts')).statusCommand(io),
-    top: async (io) => (await import('./top.ts')).topCommand(io),
-    watch: async (io) => (await import('./watch.ts')).watchCommand(io),
-    dashboard: async (io) => (await import('./dashboard.ts')).dashboardCommand(io),
-    metrics: async (io) => (await import('./metrics.ts')).metricsCommand(io),
-    events: async (io) => (await import('./events.ts')).eventsCommand(io),
-    why: async (io) => (await import('./why.ts')).whyCommand(io),
-    trace: async (io) => (await import('./trace.ts')).traceCommand(io),
+    status: async (io) => (await import('./commands/status.ts')).statusCommand(io),
+    top: async (io) => (await import('./commands/top.ts')).topCommand(io),
+    watch: async (io) => (await import('./commands/watch.ts')).watchCommand(io),
+    dashboard: async (io) => (await import('./commands/dashboard.ts')).dashboardCommand(io),
+    metrics: async (io) => (await import('./commands/metrics.ts')).metricsCommand(io),
+    events: async (io) => (await import('./commands/events.ts')).eventsCommand(io),
+    why: async (io) => (await import('./commands/why.ts')).whyCommand(io),
+    trace: async (io) => (await import('./commands/trace.ts')).traceCommand(io),
   },
   'Sessions and messages:': {
-    sessions: async (io) => (await import('./sessions.ts')).sessionsCommand(io),
-    subs: async (io) => (await import('./subs.ts')).subsCommand(io),
-    queues: async (io) => (await import('./queues.ts')).queuesCommand(io),
-    streams: async (io) => (await import('./streams.ts')).streamsCommand(io),
-    outputs: async (io) => (await import('./outputs.ts')).outputsCommand(io),
-    retained: async (io) => (await import('./retained.ts')).retainedCommand(io),
-    dlq: async (io) => (await import('./dlq.ts')).dlqCommand(io),
-    delayed: async (io) => (await import('./delayed.ts')).delayedCommand(io),
+    sessions: async (io) => (await import('./commands/sessions.ts')).sessionsCommand(io),
+    subs: async (io) => (await import('./commands/subs.ts')).subsCommand(io),
+    queues: async (io) => (await import('./commands/queues.ts')).queuesCommand(io),
+    streams: async (io) => (await import('./commands/streams.ts')).streamsCommand(io),
+    outputs: async (io) => (await import('./commands/outputs.ts')).outputsCommand(io),
+    retained: async (io) => (await import('./commands/retained.ts')).retainedCommand(io),
+    dlq: async (io) => (await import('./commands/dlq.ts')).dlqCommand(io),
+    delayed: async (io) => (await import('./commands/delayed.ts')).delayedCommand(io),
   },
   'Users and permissions:': {
-    users: async (io) => (await import('./users.ts')).usersCommand(io),
-    acl: async (io) => (await import('./acl.ts')).aclCommand(io),
-    bans: async (io) => (await import('./bans.ts')).bansCommand(io),
-    tenants: async (io) => (await import('./tenants.ts')).tenantsCommand(io),
+    users: async (io) => (await import('./commands/users.ts')).usersCommand(io),
+    acl: async (io) => (await import('./commands/acl.ts')).aclCommand(io),
+    bans: async (io) => (await import('./commands/bans.ts')).bansCommand(io),
+    tenants: async (io) => (await import('./commands/tenants.ts')).tenantsCommand(io),
   },
   'Administration:': {
-    cluster: async (io) => (await import('./cluster.ts')).clusterCommand(io),
-    config: async (io) => (await import('./config.ts')).configCommand(io),
-    defs: async (io) => (await import('./defs.ts')).defsCommand(io),
-    log: async (io) => (await import('./log.ts')).logCommand(io),
-    check: async (io) => (await import('./check.ts')).checkCommand(io),
-    doctor: async (io) => (await import('./doctor.ts')).doctorCommand(io),
-    store: async (io) => (await import('./store.ts')).storeCommand(io),
-    replica: async (io) => (await import('./replica.ts')).replicaCommand(io),
-    backup: async (io) => (await import('./backup.ts')).backupCommand(io),
-    restore: async (io) => (await import('./backup.ts')).restoreCommand(io),
+    cluster: async (io) => (await import('./commands/cluster.ts')).clusterCommand(io),
+    config: async (io) => (await import('./commands/config.ts')).configCommand(io),
+    defs: async (io) => (await import('./commands/defs.ts')).defsCommand(io),
+    log: async (io) => (await import('./commands/log.ts')).logCommand(io),
+    check: async (io) => (await import('./commands/check.ts')).checkCommand(io),
+    doctor: async (io) => (await import('./commands/doctor.ts')).doctorCommand(io),
+    store: async (io) => (await import('./commands/store.ts')).storeCommand(io),
+    replica: async (io) => (await import('./commands/replica.ts')).replicaCommand(io),
+    backup: async (io) => (await import('./commands/backup.ts')).backupCommand(io),
+    restore: async (io) => (await import('./commands/backup.ts')).restoreCommand(io),
   },
   'This program:': {
-    context: async (io) => (await import('./context.ts')).contextCommand(io),
-    completion: async (io) => (await import('./completion.ts')).completionCommand(io),
-    version: async (io) => (await import('./version.ts')).versionCommand(io),
+    context: async (io) => (await import('./commands/context.ts')).contextCommand(io),
+    completion: async (io) => (await import('./commands/completion.ts')).completionCommand(io),
+    version: async (io) => (await import('./commands/version.ts')).versionCommand(io),
   },
 }
 
@@ -109,7 +109,7 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
       if (loadsAll || name === first) root.addCommand((await make(io)).helpGroup(group))
   // The earlier name of `sessions queue`.
   if (first === 'completion' || (first === 'help' ? args[1] : first) === 'queue')
-    root.addCommand((await import('./queue.ts')).queueCommand(io), { hidden: true })
+    root.addCommand((await import('./commands/queue.ts')).queueCommand(io), { hidden: true })
   return styled(root, args, io)
 }
 

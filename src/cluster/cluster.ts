@@ -7,13 +7,13 @@ import {
   type RepeatedBy,
   type SessionRequest,
   RemoteAckCounter,
-} from '../services/cluster-port.ts'
+} from '../cluster-port/cluster-port.ts'
 import { awaitsQos0 } from '../destinations/address.ts'
 import type { ByteStream, StreamEvents, Host } from '../host.ts'
-import type { Message } from '../mqtt/message.ts'
-import { MqttError, Reason } from '../mqtt/reason.ts'
-import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
-import type { OpenChannel } from '../services/channel.ts'
+import type { Message } from '../message/message.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { ParsedFilter, Topic } from '../message/topic.ts'
+import type { OpenChannel } from '../cluster-port/channel.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'

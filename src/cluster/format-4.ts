@@ -1,4 +1,4 @@
-import { isInternalSession } from '../services/stored/stored-sessions.ts'
+import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import type { Table } from '../store/tables/table.ts'
 import { epochMessages, packetIdOf, packetIds } from './forwarding/stream.ts'

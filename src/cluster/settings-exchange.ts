@@ -1,4 +1,4 @@
-import { type Channel, ChannelKind, type OpenChannel } from '../services/channel.ts'
+import { type Channel, ChannelKind, type OpenChannel } from '../cluster-port/channel.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 
 /** One setting of a node, in a form that can be compared. */

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { certificateNames } from '../access/certificate.ts'
+import { certificateNames } from '../access/login/certificate.ts'
 import { isName } from '../access/identity.ts'
 import { wholeNumber } from '../api/fields.ts'
 import { withoutBrackets } from './host-port.ts'

@@ -1,5 +1,5 @@
 import { wholeNumber } from '../api/fields.ts'
-import type { Limits } from '../services/limits.ts'
+import type { Limits } from '../limits/limits.ts'
 import { object } from './schema-parts.ts'
 
 /** The program itself needs most of this. */

@@ -1,6 +1,6 @@
 import { attempt } from '../platform/attempt.ts'
 import { closest } from '../platform/spelling.ts'
-import { defaultLimits, type Limits } from '../services/limits.ts'
+import { defaultLimits, type Limits } from '../limits/limits.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
 import { didYouMean } from './suggest.ts'
 

@@ -1,6 +1,6 @@
 import type { Steps } from '../access/steps.ts'
 import { type FileChange, sectionsText } from '../api/configuration.ts'
-import { noTenants } from '../services/tenants.ts'
+import { noTenants } from '../limits/tenants.ts'
 import { type AuthConfig, authOf } from './auth.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { type ParsedFile, parseFile } from './file.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { hasPlaceholder } from '../access/placeholders.ts'
+import { hasPlaceholder } from '../access/rules/placeholders.ts'
 import {
   type Action,
   actions,
@@ -9,7 +9,7 @@ import {
   refinementsOf,
   type Rule,
   type Who,
-} from '../access/rules.ts'
+} from '../access/rules/rules.ts'
 import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'

@@ -1,4 +1,4 @@
-import { defaultReconnectLoops } from '../access/reconnect-loops.ts'
+import { defaultReconnectLoops } from '../access/rates/reconnect-loops.ts'
 import { wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 

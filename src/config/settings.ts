@@ -1,5 +1,5 @@
 import { automatic } from '../sessions/queue-limits.ts'
-import { joined } from '../access/rule-tree.ts'
+import { joined } from '../access/rules/rule-tree.ts'
 import type { ConfigChange, Setting } from '../api/configuration.ts'
 import { definedOnly } from '../platform/defined-only.ts'
 import type { Config, ConfigSources } from './config.ts'

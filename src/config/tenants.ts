@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { wholeNumber } from '../api/fields.ts'
-import type { ConfiguredTenants, TenantSettings } from '../services/tenants.ts'
-import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import type { ConfiguredTenants, TenantSettings } from '../limits/tenants.ts'
+import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { object } from './schema-parts.ts'
 import { sendingSchema } from './rates.ts'
 

@@ -1,5 +1,5 @@
-import { Message } from '../mqtt/message.ts'
-import { withoutUserProperties } from '../mqtt/user-properties.ts'
+import { Message } from '../message/message.ts'
+import { withoutUserProperties } from '../message/user-properties.ts'
 
 /** The encoded beginning of a user property: its type and name. */
 export function propertyName(name: string): Uint8Array {

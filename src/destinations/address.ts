@@ -1,7 +1,7 @@
-import { MqttError, Reason } from '../mqtt/reason.ts'
-import { hiddenPrefixLength, isTenantName } from '../mqtt/tenant-name.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { hiddenPrefixLength, isTenantName } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import type { ParsedFilter } from '../mqtt/topic.ts'
+import type { ParsedFilter } from '../message/topic.ts'
 import type { ClientDefinition, Definition } from './definition.ts'
 
 // An address names a queue or stream in the store, between nodes and for operators.

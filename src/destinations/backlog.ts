@@ -1,7 +1,7 @@
-import { Message } from '../mqtt/message.ts'
-import { markRetained } from '../mqtt/sender-note.ts'
-import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
-import { internalQueues } from '../services/stored/stored-sessions.ts'
+import { Message } from '../message/message.ts'
+import { markRetained } from '../message/sender-note.ts'
+import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
+import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession } from '../store/port.ts'
 
 /** U+0000 is not allowed in filters. */

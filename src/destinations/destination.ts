@@ -1,4 +1,4 @@
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import type { AddedProperties } from './added-properties.ts'

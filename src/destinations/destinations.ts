@@ -1,11 +1,11 @@
-import type { Message } from '../mqtt/message.ts'
-import { MqttError, Reason } from '../mqtt/reason.ts'
+import type { Message } from '../message/message.ts'
+import { MqttError, Reason } from '../message/reason.ts'
 import { AddedProperties } from './added-properties.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import type { Senders } from './output/senders.ts'
-import { type Channel, ChannelKind } from '../services/channel.ts'
+import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerHosts } from './creation/former-hosts.ts'
@@ -38,8 +38,8 @@ import {
   type DestinationState,
   isHeldSession,
 } from './tables.ts'
-import { StoredMessages } from '../services/stored/stored-messages.ts'
-import { Tasks } from '../services/tasks.ts'
+import { StoredMessages } from '../sessions/stored/stored-messages.ts'
+import { Tasks } from '../util/tasks.ts'
 import { type RecoveredSession, whyFull } from '../store/port.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
@@ -48,7 +48,7 @@ import { type Attach, type Attached, Frame } from './remote/frames.ts'
 import { type HostContext, HostedDestination, type HostedDestinationParts } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteDestinations } from './remote/remote-destinations.ts'
-import type { BrokerServices } from '../services/services.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
 interface DestinationParts
   extends

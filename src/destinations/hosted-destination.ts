@@ -1,5 +1,5 @@
-import type { Message } from '../mqtt/message.ts'
-import { parseFilter } from '../mqtt/topic.ts'
+import type { Message } from '../message/message.ts'
+import { parseFilter } from '../message/topic.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerFilters } from './former-filters.ts'
 import { filterOfUser, type FullQueues } from './full-queues.ts'
@@ -18,7 +18,7 @@ import { anonymous, type Quota, type Share } from '../store/quotas.ts'
 import { isClockSet } from '../store/store-time.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
-import type { BrokerServices } from '../services/services.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
 export interface HostedDestinationParts extends Pick<
   BrokerServices,

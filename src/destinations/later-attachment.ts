@@ -1,4 +1,4 @@
-import { MqttError } from '../mqtt/reason.ts'
+import { MqttError } from '../message/reason.ts'
 import type { Attachment } from './consumer.ts'
 import type { Attached } from './remote/frames.ts'
 

@@ -1,5 +1,5 @@
-import type { Message } from '../mqtt/message.ts'
-import { userPropertyOf } from '../mqtt/user-properties.ts'
+import type { Message } from '../message/message.ts'
+import { userPropertyOf } from '../message/user-properties.ts'
 
 export type KeyOf = (message: Message) => string
 

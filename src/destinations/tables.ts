@@ -1,4 +1,4 @@
-import { internalQueues } from '../services/stored/stored-sessions.ts'
+import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
 import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'

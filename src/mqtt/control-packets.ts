@@ -1,9 +1,9 @@
-import { copyBytes } from './bytes.ts'
+import { copyBytes } from '../message/bytes.ts'
 import type { Connection, ConnectionContext } from './connection.ts'
 import { type AckPlace, type PacketDecoder, withoutUnusedFlags } from './packets.ts'
-import { PropertyPlace } from './properties.ts'
-import { malformed, protocolError } from './reader.ts'
-import { type MqttError, Reason } from './reason.ts'
+import { PropertyPlace } from '../message/properties.ts'
+import { malformed, protocolError } from '../message/reader.ts'
+import { type MqttError, Reason } from '../message/reason.ts'
 
 /**
  * Handles a packet other than PUBLISH from a connected client: `chunk[start, end)`, with its content from `body`.

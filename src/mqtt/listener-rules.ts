@@ -1,5 +1,5 @@
-import { MqttError, Reason } from './reason.ts'
-import type { QoS } from './topic.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { QoS } from '../message/topic.ts'
 
 /** How a listener admits clients. Its connections share the object, and a reload changes it. */
 export interface ListenerRules {

@@ -1,8 +1,8 @@
 import type { ByteStream } from '../host.ts'
-import { copyInto, RepeatedCopy, varintLength, viewOf, writeVarint } from './bytes.ts'
-import type { Message } from './message.ts'
+import { copyInto, RepeatedCopy, varintLength, viewOf, writeVarint } from '../message/bytes.ts'
+import type { Message } from '../message/message.ts'
 import { largePageBytes, OutputPages } from './output-pages.ts'
-import { assert } from './reason.ts'
+import { assert } from '../message/reason.ts'
 
 // The data that waits for one client.
 //

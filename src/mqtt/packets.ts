@@ -6,20 +6,20 @@ import {
   type ISubscribePacket,
   type IUnsubscribePacket,
 } from 'mqtt-packet'
-import { copyBytes } from './bytes.ts'
+import { copyBytes } from '../message/bytes.ts'
 import {
   CheckedProperties,
   checkProperties,
   forwardedProperties,
   PropertyPlace,
   type PropertyLimits,
-} from './properties.ts'
-import { producerOffsetProperty, producerOffsetVersion } from './producer-offset.ts'
-import { retainedEndProperty } from './retained-end.ts'
-import { malformed, protocolError, ByteReader } from './reader.ts'
-import { MqttError, publishReasons, Reason } from './reason.ts'
+} from '../message/properties.ts'
+import { producerOffsetProperty, producerOffsetVersion } from '../message/producer-offset.ts'
+import { retainedEndProperty } from '../message/retained-end.ts'
+import { malformed, protocolError, ByteReader } from '../message/reader.ts'
+import { MqttError, publishReasons, Reason } from '../message/reason.ts'
 import { ReferenceDecoder } from './reference-decoder.ts'
-import { parseTopicName, type QoS } from './topic.ts'
+import { parseTopicName, type QoS } from '../message/topic.ts'
 
 // Decoding of all packets except PUBLISH. They are checked here where mqtt-packet accepts more than the standard
 // allows, then decoded by mqtt-packet.

@@ -1,5 +1,5 @@
 import mqttPacket from 'mqtt-packet'
-import { assert } from './reason.ts'
+import { assert } from '../message/reason.ts'
 
 /** mqtt-packet, with one parser for each version. It only gets whole packets that have passed the checks of `PacketDecoder`. */
 export class ReferenceDecoder {

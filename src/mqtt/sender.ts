@@ -1,11 +1,11 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import type { Clock, ByteStream } from '../host.ts'
-import { varintLength } from './bytes.ts'
-import type { Message } from './message.ts'
+import { varintLength } from '../message/bytes.ts'
+import type { Message } from '../message/message.ts'
 import { Output, type OutputTurn } from './output.ts'
 import type { ConnectPacket, ProtocolVersion } from './packets.ts'
-import { Reason } from './reason.ts'
-import type { QoS, Topic } from './topic.ts'
+import { Reason } from '../message/reason.ts'
+import type { QoS, Topic } from '../message/topic.ts'
 
 mqttPacket.writeToStream.cacheNumbers = false
 

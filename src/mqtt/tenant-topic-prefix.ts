@@ -1,6 +1,6 @@
-import { MqttError, Reason } from './reason.ts'
-import { maxLevels, maxTopicBytes, parseFilter, type TopicFilter } from './topic.ts'
-import { hiddenPrefixLength, tenantLevel } from './tenant-name.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { maxLevels, maxTopicBytes, parseFilter, type TopicFilter } from '../message/topic.ts'
+import { hiddenPrefixLength, tenantLevel } from '../message/tenant-name.ts'
 
 /** The prefix of all topics of one tenant. */
 export class TenantTopicPrefix {

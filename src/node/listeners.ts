@@ -17,7 +17,7 @@ import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
-import type { Client } from '../services/client.ts'
+import type { Client } from '../clients/client.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRevoked } from './revoked-certificates.ts'
 

@@ -1,6 +1,6 @@
 import { type Identity, userIdentity, type UserTraits } from '../access/identity.ts'
-import type { PasswordUser } from '../access/passwords.ts'
-import { verifierText, type ScramVerifier } from '../access/scram.ts'
+import type { PasswordUser } from '../access/login/passwords.ts'
+import { verifierText, type ScramVerifier } from '../access/login/scram.ts'
 import type { AuthConfig } from '../config/auth.ts'
 
 /**

@@ -1,8 +1,8 @@
 import type { Steps } from '../access/steps.ts'
 import type { Log } from '../host.ts'
-import { Reason } from '../mqtt/reason.ts'
+import { Reason } from '../message/reason.ts'
 import type { TlsContexts } from '../platform/tls/contexts.ts'
-import { checkClient, type Client } from '../services/client.ts'
+import { checkClient, type Client } from '../clients/client.ts'
 
 /** TLS checks revocation lists only in the handshake, so a new list is also applied to the connected clients of its listener. */
 export function* disconnectRevoked(clients: readonly Client[], tls: TlsContexts, log: Log): Steps<void> {

@@ -3,7 +3,7 @@ import { inSlices, type SliceClock, type Steps } from '../access/steps.ts'
 import { SettingsExchange } from '../cluster/settings-exchange.ts'
 import type { Config } from '../config/config.ts'
 import { comparedSettings } from './compared-settings.ts'
-import type { OpenChannel } from '../services/channel.ts'
+import type { OpenChannel } from '../cluster-port/channel.ts'
 
 /** Gives the other nodes the settings of the current configuration. */
 export class SettingsComparison {

@@ -1,6 +1,6 @@
 import type { Config } from '../config/config.ts'
 import type { DiskError, Host } from '../host.ts'
-import type { TopicTable } from '../mqtt/topic.ts'
+import type { TopicTable } from '../message/topic.ts'
 import { checksum } from '../platform/files/checksum.ts'
 import { openDataFolder } from '../platform/files/data-folder.ts'
 import { openDiskStore } from '../store/disk-store.ts'

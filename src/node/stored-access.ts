@@ -1,7 +1,7 @@
-import { maxBannedName } from '../access/bans.ts'
+import { maxBannedName } from '../access/bans/bans.ts'
 import { type Identity, isName, maxNameChars } from '../access/identity.ts'
-import { hashGeneratedPassword, hashPassword, parseHash } from '../access/password-hash.ts'
-import { makeVerifier, parseVerifier } from '../access/scram.ts'
+import { hashGeneratedPassword, hashPassword, parseHash } from '../access/login/password-hash.ts'
+import { makeVerifier, parseVerifier } from '../access/login/scram.ts'
 import { Slices } from '../access/steps.ts'
 import {
   AccessChangeError,
@@ -11,14 +11,14 @@ import {
   type StoredRule,
   type StoredUser,
 } from '../access/stored-access.ts'
-import { StoredRuleIndex } from '../access/stored-rules.ts'
+import { StoredRuleIndex } from '../access/rules/stored-rules.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Config } from '../config/config.ts'
 import { permissionsSchema } from '../config/permissions.ts'
 import type { Host, PasswordHasher } from '../host.ts'
-import { isTenantName, tenantNameRule } from '../mqtt/tenant-name.ts'
+import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { digests } from '../platform/passwords/digests.ts'
-import type { Collection, Collections } from '../services/collections.ts'
+import type { Collection, Collections } from '../collections/collections.ts'
 import { whyFull } from '../store/port.ts'
 import { BucketMap } from '../store/tables/bucket-map.ts'
 import type { StoredView } from './policy-set.ts'

@@ -1,10 +1,10 @@
 import type { Authenticator, Identity } from '../access/identity.ts'
-import { checkedHash } from '../access/password-hash.ts'
-import { PasswordAuthenticator, type PasswordCheck, type PasswordUser } from '../access/passwords.ts'
-import { parseVerifier, type ScramUser } from '../access/scram.ts'
+import { checkedHash } from '../access/login/password-hash.ts'
+import { PasswordAuthenticator, type PasswordCheck, type PasswordUser } from '../access/login/passwords.ts'
+import { parseVerifier, type ScramUser } from '../access/login/scram.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import type { AuthConfig } from '../config/auth.ts'
-import type { Collection } from '../services/collections.ts'
+import type { Collection } from '../collections/collections.ts'
 
 export type UserLookup = Pick<Collection<StoredUser>, 'get'>
 

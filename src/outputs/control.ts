@@ -1,5 +1,5 @@
 import type { StreamStart } from '../destinations/consumer.ts'
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import type { Expression } from './expression.ts'
 import type { MissingField } from './fields.ts'
 import type { Degradation } from './outcomes.ts'

@@ -8,7 +8,7 @@ import { filtersOf } from '../destinations/address.ts'
 import type { LateArrival } from '../destinations/former-filters.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'
-import { topicMatches } from '../mqtt/topic.ts'
+import { topicMatches } from '../message/topic.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputProgress } from './source.ts'
 

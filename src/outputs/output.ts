@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../host.ts'
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import { ownerText } from '../store/quotas.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { OutputBuffers } from './buffers.ts'

@@ -1,6 +1,6 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host } from '../host.ts'
-import type { Tasks } from '../services/tasks.ts'
+import type { Tasks } from '../util/tasks.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
 import { BatchLimit } from './batch-size.ts'
 import type { LoadedOutput } from './definition.ts'

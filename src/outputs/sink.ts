@@ -1,4 +1,4 @@
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import type { Value } from './expression.ts'
 import type { FieldObserver } from './fields.ts'
 

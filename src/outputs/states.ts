@@ -1,5 +1,5 @@
-import { type Channel, ChannelKind } from '../services/channel.ts'
-import type { BrokerServices } from '../services/services.ts'
+import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
+import type { BrokerServices } from '../broker-services.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
 

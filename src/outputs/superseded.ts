@@ -1,6 +1,6 @@
 // A replayed dead letter follows newer messages. It is delivered, but must not replace what they have retained.
 
-import { Message } from '../mqtt/message.ts'
+import { Message } from '../message/message.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputState } from './states.ts'
 

@@ -1,5 +1,5 @@
-import type { MqttError } from '../mqtt/reason.ts'
-import type { Topic } from '../mqtt/topic.ts'
+import type { MqttError } from '../message/reason.ts'
+import type { Topic } from '../message/topic.ts'
 import { invalidTopic } from './admission/address.ts'
 
 // With `$queue/$extend[/SECONDS]` a consumer asks for more time. The message is not published.

@@ -1,4 +1,4 @@
-import { type StoredContext, StoredMessages } from '../services/stored/stored-messages.ts'
+import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { RecordReader } from '../store/records/codec.ts'
 import type { Table } from '../store/tables/table.ts'

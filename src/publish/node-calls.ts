@@ -1,7 +1,7 @@
 import type { Clock } from '../host.ts'
 import type { TimingWheel } from '../sessions/wheel.ts'
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
-import type { Channel, ChannelKind, ChannelListener, OpenChannel } from '../services/channel.ts'
+import type { Channel, ChannelKind, ChannelListener, OpenChannel } from '../cluster-port/channel.ts'
 
 export interface NodeCallsContext {
   readonly channel: OpenChannel

@@ -1,13 +1,13 @@
 import { Denied } from '../access/hooks.ts'
-import { LogThrottle } from '../mqtt/log-throttle.ts'
-import type { Message } from '../mqtt/message.ts'
-import { allowedReason, MqttError, publishReasons, Reason } from '../mqtt/reason.ts'
-import type { StoredPublisher } from '../services/stored/stored-publisher.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import type { Message } from '../message/message.ts'
+import { allowedReason, MqttError, publishReasons, Reason } from '../message/reason.ts'
+import type { StoredPublisher } from '../authorization/stored-publisher.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
 import type { Origin } from './admission/origins.ts'
-import type { Client } from '../services/client.ts'
-import type { BrokerServices } from '../services/services.ts'
+import type { Client } from '../clients/client.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
 export type RefusalParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate'>
 

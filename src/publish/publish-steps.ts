@@ -1,9 +1,9 @@
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, Lsn } from '../store/port.ts'
 import type { Admission } from './admission/admission.ts'
-import type { Client } from '../services/client.ts'
-import type { RemoteAckCounter } from '../services/cluster-port.ts'
+import type { Client } from '../clients/client.ts'
+import type { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import type { PublishRefusals } from './publish-refusals.ts'
 
 /** The steps of `PublishHandler` that delayed, deduplicated and transactional messages use. */

@@ -1,7 +1,7 @@
-import { asError } from '../mqtt/reason.ts'
-import type { Topic } from '../mqtt/topic.ts'
-import type { Client } from '../services/client.ts'
-import type { BrokerServices } from '../services/services.ts'
+import { asError } from '../message/reason.ts'
+import type { Topic } from '../message/topic.ts'
+import type { Client } from '../clients/client.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
 export type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
 

@@ -1,6 +1,6 @@
-import type { Message } from '../mqtt/message.ts'
-import { parseSenderNote } from '../mqtt/sender-note.ts'
-import { hiddenPrefixLength } from '../mqtt/tenant-name.ts'
+import type { Message } from '../message/message.ts'
+import { parseSenderNote } from '../message/sender-note.ts'
+import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import { ownerOf } from '../store/quotas.ts'
 import { publisherOf } from '../store/records/records.ts'
 

@@ -1,6 +1,6 @@
-import { Message } from '../mqtt/message.ts'
-import type { Stamp } from '../mqtt/stamp.ts'
-import type { Topic } from '../mqtt/topic.ts'
+import { Message } from '../message/message.ts'
+import type { Stamp } from '../message/stamp.ts'
+import type { Topic } from '../message/topic.ts'
 import { ExpiryHeap, type HeapItem } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
 

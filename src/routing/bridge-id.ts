@@ -1,9 +1,9 @@
 import { checksum } from '../platform/files/checksum.ts'
-import { sameBytes } from '../mqtt/bytes.ts'
-import { encodeMessageProperties, noPropertyLimits } from '../mqtt/message-properties.ts'
-import { Message } from '../mqtt/message.ts'
-import type { Topic } from '../mqtt/topic.ts'
-import { endOfText, findUserProperty, userPropertyOf, withoutUserProperties } from '../mqtt/user-properties.ts'
+import { sameBytes } from '../message/bytes.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
+import { Message } from '../message/message.ts'
+import type { Topic } from '../message/topic.ts'
+import { endOfText, findUserProperty, userPropertyOf, withoutUserProperties } from '../message/user-properties.ts'
 
 // The user property by which a broker recognises a message that reaches it through several bridges.
 //

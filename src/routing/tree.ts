@@ -1,4 +1,4 @@
-import type { ParsedFilter, Topic } from '../mqtt/topic.ts'
+import type { ParsedFilter, Topic } from '../message/topic.ts'
 import { MergedDelivery, type Grant, type Match, type Subscriber, packGrant } from './delivery.ts'
 import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'

@@ -1,5 +1,5 @@
-import type { Message } from '../mqtt/message.ts'
-import { assert } from '../mqtt/reason.ts'
+import type { Message } from '../message/message.ts'
+import { assert } from '../message/reason.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { DeliveryQueue } from './delivery-queue.ts'
 import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'

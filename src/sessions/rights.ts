@@ -1,4 +1,4 @@
-import type { Topic, TopicFilter } from '../mqtt/topic.ts'
+import type { Topic, TopicFilter } from '../message/topic.ts'
 
 /**
  * What a client may do. `ClientPermissions` implements it. Sessions that may do everything have none. Results hold

@@ -1,4 +1,4 @@
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'

@@ -1,6 +1,6 @@
 import type { Connection } from '../mqtt/connection.ts'
-import type { Message } from '../mqtt/message.ts'
-import { protocolError } from '../mqtt/reader.ts'
+import type { Message } from '../message/message.ts'
+import { protocolError } from '../message/reader.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import type { HeldPublisher } from './backpressure.ts'

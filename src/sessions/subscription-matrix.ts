@@ -1,5 +1,5 @@
-import type { Message } from '../mqtt/message.ts'
-import { rawUserProperties } from '../mqtt/raw-user-properties.ts'
+import type { Message } from '../message/message.ts'
+import { rawUserProperties } from '../message/raw-user-properties.ts'
 
 // Compares a message with many subscriptions at once. Each subscription is one bit, and a set of them is an integer:
 //

@@ -1,4 +1,4 @@
-import type { Topic, TopicAccount } from '../mqtt/topic.ts'
+import type { Topic, TopicAccount } from '../message/topic.ts'
 import { type LossCounts, lossCounts } from './losses.ts'
 
 /** Messages on topics that begin with the same levels. Sum: copies = delivered or queued + dead letters + Σ lost. */

@@ -1,5 +1,5 @@
 import type { Clock, Disk, Log } from '../host.ts'
-import type { TopicTable } from '../mqtt/topic.ts'
+import type { TopicTable } from '../message/topic.ts'
 import type { DurationHistogram } from './duration-histogram.ts'
 import type { Checksum } from './wal/crc.ts'
 import type { LmdbEntry } from './index/lmdb-entries.ts'

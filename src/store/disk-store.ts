@@ -1,6 +1,6 @@
 import type { DiskError } from '../host.ts'
-import type { Message } from '../mqtt/message.ts'
-import { assert } from '../mqtt/reason.ts'
+import type { Message } from '../message/message.ts'
+import { assert } from '../message/reason.ts'
 import { type DiskStoreOptions, sizesOf, type StoreStats, type StoreSizes } from './disk-options.ts'
 import { DurabilityWaiters } from './durability-waiters.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'

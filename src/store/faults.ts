@@ -1,6 +1,6 @@
 import type { DiskError } from '../host.ts'
-import { MqttError } from '../mqtt/reason.ts'
-import { parseFilter } from '../mqtt/topic.ts'
+import { MqttError } from '../message/reason.ts'
+import { parseFilter } from '../message/topic.ts'
 import { CorruptRecordError } from './records/codec.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { Message } from '../mqtt/message.ts'
+import type { Message } from '../message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { PackedRetained } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { eachRow, join } from '../standard/kit.ts'
 import { type Version, versions } from '../standard/wire.ts'
 import { AuthFiles, token, tokenKey } from '../support/auth.ts'

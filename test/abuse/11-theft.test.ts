@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { CountingHasher } from '../access/kit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { startBroker, type TestBroker, temporaryFolder } from '../support/broker.ts'

@@ -1,6 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../src/services/limits.ts'
+import { defaultLimits } from '../../src/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const many = 70_000

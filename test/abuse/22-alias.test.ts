@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../src/services/limits.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { defaultLimits } from '../../src/limits/limits.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 const most = defaultLimits.topicAliases

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../src/services/limits.ts'
+import { defaultLimits } from '../../src/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { caseCount } from '../support/size.ts'
 

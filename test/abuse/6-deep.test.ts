@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { maxLevels } from '../../src/mqtt/topic.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { maxLevels } from '../../src/message/topic.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { connectPacket } from '../support/raw.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 

@@ -3,7 +3,7 @@ import { acknowledge, join, publishEach, publishText } from '../standard/kit.ts'
 import { malformedShares, only5, packet, u16, versions } from '../standard/wire.ts'
 import { startBroker } from '../support/broker.ts'
 import { connectNormalClients } from './kit.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 
 describe('abuse 7: malformed $share filters', () => {
   for (const version of versions)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { eachRow, receiveTexts, join, settle } from '../standard/kit.ts'
 import { block, connect, only5, packet, text, u16, versions, type Version } from '../standard/wire.ts'
 import { startBroker } from '../support/broker.ts'

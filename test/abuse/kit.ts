@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
 import type { ByteStream } from '../../src/host.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { receiveTexts, join, publishEach } from '../standard/kit.ts'
 import type { Version } from '../standard/wire.ts'
 import type { TestBroker } from '../support/broker.ts'

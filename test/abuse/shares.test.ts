@@ -1,7 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import type { Limits } from '../../src/services/limits.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import type { Limits } from '../../src/limits/limits.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { defaultDeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { readAclFile } from '../../src/access/acl-file.ts'
-import type { LineError } from '../../src/access/mosquitto-passwords.ts'
-import { Permissions } from '../../src/access/permissions.ts'
-import { Act } from '../../src/access/rules.ts'
-import { parseFilter, Topic } from '../../src/mqtt/topic.ts'
+import { readAclFile } from '../../src/access/rules/acl-file.ts'
+import type { LineError } from '../../src/access/login/mosquitto-passwords.ts'
+import { Permissions } from '../../src/access/rules/permissions.ts'
+import { Act } from '../../src/access/rules/rules.ts'
+import { parseFilter, Topic } from '../../src/message/topic.ts'
 import { aclCases, badAclFiles } from './acl-cases.ts'
 
 function permissionsOf(text: string): Permissions {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Backoff } from '../../src/access/backoff.ts'
+import { Backoff } from '../../src/access/login/backoff.ts'
 
 test('waits 0.25 s after the first failure, twice as long after each further one, up to 30 s, and not after a success', () => {
   const backoff = new Backoff()

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { expect, test } from 'vitest'
 import { AddressRange } from '../../src/access/address-range.ts'
-import { type Ban, BanIndex, banKey, networkOf } from '../../src/access/bans.ts'
-import { ReconnectLoops } from '../../src/access/reconnect-loops.ts'
+import { type Ban, BanIndex, banKey, networkOf } from '../../src/access/bans/bans.ts'
+import { ReconnectLoops } from '../../src/access/rates/reconnect-loops.ts'
 import { SeededRandom } from '../support/random.ts'
 
 test.each<readonly [string, string | undefined]>([

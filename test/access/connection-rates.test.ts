@@ -2,7 +2,7 @@ import { isIP, isIPv4 } from 'node:net'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isLoopbackAddress, addressKey, parseV4, parseV6 } from '../../src/access/address.ts'
-import { ConnectionRates } from '../../src/access/connection-rates.ts'
+import { ConnectionRates } from '../../src/access/rates/connection-rates.ts'
 import { connectionsDiffer } from './rate-limit-models.ts'
 
 describe('groups clients by address', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { HttpHook, type HttpHookSettings } from '../../src/access/http-hook.ts'
+import { HttpHook, type HttpHookSettings } from '../../src/access/login/http-hook.ts'
 import type { Credentials } from '../../src/access/identity.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { SeededRandom } from '../support/random.ts'

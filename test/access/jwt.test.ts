@@ -1,9 +1,9 @@
 import { createHmac, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { exportJWK, type JWTPayload, SignJWT } from 'jose'
 import { describe, expect, test } from 'vitest'
-import { Chain } from '../../src/access/chain.ts'
-import { jwtKey, type JwtKey, parseJwks, secretKey } from '../../src/access/jwt-keys.ts'
-import { JwtAuthenticator, type JwtSettings, NoTokenLibraryError } from '../../src/access/jwt.ts'
+import { Chain } from '../../src/access/login/chain.ts'
+import { jwtKey, type JwtKey, parseJwks, secretKey } from '../../src/access/login/jwt-keys.ts'
+import { JwtAuthenticator, type JwtSettings, NoTokenLibraryError } from '../../src/access/login/jwt.ts'
 import { publicJwk } from '../../src/platform/identity/public-keys.ts'
 import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 

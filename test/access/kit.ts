@@ -1,6 +1,6 @@
 import { BusyError, type PasswordHasher, type PasswordWork } from '../../src/host.ts'
 import type { Credentials } from '../../src/access/identity.ts'
-import { PasswordCheck } from '../../src/access/passwords.ts'
+import { PasswordCheck } from '../../src/access/login/passwords.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { SeededRandom } from '../support/random.ts'

@@ -1,8 +1,8 @@
-import { Decisions } from '../../src/access/decisions.ts'
-import { explain, explainReceiving } from '../../src/access/explain.ts'
-import { type ClientPermissions, type Holder, Permissions } from '../../src/access/permissions.ts'
-import { Act, type Action, actions, compileRules, type Rule } from '../../src/access/rules.ts'
-import { parseFilter, TopicTable } from '../../src/mqtt/topic.ts'
+import { Decisions } from '../../src/access/rules/decisions.ts'
+import { explain, explainReceiving } from '../../src/access/rules/explain.ts'
+import { type ClientPermissions, type Holder, Permissions } from '../../src/access/rules/permissions.ts'
+import { Act, type Action, actions, compileRules, type Rule } from '../../src/access/rules/rules.ts'
+import { parseFilter, TopicTable } from '../../src/message/topic.ts'
 import { SeededRandom } from '../support/random.ts'
 import { oracleAllows, type OracleClient, oracleSubscribes } from './oracle.ts'
 

@@ -1,8 +1,16 @@
 import { describe, expect, test } from 'vitest'
-import { Decisions } from '../../src/access/decisions.ts'
-import { Permissions } from '../../src/access/permissions.ts'
-import { Act, type Action, actions, checkTopic, compileRules, everyAction, type Rule } from '../../src/access/rules.ts'
-import { parseFilter, Topic } from '../../src/mqtt/topic.ts'
+import { Decisions } from '../../src/access/rules/decisions.ts'
+import { Permissions } from '../../src/access/rules/permissions.ts'
+import {
+  Act,
+  type Action,
+  actions,
+  checkTopic,
+  compileRules,
+  everyAction,
+  type Rule,
+} from '../../src/access/rules/rules.ts'
+import { parseFilter, Topic } from '../../src/message/topic.ts'
 import { patch } from '../sim/patch.ts'
 
 const topic = (name: string): Topic => new Topic(name, Buffer.from(name))

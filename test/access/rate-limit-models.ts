@@ -1,6 +1,6 @@
-import { ConnectionRates } from '../../src/access/connection-rates.ts'
-import { MessageRates } from '../../src/access/message-rates.ts'
-import { TokenBucket } from '../../src/access/token-bucket.ts'
+import { ConnectionRates } from '../../src/access/rates/connection-rates.ts'
+import { MessageRates } from '../../src/access/rates/message-rates.ts'
+import { TokenBucket } from '../../src/access/rates/token-bucket.ts'
 import { SeededRandom } from '../support/random.ts'
 
 // Compares the rate limits with simple models. Each function returns a description of the first difference.

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { patternOf } from '../../src/access/placeholders.ts'
-import { RequestedTopic, RuleTree } from '../../src/access/rule-tree.ts'
+import { patternOf } from '../../src/access/rules/placeholders.ts'
+import { RequestedTopic, RuleTree } from '../../src/access/rules/rule-tree.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
 import { caseCount } from '../support/size.ts'
 

@@ -1,5 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import { makeVerifier, parseVerifier, ScramExchange, ScramUsers, type ScramVerifier } from '../../src/access/scram.ts'
+import {
+  makeVerifier,
+  parseVerifier,
+  ScramExchange,
+  ScramUsers,
+  type ScramVerifier,
+} from '../../src/access/login/scram.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { blockingHasher, hashNow } from '../../src/platform/passwords/password-work.ts'
 import { SeededRandom } from '../support/random.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { MessageRates } from '../../src/access/message-rates.ts'
-import { TokenBucket } from '../../src/access/token-bucket.ts'
+import { MessageRates } from '../../src/access/rates/message-rates.ts'
+import { TokenBucket } from '../../src/access/rates/token-bucket.ts'
 import { bucketsDiffer, messagesDiffer } from './rate-limit-models.ts'
 
 test('a bucket gives the same result as a simulation in small steps', () => {

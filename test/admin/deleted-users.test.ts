@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { DeletedUserSessions } from '../../src/admin/deleted-users.ts'
-import { Accounts } from '../../src/services/access/accounts.ts'
-import { Collections } from '../../src/services/collections.ts'
+import { Accounts } from '../../src/authorization/accounts.ts'
+import { Collections } from '../../src/collections/collections.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { EventQueue, quiet } from '../store/wal/log-folder.ts'
 

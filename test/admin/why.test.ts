@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { explainDelivery, explainPublish, type PossibleMessage } from '../../src/admin/why.ts'
-import { compileRules, type Rule } from '../../src/access/rules.ts'
+import { compileRules, type Rule } from '../../src/access/rules/rules.ts'
 import { type Verdict, verdictOf } from '../../src/api/verdict.ts'
-import { DurabilityRules } from '../../src/services/durability.ts'
-import type { Limits } from '../../src/services/limits.ts'
+import { DurabilityRules } from '../../src/durability/durability.ts'
+import type { Limits } from '../../src/limits/limits.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 

@@ -9,7 +9,7 @@ import {
 } from '../../src/aedes/index.ts'
 import { messageOf, packetOf, packetOfWill, willOf } from '../../src/aedes/packet.ts'
 import { AedesSession } from '../../src/aedes/sessions.ts'
-import { TopicTable } from '../../src/mqtt/topic.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import { numberCodec } from '../../src/store/tables/codecs.ts'
 import { temporary } from '../support/program.ts'
 import { PersistenceSimulation } from './simulation.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { RemoteAckCounter } from '../../src/services/cluster-port.ts'
-import { AckGate, type AckSender } from '../../src/services/ack-gate.ts'
+import { RemoteAckCounter } from '../../src/cluster-port/cluster-port.ts'
+import { AckGate, type AckSender } from '../../src/durability/ack-gate.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'
 import type { Session } from '../../src/sessions/session.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'

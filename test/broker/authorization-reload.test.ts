@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { Decisions } from '../../src/access/decisions.ts'
-import { actions, compileRules, type Rule } from '../../src/access/rules.ts'
-import type { PolicySet } from '../../src/services/access/authorization.ts'
+import { Decisions } from '../../src/access/rules/decisions.ts'
+import { actions, compileRules, type Rule } from '../../src/access/rules/rules.ts'
+import type { PolicySet } from '../../src/authorization/authorization.ts'
 import { patch } from '../sim/patch.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 

@@ -1,7 +1,7 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { CountingHasher } from '../access/kit.ts'
 import { cells, startAdministered } from '../cli/administered.ts'
 import { AuthFiles, token, tokenKey } from '../support/auth.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Observer } from '../../src/services/observer.ts'
+import type { Observer } from '../../src/monitoring/observer.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
 

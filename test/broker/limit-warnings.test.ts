@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../src/services/durability.ts'
+import { DurabilityRules } from '../../src/durability/durability.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 
 // Each refusal by a limit is logged once a minute for each client, with the key to change.

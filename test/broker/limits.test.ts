@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { defaultConnectionRates } from '../../src/access/connection-rates.ts'
-import { defaultLimits } from '../../src/services/limits.ts'
+import { defaultConnectionRates } from '../../src/access/rates/connection-rates.ts'
+import { defaultLimits } from '../../src/limits/limits.ts'
 import { limitsWithin } from '../../src/config/memory.ts'
-import { maxLevels } from '../../src/mqtt/topic.ts'
+import { maxLevels } from '../../src/message/topic.ts'
 import { automatic, memoryLimits } from '../../src/sessions/queue-limits.ts'
 
 const mebibyte = 2 ** 20

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { Reason } from '../../src/mqtt/reason.ts'
-import { parseFilter } from '../../src/mqtt/topic.ts'
+import { Reason } from '../../src/message/reason.ts'
+import { parseFilter } from '../../src/message/topic.ts'
 import type { Durability } from '../../src/store/port.ts'
 import { acknowledge, eachRow, receiveTexts, join, joinKept, publishes, publishText } from '../standard/kit.ts'
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../support/broker.ts'

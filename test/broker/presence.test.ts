@@ -1,7 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/config.ts'
-import { defaultLimits } from '../../src/services/limits.ts'
+import { defaultLimits } from '../../src/limits/limits.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { powerCut, rejoin, seeds, send } from '../publish/producer.ts'

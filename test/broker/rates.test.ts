@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import type { Rates } from '../../src/services/rates.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import type { Rates } from '../../src/limits/rates.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { join } from '../standard/kit.ts'
 import { startBroker } from '../support/broker.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'

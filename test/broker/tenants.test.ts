@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Tenants, type TenantSettings } from '../../src/services/tenants.ts'
+import { Tenants, type TenantSettings } from '../../src/limits/tenants.ts'
 import { Traffic } from '../../src/mqtt/output.ts'
 import { sessionKey } from '../../src/sessions/client-key.ts'
 

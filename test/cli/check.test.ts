@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { performanceData, stateOf } from '../../src/cli/check/result.ts'
+import { performanceData, stateOf } from '../../src/cli/commands/check/result.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { listenerTls, makeCertificates } from '../support/certificates.ts'
 import { freePort } from '../support/program.ts'

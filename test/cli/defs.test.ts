@@ -1,7 +1,7 @@
 import { chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { loadAsStart } from '../../src/cli/config/load.ts'
+import { loadAsStart } from '../../src/cli/commands/config/load.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { godwit } from './godwit.ts'
 

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { parsePosition } from '../../src/cli/destinations/position.ts'
+import { parsePosition } from '../../src/cli/support/destinations/position.ts'
 import { createBroker } from '../../src/index.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { startAdministered } from './administered.ts'

@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, readFileSync, utimesSync, symlinkSync, writeFileS
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { clock, expiry, links, memory, openFiles, syncing } from '../../src/cli/doctor/checks.ts'
+import { clock, expiry, links, memory, openFiles, syncing } from '../../src/cli/commands/doctor/checks.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { makeCertificates } from '../support/certificates.ts'
 import { listen } from './brokers.ts'

@@ -3,7 +3,7 @@ import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync }
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Io } from '../../src/cli/io.ts'
+import type { Io } from '../../src/cli/support/io.ts'
 import { program } from '../../src/cli/program.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { main, Program } from '../support/program.ts'

@@ -1,5 +1,5 @@
 import { PassThrough, Writable } from 'node:stream'
-import type { Exit, Io, OutputStream, Signal } from '../../src/cli/io.ts'
+import type { Exit, Io, OutputStream, Signal } from '../../src/cli/support/io.ts'
 import { run } from '../../src/cli/program.ts'
 
 /** Records the output of a stream, and waits for further output. */

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { lineBatches, wholeInput } from '../../src/cli/input.ts'
+import { lineBatches, wholeInput } from '../../src/cli/support/input.ts'
 
 test('returns the same lines, however the bytes are split', async () => {
   const byte = fc.constantFrom(10, 10, 65, 13, 255)

@@ -1,6 +1,6 @@
 import mqtt from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import { readingsOf } from '../../src/cli/simulate/readings.ts'
+import { readingsOf } from '../../src/cli/commands/simulate/readings.ts'
 import { startBroker } from '../support/broker.ts'
 import { accept, startScripted } from './brokers.ts'
 import { Godwit, godwit } from './godwit.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { csvLine, table } from '../../src/cli/table.ts'
+import { csvLine, table } from '../../src/cli/support/table.ts'
 
 test('a narrow table cuts names, wraps sentences and keeps numbers', () => {
   const rows = [

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { BrokerStatus } from '../../src/api/status.ts'
-import type { Io } from '../../src/cli/io.ts'
-import { textOf } from '../../src/cli/top.ts'
+import type { Io } from '../../src/cli/support/io.ts'
+import { textOf } from '../../src/cli/commands/top.ts'
 import { brokerWithQueue } from './administered.ts'
 
 describe('top', () => {

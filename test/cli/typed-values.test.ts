@@ -1,6 +1,6 @@
 import { homedir } from 'node:os'
 import { expect, test } from 'vitest'
-import { arrayItems } from '../../src/cli/messages/json-array.ts'
+import { arrayItems } from '../../src/cli/support/messages/json-array.ts'
 import { withHomePaths } from '../../src/cli/process.ts'
 import { RawClient } from '../support/raw.ts'
 import { brokerWithQueue } from './administered.ts'

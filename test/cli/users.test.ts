@@ -2,7 +2,7 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, ut
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { parseUsers } from '../../src/access/users-file.ts'
+import { parseUsers } from '../../src/access/login/users-file.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { checkOf } from '../access/kit.ts'
 import { godwit, Godwit, type Given } from './godwit.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { statsBetween } from '../../src/cli/watch.ts'
+import { statsBetween } from '../../src/cli/commands/watch.ts'
 import { startAdministered } from './administered.ts'
 import { godwit } from './godwit.ts'
 

@@ -1,6 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { Client, type JoinOptions, versions } from './kit.ts'
 

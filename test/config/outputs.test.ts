@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { bundledSetting } from '../../src/cli/doctor/bundle-fields.ts'
+import { bundledSetting } from '../../src/cli/commands/doctor/bundle-fields.ts'
 import { type Config, loadConfig } from '../../src/config/config.ts'
 import { outputWarnings } from '../../src/config/outputs.ts'
 import { settingsOf } from '../../src/config/settings.ts'

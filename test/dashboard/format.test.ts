@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { parsePosition } from '../../src/cli/destinations/position.ts'
+import { parsePosition } from '../../src/cli/support/destinations/position.ts'
 import { withLocalZone } from '../../src/dashboard/format.ts'
 import { parseStart } from '../../src/destinations/stream/start.ts'
 

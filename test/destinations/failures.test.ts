@@ -1,6 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { compileRules } from '../../src/access/rules.ts'
+import { compileRules } from '../../src/access/rules/rules.ts'
 import type { Definition } from '../../src/destinations/definition.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'

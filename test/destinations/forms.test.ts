@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { readAclFile } from '../../src/access/acl-file.ts'
-import { compileRules } from '../../src/access/rules.ts'
+import { readAclFile } from '../../src/access/rules/acl-file.ts'
+import { compileRules } from '../../src/access/rules/rules.ts'
 import { shownFilter } from '../../src/admin/sessions.ts'
 import { explainDelivery } from '../../src/admin/why.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'

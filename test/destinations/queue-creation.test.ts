@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
-import { Reason } from '../../src/mqtt/reason.ts'
+import { Reason } from '../../src/message/reason.ts'
 import { DestinationCluster, queue } from './destination-cluster.ts'
 
 const slow = { tags: ['slow'] }

@@ -1,8 +1,8 @@
 import { Denied, type Hooks } from '../../src/access/hooks.ts'
-import { compileRules, type Rule } from '../../src/access/rules.ts'
-import type { PolicySet } from '../../src/services/access/authorization.ts'
-import { defaultLimits, type Limits } from '../../src/services/limits.ts'
-import type { Rates } from '../../src/services/rates.ts'
+import { compileRules, type Rule } from '../../src/access/rules/rules.ts'
+import type { PolicySet } from '../../src/authorization/authorization.ts'
+import { defaultLimits, type Limits } from '../../src/limits/limits.ts'
+import type { Rates } from '../../src/limits/rates.ts'
 
 /** A configuration of a broker: limits, hooks, rules and rates. */
 export interface BrokerSetup {

@@ -1,6 +1,6 @@
 import type { Broker } from '../../src/broker/broker.ts'
 import type { Clock, Log } from '../../src/host.ts'
-import { TopicTable } from '../../src/mqtt/topic.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import { type DiskStore, openDiskStore } from '../../src/store/disk-store.ts'
 import type { Recovered } from '../../src/store/port.ts'
 import { SimulationRandom } from '../sim/random.ts'

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest'
-import { makeVerifier, scramMethod } from '../../src/access/scram.ts'
+import { makeVerifier, scramMethod } from '../../src/access/login/scram.ts'
 import type { AccessChanges, StoredRule, StoredUser } from '../../src/access/stored-access.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'

@@ -1,10 +1,10 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
-import { Message } from '../../src/mqtt/message.ts'
-import { senderNote } from '../../src/mqtt/sender-note.ts'
+import { Message } from '../../src/message/message.ts'
+import { senderNote } from '../../src/message/sender-note.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
-import { DurabilityRules } from '../../src/services/durability.ts'
+import { DurabilityRules } from '../../src/durability/durability.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { acknowledged } from '../store/golden/make-state.ts'

@@ -1,5 +1,5 @@
-import { Message } from '../../src/mqtt/message.ts'
-import { TopicTable } from '../../src/mqtt/topic.ts'
+import { Message } from '../../src/message/message.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import type { OutputRecord } from '../../src/outputs/sink.ts'
 
 const topic = new TopicTable().named('plant/p7')

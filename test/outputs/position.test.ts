@@ -1,7 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
-import type { Message } from '../../src/mqtt/message.ts'
+import type { Message } from '../../src/message/message.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
 import { Outputs } from '../../src/outputs/outputs.ts'
 import type { OutputStats } from '../../src/outputs/control.ts'

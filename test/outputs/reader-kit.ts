@@ -12,7 +12,7 @@ import {
   type Sink,
 } from '../../src/outputs/sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/source.ts'
-import { Tasks } from '../../src/services/tasks.ts'
+import { Tasks } from '../../src/util/tasks.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { SimulationRandom } from '../sim/random.ts'
 

@@ -1,6 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import { TopicTable } from '../../src/mqtt/topic.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import { isDelayed, parseDelayed, parseStoredTopic, storedTopic } from '../../src/publish/delayed/delayed-topic.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'

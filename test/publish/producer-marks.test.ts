@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatProducerOffset } from '../../src/mqtt/producer-offset.ts'
+import { formatProducerOffset } from '../../src/message/producer-offset.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'

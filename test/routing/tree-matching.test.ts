@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseFilter, TopicTable } from '../../src/mqtt/topic.ts'
+import { parseFilter, TopicTable } from '../../src/message/topic.ts'
 import type { Grant } from '../../src/routing/delivery.ts'
 import { SubscriptionTree } from '../../src/routing/tree.ts'
 import { naiveMatches } from './naive.ts'

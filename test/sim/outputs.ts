@@ -1,5 +1,5 @@
 import type { Broker } from '../../src/broker/broker.ts'
-import { Tasks } from '../../src/services/tasks.ts'
+import { Tasks } from '../../src/util/tasks.ts'
 import { OutputBuffers } from '../../src/outputs/buffers.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
 import { OutputReader } from '../../src/outputs/reader.ts'

@@ -1,6 +1,6 @@
 import { Broker } from '../../src/broker/broker.ts'
 import type { Hooks } from '../../src/access/hooks.ts'
-import { defaultLimits, type Limits } from '../../src/services/limits.ts'
+import { defaultLimits, type Limits } from '../../src/limits/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Log } from '../../src/host.ts'
 import type { DiskStore } from '../../src/store/disk-store.ts'

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { TopicTable } from '../../src/mqtt/topic.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import { NodeDisk } from '../../src/platform/files/node-disk.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import { openDiskStore } from '../../src/store/disk-store.ts'

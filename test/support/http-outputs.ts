@@ -2,8 +2,8 @@ import { createServer, type IncomingHttpHeaders, type Server, type ServerRespons
 import type { AddressInfo } from 'node:net'
 import { onTestFinished } from 'vitest'
 import type { Host } from '../../src/host.ts'
-import { Message } from '../../src/mqtt/message.ts'
-import { Topic } from '../../src/mqtt/topic.ts'
+import { Message } from '../../src/message/message.ts'
+import { Topic } from '../../src/message/topic.ts'
 import type { Batch, OutputRecord, SendResult, Sink } from '../../src/outputs/sink.ts'
 import { load } from '../config/given.ts'
 

@@ -1,7 +1,7 @@
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { Broker } from '../../src/broker/broker.ts'
 import type { BrokerCoreOptions } from '../../src/broker/options.ts'
-import { defaultLimits, type Limits } from '../../src/services/limits.ts'
+import { defaultLimits, type Limits } from '../../src/limits/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { ByteStream } from '../../src/host.ts'
 import type { Connection } from '../../src/mqtt/connection.ts'

@@ -1,5 +1,5 @@
-import { generatePassword } from '../../access/generated-password.ts'
-import { type LineError, parseMosquittoPasswords } from '../../access/mosquitto-passwords.ts'
+import { generatePassword } from '../../access/login/generated-password.ts'
+import { type LineError, parseMosquittoPasswords } from '../../access/login/mosquitto-passwords.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import {
   AccessChangeError,

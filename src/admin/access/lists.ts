@@ -1,9 +1,9 @@
-import { parseHash } from '../../access/password-hash.ts'
-import { actionsOf, refinementsOf, ruleText, type Statement, whoText } from '../../access/rules.ts'
-import { ShardedMap } from '../../access/sharded-map.ts'
+import { parseHash } from '../../access/login/password-hash.ts'
+import { actionsOf, refinementsOf, ruleText, type Statement, whoText } from '../../access/rules/rules.ts'
+import { ShardedMap } from '../../util/sharded-map.ts'
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import type { StoredRule, StoredUser } from '../../access/stored-access.ts'
-import { userSummary } from '../../access/user-summary.ts'
+import { userSummary } from '../../access/login/user-summary.ts'
 import {
   type AccessRange,
   type GroupPage,

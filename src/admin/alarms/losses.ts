@@ -1,6 +1,6 @@
 import type { AlarmNames } from '../../api/status.ts'
-import { internalQueues, internalSessionText } from '../../services/stored/stored-sessions.ts'
-import type { Message } from '../../mqtt/message.ts'
+import { internalQueues, internalSessionText } from '../../sessions/stored/stored-sessions.ts'
+import type { Message } from '../../message/message.ts'
 import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'

@@ -1,4 +1,4 @@
-import { stepTexts } from '../../services/memory.ts'
+import { stepTexts } from '../../limits/memory.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { isUnreachable } from '../control.ts'

@@ -1,5 +1,5 @@
 import type { OutputExplanation } from '../../api/outputs.ts'
-import { hiddenPrefixLength } from '../../mqtt/tenant-name.ts'
+import { hiddenPrefixLength } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
 import type { TurnClock } from '../../outputs/pausable.ts'

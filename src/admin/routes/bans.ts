@@ -1,4 +1,4 @@
-import { type Ban, banFields, banKey, type BanTarget, banTargetText, isActiveBan } from '../../access/bans.ts'
+import { type Ban, banFields, banKey, type BanTarget, banTargetText, isActiveBan } from '../../access/bans/bans.ts'
 import { banContract, type BanItem } from '../../api/bans.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { definedOnly } from '../../platform/defined-only.ts'

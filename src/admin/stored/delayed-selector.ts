@@ -1,8 +1,8 @@
 import type { DelayedSelection } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import { topicMatches } from '../../mqtt/topic.ts'
-import { parsePublisher } from '../../services/stored/stored-publisher.ts'
+import { topicMatches } from '../../message/topic.ts'
+import { parsePublisher } from '../../authorization/stored-publisher.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StoredSelector } from './selection.ts'
 

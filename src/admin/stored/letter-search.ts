@@ -3,7 +3,7 @@ import type { Page, PageRequest, SortKey } from '../../api/pages.ts'
 import type { DeadLetterItem, LetterFilters } from '../../api/stored-messages.ts'
 import { bufferAddress } from '../../destinations/address.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import { topicMatches } from '../../mqtt/topic.ts'
+import { topicMatches } from '../../message/topic.ts'
 
 /** One request searches so many letters of a node. Each of them may have to be read from the disk. */
 export const searchedLetters = 5000

@@ -1,6 +1,6 @@
 import type { DestinationKind } from '../../api/destination-settings.ts'
 import { type AnswerOf, api, type ApiCall, type InputOf } from '../../api/index.ts'
-import { parseFilter, type QoS } from '../../mqtt/topic.ts'
+import { parseFilter, type QoS } from '../../message/topic.ts'
 
 export type FullLetter = AnswerOf<typeof api.deadLetters.show>
 

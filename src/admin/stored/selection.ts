@@ -1,7 +1,7 @@
 import { type SliceClock, Slices } from '../../access/steps.ts'
 import type { Affected } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
-import type { StoredMessages } from '../../services/stored/stored-messages.ts'
+import type { StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { untilDurable } from '../publishing.ts'
 
 /** Tests a message by its number. */

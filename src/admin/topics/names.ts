@@ -1,10 +1,10 @@
 import { itemsPerStep, type Steps } from '../../access/steps.ts'
 import { naturalOrder } from '../../api/natural-order.ts'
 import type { Broker } from '../../broker/broker.ts'
-import { hiddenPrefixLength } from '../../mqtt/tenant-name.ts'
-import { parseFilter, topicMatches } from '../../mqtt/topic.ts'
+import { hiddenPrefixLength } from '../../message/tenant-name.ts'
+import { parseFilter, topicMatches } from '../../message/topic.ts'
 import type { ItemPosition } from '../../retain/ordered.ts'
-import { maxListedLength } from '../../services/monitoring/topic-activity.ts'
+import { maxListedLength } from '../../monitoring/topic-activity.ts'
 import { parseField } from '../problem.ts'
 
 /** Which names a pass over the topics selects. */

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
 import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
-import { followedPayloadBytes, type SeenValue, seenValue, valueBytes } from '../../services/monitoring/topic-values.ts'
+import { followedPayloadBytes, type SeenValue, seenValue, valueBytes } from '../../monitoring/topic-values.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { shownProperties } from '../messages.ts'
 

@@ -1,6 +1,6 @@
 import type { Audit } from '../../access/audit.ts'
-import { Backoff } from '../../access/backoff.ts'
-import type { Chain, LogIn } from '../../access/chain.ts'
+import { Backoff } from '../../access/login/backoff.ts'
+import type { Chain, LogIn } from '../../access/login/chain.ts'
 import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../access/hooks.ts'
 import {
   bannedDenial,
@@ -16,9 +16,9 @@ import {
   sources,
   type UserTraits,
 } from '../../access/identity.ts'
-import { type ScramExchange, scramMethod } from '../../access/scram.ts'
+import { type ScramExchange, scramMethod } from '../../access/login/scram.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
-import { assert, MqttError, Reason } from '../../mqtt/reason.ts'
+import { assert, MqttError, Reason } from '../../message/reason.ts'
 import {
   addressOf,
   type Client,
@@ -26,10 +26,10 @@ import {
   holdUntilAnswered,
   holdWhileConnected,
   needsLogIn,
-} from '../../services/client.ts'
+} from '../../clients/client.ts'
 import type { ClientBans } from './client-bans.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 interface AuthenticationParts
   extends

@@ -8,15 +8,15 @@ import {
   isActiveBan,
   maxBannedName,
   networkOf,
-} from '../../access/bans.ts'
-import { ReconnectLoops } from '../../access/reconnect-loops.ts'
+} from '../../access/bans/bans.ts'
+import { ReconnectLoops } from '../../access/rates/reconnect-loops.ts'
 import { inSlices, type Steps } from '../../access/steps.ts'
 import { ClosedByBroker } from '../../mqtt/connection.ts'
-import { LogThrottle } from '../../mqtt/log-throttle.ts'
-import { Reason } from '../../mqtt/reason.ts'
-import { checkClient, type Client } from '../../services/client.ts'
-import type { Collection } from '../../services/collections.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import { LogThrottle } from '../../util/log-throttle.ts'
+import { Reason } from '../../message/reason.ts'
+import { checkClient, type Client } from '../../clients/client.ts'
+import type { Collection } from '../../collections/collections.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 type BanParts = Pick<
   BrokerServices,

@@ -1,10 +1,10 @@
-import type { Backoff } from '../../access/backoff.ts'
+import type { Backoff } from '../../access/login/backoff.ts'
 import type { PasswordTurn } from '../../access/identity.ts'
 import { BusyError } from '../../host.ts'
-import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { LogThrottle } from '../../util/log-throttle.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { Client } from '../../services/client.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { Client } from '../../clients/client.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'watchdogs' | 'wheel'>
 

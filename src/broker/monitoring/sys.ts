@@ -1,4 +1,4 @@
-import type { HeldMemory } from '../../services/memory.ts'
+import type { HeldMemory } from '../../limits/memory.ts'
 
 /** Values for the `$SYS` topics. */
 export interface SysStats {

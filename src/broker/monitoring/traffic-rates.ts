@@ -1,5 +1,5 @@
 import { Traffic } from '../../mqtt/output.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 export type TrafficParts = Pick<BrokerServices, 'now' | 'turn' | 'tenants'>
 

@@ -1,7 +1,7 @@
 import { ClosedByBroker } from '../../mqtt/connection.ts'
-import { eventLevel } from '../../mqtt/event-topic.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
-import { tenantLevel } from '../../mqtt/tenant-name.ts'
+import { eventLevel } from '../../message/event-topic.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
+import { tenantLevel } from '../../message/tenant-name.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 

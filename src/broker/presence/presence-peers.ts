@@ -1,5 +1,5 @@
 import { NodeCalls, type NodeCallsContext } from '../../publish/node-calls.ts'
-import { ChannelKind } from '../../services/channel.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Visit } from './event.ts'

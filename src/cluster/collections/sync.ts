@@ -1,6 +1,6 @@
 import type { Clock } from '../../host.ts'
-import { type Channel, ChannelKind, type OpenChannel } from '../../services/channel.ts'
-import type { CollectionCopier, Collections } from '../../services/collections.ts'
+import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
+import type { CollectionCopier, Collections } from '../../collections/collections.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { bucketCount } from '../../store/tables/bucket-map.ts'
 import { CollectionDigest } from './digest.ts'

@@ -1,5 +1,5 @@
 import type { Bytes, Clock, Net, ByteStream, StreamEvents } from '../../host.ts'
-import { type Channel, ChannelKind } from '../../services/channel.ts'
+import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'

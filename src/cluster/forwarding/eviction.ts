@@ -1,6 +1,6 @@
 import { isDestinationKey } from '../../destinations/address.ts'
-import type { Message } from '../../mqtt/message.ts'
-import type { DestinationBacklog } from '../../services/cluster-port.ts'
+import type { Message } from '../../message/message.ts'
+import type { DestinationBacklog } from '../../cluster-port/cluster-port.ts'
 import type { Lsn, Store } from '../../store/port.ts'
 import type { NodeQueue } from './node-queue.ts'
 import type { QueueLoss, StreamDeliveryOptions } from './stream.ts'

@@ -1,5 +1,5 @@
-import { ChannelKind } from '../../services/channel.ts'
-import type { ConfiguredDestination } from '../../services/cluster-port.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
+import type { ConfiguredDestination } from '../../cluster-port/cluster-port.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Gossip } from '../gossip/gossip.ts'
 import { channelKey, KeyKind, StartState } from '../gossip/keys.ts'

@@ -1,10 +1,10 @@
-import type { RemoteAckCounter } from '../../services/cluster-port.ts'
-import type { Message } from '../../mqtt/message.ts'
-import type { QoS } from '../../mqtt/topic.ts'
+import type { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
+import type { Message } from '../../message/message.ts'
+import type { QoS } from '../../message/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
 import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
-import { InternalSession } from '../../services/stored/stored-sessions.ts'
+import { InternalSession } from '../../sessions/stored/stored-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
 import {
   decodeDurability,

@@ -1,6 +1,6 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
-import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../mqtt/topic.ts'
+import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../message/topic.ts'
 import type { Delivery, Grant, Match } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'

@@ -1,5 +1,5 @@
 import { finish, type SliceClock, Slices, type Steps } from '../../access/steps.ts'
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
 import { groupOf } from './entry-frame.ts'

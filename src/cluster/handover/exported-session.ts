@@ -1,4 +1,4 @@
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'

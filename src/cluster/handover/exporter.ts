@@ -1,5 +1,5 @@
-import { assert } from '../../mqtt/reason.ts'
-import { excludeEachOther } from '../../services/access/accounts.ts'
+import { assert } from '../../message/reason.ts'
+import { excludeEachOther } from '../../authorization/accounts.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'

@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
+import type { Message } from '../../message/message.ts'
+import type { TopicTable } from '../../message/topic.ts'
 import { checksum } from '../../platform/files/checksum.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'

@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { excludeEachOther } from '../../services/access/accounts.ts'
+import type { Message } from '../../message/message.ts'
+import { excludeEachOther } from '../../authorization/accounts.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'

@@ -1,4 +1,4 @@
-import { parseFilter } from '../../mqtt/topic.ts'
+import { parseFilter } from '../../message/topic.ts'
 import { packGrant, unpackGrant } from '../../routing/delivery.ts'
 import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Session } from '../../sessions/session.ts'

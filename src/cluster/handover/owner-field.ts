@@ -1,4 +1,4 @@
-import type { SessionRequest } from '../../services/cluster-port.ts'
+import type { SessionRequest } from '../../cluster-port/cluster-port.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 
 /** The user to whom a session must belong; undefined: any. */

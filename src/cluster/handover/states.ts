@@ -1,4 +1,4 @@
-import { assert } from '../../mqtt/reason.ts'
+import { assert } from '../../message/reason.ts'
 import { WireError } from '../transport/wire.ts'
 
 type ImportState = 'requested' | 'receiving' | 'confirmed' | 'fencing' | 'adopted' | 'durable' | 'ended'

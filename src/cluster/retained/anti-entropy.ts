@@ -1,4 +1,4 @@
-import { isNewer } from '../../mqtt/stamp.ts'
+import { isNewer } from '../../message/stamp.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { BucketAgreements } from './agreements.ts'
 import type { RetainedBuckets } from './buckets.ts'
@@ -17,7 +17,7 @@ import {
 } from './frames.ts'
 import type { RetainedCounts, RetainedOptions } from './options.ts'
 import type { DurabilityBarrier } from '../handover/durability-barrier.ts'
-import type { HybridClock } from '../../services/hybrid-clock.ts'
+import type { HybridClock } from '../../collections/hybrid-clock.ts'
 import { FrameType } from '../transport/wire.ts'
 
 /** Limits for buckets whose comparison is under way, and for their topics. */

@@ -1,4 +1,4 @@
-import type { Stamp } from '../../mqtt/stamp.ts'
+import type { Stamp } from '../../message/stamp.ts'
 import type { RetainedWatcher } from '../../retain/retained.ts'
 import type { Tombstone } from '../../retain/tombstones.ts'
 

@@ -1,4 +1,4 @@
-import type { Stamp } from '../../mqtt/stamp.ts'
+import type { Stamp } from '../../message/stamp.ts'
 import { readStamp, writeStamp } from '../../store/records/message.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { bucketCount } from './buckets.ts'

@@ -1,5 +1,5 @@
 import type { Clock, Log, Random } from '../../host.ts'
-import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import type { Topic, TopicTable } from '../../message/topic.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
 import type { Durability, Store } from '../../store/port.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'

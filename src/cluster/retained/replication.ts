@@ -1,6 +1,6 @@
-import type { Message } from '../../mqtt/message.ts'
-import { MqttError } from '../../mqtt/reason.ts'
-import type { Stamp } from '../../mqtt/stamp.ts'
+import type { Message } from '../../message/message.ts'
+import { MqttError } from '../../message/reason.ts'
+import type { Stamp } from '../../message/stamp.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { BucketAgreements } from './agreements.ts'
@@ -12,7 +12,7 @@ import { RetainedCounts, type RetainedOptions } from './options.ts'
 import { TombstoneCollector } from './tombstone-gc.ts'
 import { isOfNode } from '../forwarding/subscriptions.ts'
 import { DurabilityBarrier } from '../handover/durability-barrier.ts'
-import { maxAheadMs, HybridClock } from '../../services/hybrid-clock.ts'
+import { maxAheadMs, HybridClock } from '../../collections/hybrid-clock.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
 const tickMs = 1000

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { MqttError } from '../../mqtt/reason.ts'
-import { parseTopicName } from '../../mqtt/topic.ts'
+import { MqttError } from '../../message/reason.ts'
+import { parseTopicName } from '../../message/topic.ts'
 import { expression, textExpression } from '../expression.ts'
 import { flag } from '../schema-parts.ts'
 import { lazyModule } from '../../platform/descriptors.ts'

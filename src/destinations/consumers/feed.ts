@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
+import type { Message } from '../../message/message.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
 import {
   type Attachment,
   type AttachRequest,

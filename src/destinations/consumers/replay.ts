@@ -1,8 +1,8 @@
-import { Message } from '../../mqtt/message.ts'
+import { Message } from '../../message/message.ts'
 import { Outcome } from '../consumer.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Feed, FeedTarget } from './feed.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 export type SessionReplayParts = Pick<BrokerServices, 'now' | 'store' | 'sessions' | 'tree' | 'ledger'>
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../host.ts'
-import { type Channel, ChannelKind } from '../../services/channel.ts'
-import type { Cluster } from '../../services/cluster-port.ts'
+import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import type { Cluster } from '../../cluster-port/cluster-port.ts'
 import { skipsWaiting, type Store } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'

@@ -1,4 +1,4 @@
-import type { Channel } from '../../services/channel.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
 import type { Table } from '../../store/tables/table.ts'
 
 /** The announced key, and the row, of a node that votes. */

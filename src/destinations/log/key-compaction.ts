@@ -1,5 +1,5 @@
 import type { KeyOf } from '../message-key.ts'
-import { stepsPerRun } from '../../services/tasks.ts'
+import { stepsPerRun } from '../../util/tasks.ts'
 import type { ArrivalTimes } from './arrival-times.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
 import type { LogSegment } from './segment.ts'

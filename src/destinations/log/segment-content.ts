@@ -1,6 +1,6 @@
-import { varintLength } from '../../mqtt/bytes.ts'
-import { Message } from '../../mqtt/message.ts'
-import type { QoS, Topic, TopicTable } from '../../mqtt/topic.ts'
+import { varintLength } from '../../message/bytes.ts'
+import { Message } from '../../message/message.ts'
+import type { QoS, Topic, TopicTable } from '../../message/topic.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 

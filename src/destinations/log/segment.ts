@@ -1,7 +1,7 @@
-import { Message } from '../../mqtt/message.ts'
-import type { Topic } from '../../mqtt/topic.ts'
+import { Message } from '../../message/message.ts'
+import type { Topic } from '../../message/topic.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
-import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { keyOfSession, type SegmentSummary, destinationPrefix, type DestinationTables } from '../tables.ts'
 import { SegmentContent } from './segment-content.ts'
 

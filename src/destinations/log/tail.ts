@@ -1,7 +1,7 @@
-import { type Message, overheadBytes } from '../../mqtt/message.ts'
+import { type Message, overheadBytes } from '../../message/message.ts'
 import { Entry } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
-import { type KeptCopy, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { type KeptCopy, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 
 /**
  * The newest messages of a log. Each is a recipient in the store's record of its PUBLISH, so it is stored together with

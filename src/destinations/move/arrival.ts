@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { stepsPerRun } from '../../services/tasks.ts'
+import type { Message } from '../../message/message.ts'
+import { stepsPerRun } from '../../util/tasks.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'

@@ -1,5 +1,5 @@
-import { ChannelKind } from '../../services/channel.ts'
-import type { Holding } from '../../services/holdings.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
+import type { Holding } from '../../cluster-port/holdings.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { outputOfAddress } from '../address.ts'

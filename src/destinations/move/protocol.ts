@@ -1,5 +1,5 @@
-import type { Channel } from '../../services/channel.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'

@@ -1,4 +1,4 @@
-import { type Channel, ChannelKind, type OpenChannel } from '../../services/channel.ts'
+import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import type { Destination } from '../destination.ts'
 

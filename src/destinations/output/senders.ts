@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { senderNote } from '../../mqtt/sender-note.ts'
+import type { Message } from '../../message/message.ts'
+import { senderNote } from '../../message/sender-note.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 
 /** A session, or what stands for it. */

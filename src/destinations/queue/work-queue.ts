@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { userPropertyOf } from '../../mqtt/user-properties.ts'
+import type { Message } from '../../message/message.ts'
+import { userPropertyOf } from '../../message/user-properties.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
@@ -13,7 +13,7 @@ import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
 import { keyOfSession } from '../tables.ts'
-import { stepsPerRun } from '../../services/tasks.ts'
+import { stepsPerRun } from '../../util/tasks.ts'
 
 const priorityName = Buffer.from('priority')
 const priorities = 10

@@ -1,4 +1,4 @@
-import type { Channel } from '../../services/channel.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
 import { isClockSet } from '../../store/store-time.ts'
 import { outputOfAddress } from '../address.ts'
 import type { FullQueues } from '../full-queues.ts'

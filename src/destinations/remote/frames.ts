@@ -1,5 +1,5 @@
-import type { MqttError } from '../../mqtt/reason.ts'
-import type { Channel } from '../../services/channel.ts'
+import type { MqttError } from '../../message/reason.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
 import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 

@@ -1,4 +1,4 @@
-import { Message } from '../../mqtt/message.ts'
+import { Message } from '../../message/message.ts'
 import { propertyName } from '../added-properties.ts'
 import type { AttachRequest, Consumer } from '../consumer.ts'
 

@@ -1,4 +1,4 @@
-import type { Channel } from '../../services/channel.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { hashOf } from '../hash.ts'

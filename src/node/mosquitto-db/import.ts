@@ -1,6 +1,6 @@
 import type { Config } from '../../config/config.ts'
 import type { Host } from '../../host.ts'
-import { TopicTable } from '../../mqtt/topic.ts'
+import { TopicTable } from '../../message/topic.ts'
 import { checksum } from '../../platform/files/checksum.ts'
 import { DataFolderError } from '../../platform/files/data-folder.ts'
 import { isSystemError } from '../../platform/files/file-system.ts'

@@ -1,6 +1,6 @@
 import { bridgeIdOf, retainedCopyId, withBridgeId } from '../../routing/bridge-id.ts'
-import { Message } from '../../mqtt/message.ts'
-import { allOutputs, senderNote } from '../../mqtt/sender-note.ts'
+import { Message } from '../../message/message.ts'
+import { allOutputs, senderNote } from '../../message/sender-note.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { bridgeClientId } from '../definition.ts'

@@ -1,8 +1,8 @@
 import mqttPacket, { type IConnackPacket, type IConnectPacket, type Packet } from 'mqtt-packet'
 import type { Bytes, ByteStream, Clock, StreamEvents } from '../../host.ts'
 import { FrameDecoder, type FrameSink } from '../../mqtt/frame-decoder.ts'
-import { protocolError } from '../../mqtt/reader.ts'
-import { MqttError, reasonName } from '../../mqtt/reason.ts'
+import { protocolError } from '../../message/reader.ts'
+import { MqttError, reasonName } from '../../message/reason.ts'
 
 /** First bytes of packets. */
 export const First = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 } as const

@@ -1,7 +1,7 @@
-import { copyInto } from '../../mqtt/bytes.ts'
-import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
-import type { Message } from '../../mqtt/message.ts'
-import { withoutUserProperties } from '../../mqtt/user-properties.ts'
+import { copyInto } from '../../message/bytes.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../message/message-properties.ts'
+import type { Message } from '../../message/message.ts'
+import { withoutUserProperties } from '../../message/user-properties.ts'
 import { checksum } from '../../platform/files/checksum.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 

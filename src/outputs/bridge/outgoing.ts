@@ -1,5 +1,5 @@
 import type { Host } from '../../host.ts'
-import { Reason, reasonName } from '../../mqtt/reason.ts'
+import { Reason, reasonName } from '../../message/reason.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { SinkContext } from '../definition.ts'
 import type { Position } from '../sink.ts'

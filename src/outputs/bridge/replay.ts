@@ -1,4 +1,4 @@
-import { topicMatches } from '../../mqtt/topic.ts'
+import { topicMatches } from '../../message/topic.ts'
 
 /**
  * Tells the retained messages that a subscription causes from those that are published at the same time. They look alike, but there is

@@ -1,6 +1,6 @@
 import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../../routing/bridge-id.ts'
-import { Message } from '../../mqtt/message.ts'
-import type { TopicFilter } from '../../mqtt/topic.ts'
+import { Message } from '../../message/message.ts'
+import type { TopicFilter } from '../../message/topic.ts'
 import type { SinkContext } from '../definition.ts'
 import type { AcceptedLink } from './connector.ts'
 import type { ImportedMessages, ImportKind } from './imported.ts'

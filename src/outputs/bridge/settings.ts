@@ -1,5 +1,5 @@
 import type { ByteStream, StreamEvents } from '../../host.ts'
-import { type QoS, topicMatches } from '../../mqtt/topic.ts'
+import { type QoS, topicMatches } from '../../message/topic.ts'
 
 /** Topics that pass a bridge in one direction. A message exchanges one prefix for the other. */
 export interface BridgeRule {

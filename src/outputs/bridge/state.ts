@@ -1,4 +1,4 @@
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import { checksum } from '../../platform/files/checksum.ts'
 import type { Store } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'

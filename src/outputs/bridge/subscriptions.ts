@@ -1,6 +1,6 @@
 import type { Log } from '../../host.ts'
-import { reasonName } from '../../mqtt/reason.ts'
-import { type QoS, topicMatches } from '../../mqtt/topic.ts'
+import { reasonName } from '../../message/reason.ts'
+import { type QoS, topicMatches } from '../../message/topic.ts'
 import { hideOwnRetainedFilter } from '../../routing/bridge-id.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'

@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import { decodeMessageProperties } from '../../mqtt/message-properties.ts'
+import type { Message } from '../../message/message.ts'
+import { decodeMessageProperties } from '../../message/message-properties.ts'
 import type { Value } from '../expression.ts'
 import { payloadOf } from '../payload.ts'
 import type { OutputRecord } from '../sink.ts'

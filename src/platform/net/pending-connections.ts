@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import type { Clock, Log } from '../../host.ts'
-import { LogThrottle } from '../../mqtt/log-throttle.ts'
+import { LogThrottle } from '../../util/log-throttle.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
 

@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
 
 /** A WebSocket as a byte stream: packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */

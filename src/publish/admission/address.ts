@@ -1,7 +1,7 @@
-import { isAboutDeadLetters } from '../../mqtt/dead-letter-topic.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
-import { isTenantTopic } from '../../mqtt/tenant-name.ts'
-import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
+import { isTenantTopic } from '../../message/tenant-name.ts'
+import type { Topic, TopicTable } from '../../message/topic.ts'
 import { isDelayed, parseDelayed } from '../delayed/delayed-topic.ts'
 import { isTransactional, maxIdBytes, parseTransactional } from '../transactions/topic.ts'
 

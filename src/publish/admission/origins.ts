@@ -1,6 +1,6 @@
-import { MqttError } from '../../mqtt/reason.ts'
-import { retainedEndTopic } from '../../mqtt/retained-end.ts'
-import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import { MqttError } from '../../message/reason.ts'
+import { retainedEndTopic } from '../../message/retained-end.ts'
+import type { Topic, TopicTable } from '../../message/topic.ts'
 import { type Address, invalidTopic, parseAddress, reservedTopic } from './address.ts'
 
 /** How the steps of `Admission` apply to the messages of one origin. */

@@ -1,13 +1,13 @@
 import type { ClientInfo, HookResult } from '../../access/hooks.ts'
-import { ClientPermissions, type Holder } from '../../access/permissions.ts'
-import type { Topic } from '../../mqtt/topic.ts'
-import type { LeftBy, StoredPublisher } from '../../services/stored/stored-publisher.ts'
+import { ClientPermissions, type Holder } from '../../access/rules/permissions.ts'
+import type { Topic } from '../../message/topic.ts'
+import type { LeftBy, StoredPublisher } from '../../authorization/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Client, clientInfo } from '../../services/client.ts'
+import { type Client, clientInfo } from '../../clients/client.ts'
 import type { Permitted } from './permission-checks.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner' | 'pastBans'>
 

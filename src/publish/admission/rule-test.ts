@@ -5,14 +5,14 @@ import {
   explainUnusable,
   type Receiving,
   type RuleExplanation,
-} from '../../access/explain.ts'
-import { Permissions } from '../../access/permissions.ts'
-import type { Subject } from '../../access/placeholders.ts'
-import { type Action, actionsOf, type Policy, type RulePlace, type Statement } from '../../access/rules.ts'
-import { isAboutDeadLetters, originalOf } from '../../mqtt/dead-letter-topic.ts'
-import { MqttError } from '../../mqtt/reason.ts'
-import { tenantLevel } from '../../mqtt/tenant-name.ts'
-import { parseFilter, parseTopicName, Topic } from '../../mqtt/topic.ts'
+} from '../../access/rules/explain.ts'
+import { Permissions } from '../../access/rules/permissions.ts'
+import type { Subject } from '../../access/rules/placeholders.ts'
+import { type Action, actionsOf, type Policy, type RulePlace, type Statement } from '../../access/rules/rules.ts'
+import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { MqttError } from '../../message/reason.ts'
+import { tenantLevel } from '../../message/tenant-name.ts'
+import { parseFilter, parseTopicName, Topic } from '../../message/topic.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './origins.ts'

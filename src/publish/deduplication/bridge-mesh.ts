@@ -6,10 +6,10 @@ import {
   withBridgeId,
   withProperties,
 } from '../../routing/bridge-id.ts'
-import type { Message } from '../../mqtt/message.ts'
-import { type Topic, topicMatches } from '../../mqtt/topic.ts'
+import type { Message } from '../../message/message.ts'
+import { type Topic, topicMatches } from '../../message/topic.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import { RecentKeys } from './recent-keys.ts'
 
 type MeshParts = Pick<BrokerServices, 'host' | 'store' | 'clock' | 'wheel' | 'tree' | 'retained'>

@@ -1,14 +1,14 @@
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import type { BridgeMesh } from './bridge-mesh.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull } from '../../store/port.ts'
-import { MqttError, Reason } from '../../mqtt/reason.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import { type Client, holdWhileConnected } from '../../services/client.ts'
-import { RemoteAckCounter } from '../../services/cluster-port.ts'
+import { type Client, holdWhileConnected } from '../../clients/client.ts'
+import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { PublishSteps } from '../publish-steps.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
 export type PublishOnceParts = Pick<
   BrokerServices,

@@ -1,8 +1,8 @@
 import type { Clock } from '../../host.ts'
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
 import { DueHeap } from './due-heap.ts'
-import type { StoredPublisher, PublishVerdict } from '../../services/stored/stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100

@@ -1,8 +1,8 @@
 import { itemsPerStep, type Steps } from '../../access/steps.ts'
 import type { Clock } from '../../host.ts'
-import { Message } from '../../mqtt/message.ts'
+import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import type { Topic, TopicTable } from '../../mqtt/topic.ts'
+import type { Topic, TopicTable } from '../../message/topic.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
@@ -12,14 +12,9 @@ import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
 import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './delayed-topic.ts'
 import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
-import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
-import { internalQueues } from '../../services/stored/stored-sessions.ts'
-import {
-  dated,
-  ownerOfPublisher,
-  parsePublisher,
-  type StoredPublisher,
-} from '../../services/stored/stored-publisher.ts'
+import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
+import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
+import { dated, ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../authorization/stored-publisher.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
 const ownersPerTurn = 1000

@@ -1,6 +1,6 @@
-import type { TopicTable } from '../../mqtt/topic.ts'
+import type { TopicTable } from '../../message/topic.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
-import { ChannelKind } from '../../services/channel.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { Action, TransactionOutcome, readRequest, type TransactionRequest, writeRequest } from './requests.ts'

@@ -1,8 +1,8 @@
 import type { Steps } from '../../access/steps.ts'
 import type { BufferRooms } from '../../destinations/output/buffer-rooms.ts'
-import { Message } from '../../mqtt/message.ts'
-import { encodeMessageProperties, noPropertyLimits } from '../../mqtt/message-properties.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
+import { Message } from '../../message/message.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../message/message-properties.ts'
+import type { TopicTable } from '../../message/topic.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { Quota, Quotas } from '../../store/quotas.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -11,13 +11,13 @@ import type { Deduplication } from '../deduplication/deduplication.ts'
 import { convertTransactions } from '../format-4.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
-import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
+import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import {
   dated,
   parsePublisher,
   type StoredPublisher,
   type PublishVerdict,
-} from '../../services/stored/stored-publisher.ts'
+} from '../../authorization/stored-publisher.ts'
 import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'

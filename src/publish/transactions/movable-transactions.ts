@@ -1,4 +1,4 @@
-import type { BrokerServices } from '../../services/services.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import {

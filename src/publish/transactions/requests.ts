@@ -1,5 +1,5 @@
-import type { Message } from '../../mqtt/message.ts'
-import type { TopicTable } from '../../mqtt/topic.ts'
+import type { Message } from '../../message/message.ts'
+import type { TopicTable } from '../../message/topic.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 

@@ -1,4 +1,4 @@
-import type { Topic } from '../../mqtt/topic.ts'
+import type { Topic } from '../../message/topic.ts'
 
 const t = 0x74
 export const maxIdBytes = 256

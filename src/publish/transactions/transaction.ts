@@ -1,10 +1,10 @@
 import { fingerprint } from '../../platform/fingerprint.ts'
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import type { Timed } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { type StoredContext, StoredMessages } from '../../services/stored/stored-messages.ts'
-import { internalQueues } from '../../services/stored/stored-sessions.ts'
+import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
+import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 
 /** A row of the table `transactions`. */
 export interface TransactionState {

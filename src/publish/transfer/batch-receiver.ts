@@ -1,5 +1,5 @@
-import { MqttError } from '../../mqtt/reason.ts'
-import type { BrokerServices } from '../../services/services.ts'
+import { MqttError } from '../../message/reason.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'

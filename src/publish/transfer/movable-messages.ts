@@ -1,6 +1,6 @@
 import { type DeadLetters, parseLetterNote } from '../../destinations/dead-letters.ts'
-import type { BrokerServices } from '../../services/services.ts'
-import { ownerOfPublisher, parsePublisher } from '../../services/stored/stored-publisher.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { ownerOfPublisher, parsePublisher } from '../../authorization/stored-publisher.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { DelayedMessages } from '../delayed/delayed.ts'
 import {

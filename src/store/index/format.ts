@@ -1,4 +1,4 @@
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import { writeBody } from '../records/message.ts'
 import { Entry, isAlive, type Lsn, type QueueView, type SessionState } from '../port.ts'
 import { type HeadRecord, readGrant, readHead, writeHead, writeSubscription } from '../records/records.ts'

@@ -1,5 +1,5 @@
 import { DamagedIndexError, type Disk, type Log } from '../../host.ts'
-import type { Message } from '../../mqtt/message.ts'
+import type { Message } from '../../message/message.ts'
 import { checkFilter, faultOf } from '../faults.ts'
 import { type FrameKey, keyOf, segmentHead } from '../wal/frame-format.ts'
 import { loadEntry } from '../index/lmdb-entries.ts'

@@ -1,5 +1,5 @@
 import type { DiskError } from '../../host.ts'
-import { TopicTable } from '../../mqtt/topic.ts'
+import { TopicTable } from '../../message/topic.ts'
 import { checkFilter, faultOf } from '../faults.ts'
 import { frameHead, isTornFrame, recordHead, type SegmentHead, segmentHead } from '../wal/frame-format.ts'
 import { MessageReader } from '../records/message.ts'

@@ -1,4 +1,4 @@
-import { RepeatedCopy } from '../../mqtt/bytes.ts'
+import { RepeatedCopy } from '../../message/bytes.ts'
 
 // Fields of records. Numbers are little-endian. A varint is LEB128: seven bits in each byte, the lowest first.
 

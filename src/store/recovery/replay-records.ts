@@ -1,5 +1,5 @@
 import type { Log } from '../../host.ts'
-import { MqttError } from '../../mqtt/reason.ts'
+import { MqttError } from '../../message/reason.ts'
 import { format, IndexRecord, type Meta, readMeta, readEntries, readQueue, readSession } from '../index/format.ts'
 import type { WalVisitor } from '../wal/wal.ts'
 import { LogLosses } from './loss.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { samplesOf } from '../../../src/cli/admin/samples.ts'
+import { samplesOf } from '../../../src/cli/support/admin/samples.ts'
 
 test('reads the samples of Prometheus', () => {
   expect(samplesOf('# HELP a b\na 1\nb{x="c\\"d"} 2.5e3\n')).toEqual([

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Histogram } from '../../../src/cli/bench/histogram.ts'
+import { Histogram } from '../../../src/cli/commands/bench/histogram.ts'
 
 describe('Histogram', () => {
   const oneTo = (n: number): number[] => Array.from({ length: n }, (_, i) => i + 1)

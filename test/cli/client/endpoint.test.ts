@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { endpointUrl, parseEndpoint } from '../../../src/cli/client/endpoint.ts'
+import { endpointUrl, parseEndpoint } from '../../../src/cli/support/client/endpoint.ts'
 
 for (const [text, wanted, url] of [
   ['mqtt://h', { protocol: 'mqtt', host: 'h', port: 1883, path: '' }, 'mqtt://h:1883'],

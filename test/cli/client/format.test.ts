@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { parseFormat } from '../../../src/cli/client/format.ts'
-import type { ReceivedMessage } from '../../../src/cli/client/message.ts'
+import { parseFormat } from '../../../src/cli/support/client/format.ts'
+import type { ReceivedMessage } from '../../../src/cli/support/client/message.ts'
 
 const at = new Date(2026, 1, 3, 4, 5, 6, 78)
 const message: ReceivedMessage = {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseProperties } from '../../../src/cli/client/properties.ts'
+import { parseProperties } from '../../../src/cli/support/client/properties.ts'
 
 const allowed = ['connect', 'publish', 'subscribe'] as const
 

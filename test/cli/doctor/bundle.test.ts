@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { bundledFinding, bundledSample, bundledSetting } from '../../../src/cli/doctor/bundle-fields.ts'
+import { bundledFinding, bundledSample, bundledSetting } from '../../../src/cli/commands/doctor/bundle-fields.ts'
 import { started } from '../started.ts'
 
 test('a bundle has names only as hashes', async () => {

@@ -1,6 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
-import { banKey, type BanTarget } from '../../../src/access/bans.ts'
+import { banKey, type BanTarget } from '../../../src/access/bans/bans.ts'
 import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 

@@ -1,6 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
-import type { Chain, LogIn } from '../../../src/access/chain.ts'
+import type { Chain, LogIn } from '../../../src/access/login/chain.ts'
 import type { Credentials } from '../../../src/access/identity.ts'
 import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { encodeMessageProperties, noPropertyLimits } from '../../../src/mqtt/message-properties.ts'
+import { encodeMessageProperties, noPropertyLimits } from '../../../src/message/message-properties.ts'
 import { RecordError } from '../../../src/outputs/sink.ts'
 import { batchOf, receiver, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 

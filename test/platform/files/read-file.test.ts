@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../../src/config/config.ts'
-import { readTextFile, readTextPieces } from '../../../src/cli/read-file.ts'
+import { readTextFile, readTextPieces } from '../../../src/cli/support/read-file.ts'
 import { decodeText, textPieces } from '../../../src/platform/files/read-file.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 

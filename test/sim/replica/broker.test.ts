@@ -1,7 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { Collections } from '../../../src/services/collections.ts'
-import { DurabilityRules } from '../../../src/services/durability.ts'
+import { Collections } from '../../../src/collections/collections.ts'
+import { DurabilityRules } from '../../../src/durability/durability.ts'
 import { copiedFolders } from '../../../src/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'

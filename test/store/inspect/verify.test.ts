@@ -1,7 +1,7 @@
 // @run slow
 import { expect, test } from 'vitest'
 import { DamagedIndexError } from '../../../src/host.ts'
-import { TopicTable } from '../../../src/mqtt/topic.ts'
+import { TopicTable } from '../../../src/message/topic.ts'
 import { verifyStore } from '../../../src/store/inspect/verify.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
 import { readStore } from '../../../src/store/inspect/offline.ts'

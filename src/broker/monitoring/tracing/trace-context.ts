@@ -1,4 +1,4 @@
-import { userPropertyOf } from '../../../mqtt/user-properties.ts'
+import { userPropertyOf } from '../../../message/user-properties.ts'
 
 /** The span that a message comes from, as W3C Trace Context describes it. */
 export interface TraceContext {

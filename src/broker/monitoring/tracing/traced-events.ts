@@ -1,6 +1,6 @@
-import type { Client } from '../../../services/client.ts'
+import type { Client } from '../../../clients/client.ts'
 import type { ConnectionEvents } from '../../../mqtt/connection-events.ts'
-import type { Message } from '../../../mqtt/message.ts'
+import type { Message } from '../../../message/message.ts'
 import type {
   AuthPacket,
   ConnectPacket,
@@ -9,9 +9,9 @@ import type {
   UnsubscribePacket,
 } from '../../../mqtt/packets.ts'
 import { PacketSender } from '../../../mqtt/sender.ts'
-import type { QoS } from '../../../mqtt/topic.ts'
+import type { QoS } from '../../../message/topic.ts'
 import type { Session } from '../../../sessions/session.ts'
-import type { Observer } from '../../../services/observer.ts'
+import type { Observer } from '../../../monitoring/observer.ts'
 import { errorOf, type OpenSpan, type Tracer } from './tracer.ts'
 
 // Without tracing, the broker gets packets and sends them without these classes, so that tracing costs nothing then.

@@ -1,6 +1,6 @@
 import type { Clock, Random } from '../../../host.ts'
-import type { Message } from '../../../mqtt/message.ts'
-import { reasonName } from '../../../mqtt/reason.ts'
+import type { Message } from '../../../message/message.ts'
+import { reasonName } from '../../../message/reason.ts'
 import { type Attributes, type Span, SpanKind, type SpanExporter } from './exporter.ts'
 import { traceContextOf } from './trace-context.ts'
 

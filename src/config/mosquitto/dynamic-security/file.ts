@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseFilter } from '../../../mqtt/topic.ts'
+import { parseFilter } from '../../../message/topic.ts'
 import { attempt } from '../../../platform/attempt.ts'
 import { ConfigError, type Problem } from '../../problem.ts'
 

@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads'
 import type { Bytes } from '../../../host.ts'
 import { chunkOf, countReceived } from '../chunks.ts'
-import { MqttError, type Reason } from '../../../mqtt/reason.ts'
+import { MqttError, type Reason } from '../../../message/reason.ts'
 import type { EpollEngine } from '../epoll/engine.ts'
 import type { LayerSettings } from '../epoll/layers.ts'
 import type { LayerEvents, Wire } from '../epoll/wire.ts'

@@ -1,5 +1,5 @@
 import type { Bytes } from '../../../host.ts'
-import { copyInto } from '../../../mqtt/bytes.ts'
+import { copyInto } from '../../../message/bytes.ts'
 
 // A queue of frames in shared memory, from one thread to one other.
 //

@@ -1,0 +1,136 @@
+import { parseV4, parseV6 } from '../address.ts'
+
+/** Whom a ban is for: clients that match all its fields. An empty `user` or `tenant` stands for clients that have none. */
+export interface BanTarget {
+  readonly client?: string | undefined
+  readonly user?: string | undefined
+  /** As `networkOf` writes it. */
+  readonly address?: string | undefined
+  readonly tenant?: string | undefined
+}
+
+export interface Ban extends BanTarget {
+  readonly reason: string
+  /** Unix time. */
+  readonly createdMs: number
+  /** Unix time; absent: never. */
+  readonly expiresMs?: number | undefined
+  /** The broker has added it because of a reconnect loop. */
+  readonly automatic?: true | undefined
+}
+
+export const banFields = ['client', 'user', 'address', 'tenant'] as const
+/** Longest client id or user name in a ban. */
+export const maxBannedName = 1000
+
+/** There is one ban for each target. */
+export function banKey({ client, user, address, tenant }: BanTarget): string {
+  return JSON.stringify([client, user, address, tenant])
+}
+
+/** The name that an operator may take for a pattern. */
+export function fieldWithStar(target: BanTarget): 'client' | 'user' | undefined {
+  return (['client', 'user'] as const).find((field) => target[field]?.includes('*'))
+}
+
+/** `client lamp-7, tenant north`. */
+export function banTargetText({ client, user, address, tenant }: BanTarget): string {
+  return Object.entries({ client, user, address, tenant })
+    .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
+    .join(', ')
+}
+
+/** The address in `ADDRESS:PORT`. */
+export function hostOf(remote: string): string {
+  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
+}
+
+export function isActiveBan({ expiresMs = Infinity }: Ban, wallMs: number): boolean {
+  return expiresMs > wallMs
+}
+
+/** Which fields a ban has. */
+interface BanShape {
+  readonly example: Ban
+  /** Of its network, counted as in an IPv6 address. */
+  readonly bits: number
+  count: number
+}
+
+/**
+ * Finds the ban of a client with one lookup for each shape, however many bans there are.
+ *
+ *   shapes   client │ user + tenant │ address/24     ─▶ the client's fields of that shape ─▶ key ─▶ ban
+ */
+export class BanIndex {
+  readonly byKey = new Map<string, Ban>()
+  /** Bans that the broker has added. */
+  automatic = 0
+  readonly #shapes = new Map<string, BanShape>()
+
+  /** @param ban undefined: removes it */
+  set(key: string, ban: Ban | undefined): void {
+    const before = this.byKey.get(key)
+    if (before) this.#count(before, -1)
+    if (!ban) return void this.byKey.delete(key)
+    this.byKey.set(key, ban)
+    this.#count(ban, 1)
+  }
+
+  /** @param facts what is known about a client; its `address` is a single one. Bans that need another field do not match */
+  find(facts: BanTarget, wallMs: number, counts?: (ban: Ban) => boolean): Ban | undefined {
+    let network: Network | undefined
+    for (const { example, bits } of this.#shapes.values()) {
+      if (banFields.some((field) => example[field] !== undefined && facts[field] === undefined)) continue
+      const own = (field: keyof BanTarget) => (example[field] === undefined ? undefined : facts[field])
+      if (example.address !== undefined && !(network ??= parseNetwork(facts.address!))) continue
+      // An IPv6 range such as `::/0` includes the mapped addresses, but is not meant for IPv4 clients.
+      if (example.address && bits < 96 && mappedGroups.every((group, at) => network!.groups[at] === group)) continue
+      const address = example.address && networkText({ groups: network!.groups, bits })
+      const ban = this.byKey.get(banKey({ client: own('client'), user: own('user'), address, tenant: own('tenant') }))
+      if (ban && isActiveBan(ban, wallMs) && counts?.(ban) !== false) return ban
+    }
+    return undefined
+  }
+
+  #count(ban: Ban, change: 1 | -1): void {
+    const bits = parseNetwork(ban.address ?? '')?.bits ?? 0
+    const name = `${banFields.filter((field) => ban[field] !== undefined).join()} ${bits}`
+    const shape = this.#shapes.get(name) ?? { example: ban, bits, count: 0 }
+    if (ban.automatic) this.automatic += change
+    shape.count += change
+    if (shape.count === 0) this.#shapes.delete(name)
+    else this.#shapes.set(name, shape)
+  }
+}
+
+/** The one spelling of an address or range: `10.1.2.3/8` is `10.0.0.0/8`, `::FFFF:1.2.3.4` is `1.2.3.4`. Undefined: it is invalid. */
+export function networkOf(text: string): string | undefined {
+  const network = parseNetwork(text)
+  return network && networkText(network)
+}
+
+/** IPv4 addresses are mapped to `::ffff:0:0/96` (RFC 4291, 2.5.5.2). */
+interface Network {
+  readonly groups: readonly number[]
+  readonly bits: number
+}
+
+const mappedGroups = [0, 0, 0, 0, 0, 0xffff]
+
+function parseNetwork(text: string): Network | undefined {
+  const [address = '', length, ...more] = text.split('/')
+  const v4 = parseV4(address)
+  const groups = v4 ? [...mappedGroups, v4[0]! * 256 + v4[1]!, v4[2]! * 256 + v4[3]!] : parseV6(address)
+  const bits = length === undefined ? 128 : /^[0-9]{1,3}$/.test(length) ? Number(length) + (v4 ? 96 : 0) : Infinity
+  return groups && more.length === 0 && bits <= 128 ? { groups, bits } : undefined
+}
+
+function networkText({ groups, bits }: Network): string {
+  const kept = groups.map((group, at) => group & ~(0xffff >> Math.max(0, Math.min(16, bits - 16 * at))))
+  const isV4 = mappedGroups.every((group, at) => kept[at] === group)
+  const length = bits === 128 ? '' : `/${isV4 ? bits - 96 : bits}`
+  if (isV4) return `${kept[6]! >> 8}.${kept[6]! & 255}.${kept[7]! >> 8}.${kept[7]! & 255}${length}`
+  const whole = kept.map((group) => group.toString(16)).join(':')
+  return whole.replace(/(^|:)0(:0)+(:|$)/, '::') + length
+}

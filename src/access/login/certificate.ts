@@ -1,0 +1,84 @@
+import type { PeerCertificate } from '../../host.ts'
+import { parseJson } from '../../platform/attempt.ts'
+import { subjectOf } from '../../platform/identity/subject.ts'
+import { type AuthenticationResult, type Authenticator, type Credentials, isName } from '../identity.ts'
+
+/** The field of a certificate that contains the user name: the common name, the whole subject, or a kind of subject alternative name. */
+export const certificateNames = ['cn', 'dns', 'email', 'uri', 'subject'] as const
+export type CertificateName = (typeof certificateNames)[number]
+
+/**
+ * Authenticates clients by a TLS certificate that the listener's authority has signed. A certificate with several names
+ * of the configured kind is refused.
+ */
+export class CertificateAuthenticator implements Authenticator {
+  readonly source = 'certificate'
+  readonly #name: CertificateName
+  readonly #now: () => number
+
+  /** @param now returns Unix milliseconds */
+  constructor(name: CertificateName, now: () => number) {
+    this.#name = name
+    this.#now = now
+  }
+
+  authenticate({ certificate }: Credentials): AuthenticationResult {
+    if (!certificate) return 'not-mine'
+    if (!certificate.authorized) return { denied: 'certificate: TLS verification has failed' }
+    const [from, to] = [Date.parse(certificate.valid_from), Date.parse(certificate.valid_to)]
+    // A resumed TLS session does not check the dates again.
+    if (!(from <= this.#now() && this.#now() < to))
+      return { denied: 'certificate: it has expired, or is not valid yet' }
+    const names = namesOf(certificate, this.#name)
+    if (names === undefined) return { denied: 'certificate: its names cannot be read' }
+    if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.#name}` }
+    const [user] = names
+    if (!isName(user)) return { denied: `certificate: its ${this.#name} is not a valid user name` }
+    return { identity: { user, source: 'certificate', expiresAt: Math.floor(to / 1000) } }
+  }
+}
+
+function namesOf(certificate: PeerCertificate, kind: CertificateName): readonly string[] | undefined {
+  if (kind === 'subject') return certificate.raw && [subjectOf(certificate.raw)]
+  return kind === 'cn' ? commonNames(certificate) : alternativeNames(certificate, kind)
+}
+
+function commonNames({ subject }: PeerCertificate): readonly string[] {
+  const name = subject && Object.hasOwn(subject, 'CN') ? subject['CN'] : undefined
+  return name === undefined ? [] : [name].flat()
+}
+
+const labels = { dns: 'DNS', email: 'email', uri: 'URI' } as const
+
+/** @returns undefined when the list does not have the format of Node.js */
+function alternativeNames({ subjectaltname = '' }: PeerCertificate, kind: keyof typeof labels) {
+  const names: string[] = []
+  for (let at = 0; at < subjectaltname.length;) {
+    const entry = entryAt(subjectaltname, at)
+    if (!entry) return undefined
+    if (entry.label === labels[kind]) names.push(entry.value)
+    at = entry.end
+  }
+  return names
+}
+
+/**
+ * Parses one entry of a list such as `DNS:a.example, URI:urn:b, DNS:"c\u0000, DNS:d"`. Node.js writes a value as a JSON
+ * string when it would be ambiguous otherwise (CVE-2021-44532).
+ */
+function entryAt(text: string, at: number): { label: string; value: string; end: number } | undefined {
+  const colon = text.indexOf(':', at)
+  if (colon < 0) return undefined
+  const label = text.slice(at, colon)
+  if (text[colon + 1] !== '"') {
+    const comma = text.indexOf(', ', colon)
+    const stop = comma < 0 ? text.length : comma
+    return { label, value: text.slice(colon + 1, stop), end: stop + 2 }
+  }
+  let quote = colon + 2
+  while (quote < text.length && text[quote] !== '"') quote += text[quote] === '\\' ? 2 : 1
+  const after = text.slice(quote + 1, quote + 3)
+  if (quote >= text.length || (after !== '' && after !== ', ')) return undefined
+  const value = parseJson(text.slice(colon + 1, quote + 1)) as string | undefined
+  return value === undefined ? undefined : { label, value, end: quote + 3 }
+}

@@ -1,0 +1,79 @@
+import { BusyError } from '../../host.ts'
+import type { PasswordCheck } from './passwords.ts'
+import type {
+  AuthenticationResult,
+  Authenticator,
+  Credentials,
+  Decoys,
+  Denial,
+  Identity,
+  CredentialSource,
+  PasswordTurn,
+} from '../identity.ts'
+
+/** The result of a log-in. `by`: the authenticator that has denied it; undefined when none knew the credentials. */
+export type LogIn = { readonly identity: Identity } | (Denial & { readonly by: CredentialSource | undefined })
+
+/**
+ * Asks the authenticators in the configured order, until one accepts or denies the credentials.
+ *
+ *   users ─ not-mine ─▶ jwt ─ not-mine ─▶ http ─ not-mine ─▶ denied, after hashing the password once
+ *     └ identity or denial: the result
+ */
+export class Chain {
+  readonly #authenticators: readonly Authenticator[]
+  readonly #check: PasswordCheck
+
+  constructor(authenticators: readonly Authenticator[], check: PasswordCheck) {
+    this.#authenticators = authenticators
+    this.#check = check
+  }
+
+  /** Never rejects: an error denies the log-in. */
+  async authenticate(credentials: Credentials): Promise<LogIn> {
+    for (const authenticator of this.#authenticators) {
+      const answer = await answerOf(() => authenticator.authenticate(credentials))
+      if (answer === 'not-mine') continue
+      return 'identity' in answer ? answer : { ...answer, by: authenticator.source }
+    }
+    const { username, password, turn } = credentials
+    if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
+    if (password === undefined) return { denied: 'no password', by: undefined }
+    const busy = await answerOf(() => this.#decoy(username, password, turn))
+    return typeof busy === 'object' && 'denied' in busy
+      ? { ...busy, by: undefined }
+      : { denied: 'unknown user', by: undefined }
+  }
+
+  // Takes as long as checking the password of a known user, so that the time does not reveal which users exist. The
+  // choice of that user is always the same for a name, and depends on a secret.
+  async #decoy(username: string, password: Uint8Array, turn: PasswordTurn | undefined): Promise<'not-mine'> {
+    const all = this.#authenticators.flatMap(({ decoys }) => decoys ?? [])
+    const count = all.reduce((sum, decoys) => sum + decoys.count, 0)
+    let index = numberBelow(count, this.#check.derive('decoy', username))
+    const chosen = all.find((decoys: Decoys) => {
+      if (index < decoys.count) return true
+      index -= decoys.count
+      return false
+    })
+    await (chosen ?? all[0])?.check(username, password, index, turn)
+    return 'not-mine'
+  }
+}
+
+/** An error denies the log-in, but does not count as a failed attempt. */
+async function answerOf(
+  ask: () => AuthenticationResult | Promise<AuthenticationResult>,
+): Promise<AuthenticationResult> {
+  try {
+    return await ask()
+  } catch (error) {
+    if (error instanceof BusyError) return { denied: error.message, busy: true }
+    const why = error instanceof Error ? error.message : 'something was thrown'
+    return { denied: `it cannot be checked: ${why}`, busy: true }
+  }
+}
+
+function numberBelow(count: number, bytes: Uint8Array): number {
+  return count === 0 ? 0 : Buffer.from(bytes).readUIntBE(0, 6) % count
+}

@@ -1,0 +1,176 @@
+import type { Bytes, Clock, DigestFunctions, HttpService, Log, Random } from '../../host.ts'
+import { attempt } from '../../platform/attempt.ts'
+import { editDistance } from '../../platform/spelling.ts'
+import { identityOf, type ClaimedIdentity } from './claims.ts'
+import type { AuthenticationResult, Authenticator, Credentials, Identity } from '../identity.ts'
+
+export interface HttpHookSettings {
+  /** Simultaneous requests, and requests that may wait. */
+  readonly concurrency: number
+  readonly waiting: number
+  /** How long, and how many, accepted log-ins are cached. */
+  readonly cacheSeconds: number
+  readonly cacheEntries: number
+}
+
+interface HookHost {
+  readonly clock: Pick<Clock, 'now' | 'wall'>
+  readonly random: Random
+  readonly log: Pick<Log, 'warn'>
+}
+
+const restrictions = ['tenant', 'groups', 'permissions', 'expiresAt']
+const maxReportedFields = 20
+
+interface CachedLogIn {
+  readonly identity: Identity
+  readonly untilMs: number
+}
+
+/**
+ * Authenticates clients by an HTTP service of the operator:
+ *
+ * { clientId, user, password, remote, protocol } ─▶ { result: allow | deny | ignore, user?, tenant?, groups?,
+ * permissions?, expiresAt? }
+ *
+ * Any other answer denies the log-in, including redirections and late answers. If the service does not answer or has an
+ * internal error, this does not count as a failed attempt.
+ */
+export class HttpHook implements Authenticator {
+  readonly source = 'http'
+  readonly #service: HttpService
+  readonly #digests: DigestFunctions
+  readonly #clock: Pick<Clock, 'now' | 'wall'>
+  readonly #settings: HttpHookSettings
+  readonly #key: Bytes
+  readonly #log: HookHost['log']
+  /** Unknown fields that were logged. */
+  readonly #reported = new Set<string>()
+  /** Accepted log-ins, oldest first. */
+  readonly #cache = new Map<string, CachedLogIn>()
+  /** Requests in progress, so that equal log-ins share one request. */
+  readonly #open = new Map<string, Promise<AuthenticationResult>>()
+  readonly #queue: (() => void)[] = []
+  #running = 0
+  /** Log-ins that were refused because too many requests were waiting. */
+  refused = 0
+
+  constructor(
+    service: HttpService,
+    digests: DigestFunctions,
+    { clock, random, log }: HookHost,
+    settings: HttpHookSettings,
+  ) {
+    this.#service = service
+    this.#digests = digests
+    this.#clock = clock
+    this.#log = log
+    this.#settings = settings
+    this.#key = random.bytes(32)
+  }
+
+  get remembered(): number {
+    return this.#cache.size
+  }
+
+  authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
+    const json = requestBodyOf(credentials)
+    if (json === undefined) return { denied: 'http: the password is not UTF-8' }
+    const key = this.#keyOf(json)
+    const known = this.#cached(key)
+    if (known) return { identity: known }
+    const open = this.#open.get(key)
+    if (open) return open
+    const { concurrency, waiting } = this.#settings
+    if (this.#running >= concurrency && this.#queue.length >= waiting) {
+      this.refused++
+      return { denied: 'http: too many requests are waiting', busy: true }
+    }
+    const answer = this.#request(credentials, json, key).finally(() => this.#open.delete(key))
+    this.#open.set(key, answer)
+    return answer
+  }
+
+  async #request(credentials: Credentials, json: string, key: string): Promise<AuthenticationResult> {
+    if (this.#running >= this.#settings.concurrency) await new Promise<void>((go) => this.#queue.push(go))
+    else this.#running++
+    try {
+      const answer = answerOf(await this.#service.post(json), credentials, (field) => this.#reportUnknown(field))
+      if (typeof answer === 'object' && 'identity' in answer) return this.#accept(credentials, key, answer.identity)
+      return answer
+    } finally {
+      // Continue the next waiting request in place of this one.
+      const next = this.#queue.shift()
+      if (next) next()
+      else this.#running--
+    }
+  }
+
+  #reportUnknown(field: string): void {
+    if (this.#reported.has(field) || this.#reported.size >= maxReportedFields) return
+    this.#reported.add(field)
+    this.#log.warn({ field }, 'an unknown field in the answer of the authentication service is ignored')
+  }
+
+  #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
+    const leftMs = identity.expiresAt === undefined ? Infinity : identity.expiresAt * 1000 - this.#clock.wall()
+    if (leftMs <= 0) return { denied: 'http: expiresAt is in the past' }
+    const { cacheSeconds, cacheEntries } = this.#settings
+    // A client id that the broker has generated will not be used again, so caching it would waste an entry.
+    if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
+    const untilMs = this.#clock.now() + Math.min(leftMs, cacheSeconds * 1000)
+    this.#cache.delete(key)
+    this.#cache.set(key, { identity, untilMs })
+    if (this.#cache.size > cacheEntries) this.#cache.delete(this.#cache.keys().next().value!)
+    return { identity }
+  }
+
+  #cached(key: string): Identity | undefined {
+    const known = this.#cache.get(key)
+    if (!known) return undefined
+    if (this.#clock.now() < known.untilMs) return known.identity
+    this.#cache.delete(key)
+    return undefined
+  }
+
+  #keyOf(json: string): string {
+    return Buffer.from(this.#digests.hmacSha256(this.#key, Buffer.from(json))).toString('base64')
+  }
+}
+
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** The port is left out, as it differs with each connection. */
+function requestBodyOf({ clientId, username, password, remote, protocol }: Credentials): string | undefined {
+  const address = remote.replace(/:[0-9]+$/, '')
+  const secret = password && attempt(() => utf8.decode(password))
+  if (password && secret === undefined) return undefined
+  return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol })
+}
+
+function answerOf(
+  { status, body }: { status: number; body: Bytes },
+  { username }: Credentials,
+  onUnknown: (field: string) => void,
+): AuthenticationResult {
+  // An internal error of the service does not count as a failed attempt.
+  if (status !== 200)
+    return { denied: `http: the answer has the status ${status}`, ...(status >= 500 && { busy: true }) }
+  const answer = attempt((): unknown => JSON.parse(utf8.decode(body)))
+  if (answer === undefined) return { denied: 'http: the answer is not JSON' }
+  const { result, ...claimed } = (answer ?? {}) as Partial<ClaimedIdentity> & { readonly result?: unknown }
+  if (result === 'ignore') return 'not-mine'
+  if (result === 'deny') return { denied: 'http: denied' }
+  if (result !== 'allow') return { denied: 'http: the answer has no result: allow, deny or ignore' }
+  for (const key of Object.keys(claimed)) {
+    if (key === 'user' || restrictions.includes(key)) continue
+    const field = key.slice(0, 64)
+    // Services may send fields for other readers, so only a misspelt restriction denies.
+    const meant = restrictions.find((name) => editDistance(field.toLowerCase(), name.toLowerCase()) <= 1)
+    if (meant !== undefined && !(meant in claimed))
+      return { denied: `http: the answer has ${JSON.stringify(field)} instead of "${meant}"` }
+    onUnknown(field)
+  }
+  const identity = identityOf({ ...claimed, user: claimed.user ?? username }, 'http', 'HTTP hook')
+  return typeof identity === 'string' ? { denied: `http: ${identity}` } : { identity }
+}

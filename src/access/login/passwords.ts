@@ -1,0 +1,185 @@
+import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../../host.ts'
+import {
+  bannedDenial,
+  userIdentity,
+  type AuthenticationResult,
+  type Authenticator,
+  type Credentials,
+  type CredentialSource,
+  type Decoys,
+  type PasswordTurn,
+  type UserTraits,
+} from '../identity.ts'
+import { ShardedMap } from '../../util/sharded-map.ts'
+import { newDecoy, type PasswordHash } from './password-hash.ts'
+
+/**
+ * Compares passwords with hashes. Results for right passwords are cached, so that many clients can reconnect quickly.
+ */
+export class PasswordCheck {
+  readonly #hasher: PasswordHasher
+  readonly #digests: DigestFunctions
+  readonly #maxCached: number
+  /** A random key for this process, so that the cache does not reveal passwords. */
+  readonly #key: Bytes
+  /** The right passwords, each with its hash, the least recently used first. A user has one entry at most. */
+  readonly #cache = new Set<string>()
+  /** So that simultaneous log-ins with one password compute one hash. */
+  readonly #checking = new Map<string, Promise<boolean>>()
+
+  /** @param maxCached maximum number of cached results */
+  constructor(hasher: PasswordHasher, digests: DigestFunctions, random: Random, maxCached = 1_000_000) {
+    this.#hasher = hasher
+    this.#digests = digests
+    this.#maxCached = maxCached
+    this.#key = random.bytes(32)
+  }
+
+  get remembered(): number {
+    return this.#cache.size
+  }
+
+  /** Rejects with BusyError when too many checks are waiting. */
+  matches(hash: PasswordHash, password: Bytes, turn?: PasswordTurn): Promise<boolean> {
+    const key = this.#keyOf(hash, password)
+    if (turn === undefined || (turn.mayUseCache() && this.#cache.has(key))) return this.#check(key, hash, password)
+    return turn.take(() => this.#check(key, hash, password))
+  }
+
+  #check(key: string, hash: PasswordHash, password: Bytes): Promise<boolean> {
+    if (this.#cache.delete(key)) {
+      this.#cache.add(key)
+      return Promise.resolve(true)
+    }
+    let checking = this.#checking.get(key)
+    if (checking === undefined) {
+      checking = this.#compute(key, hash, password).finally(() => this.#checking.delete(key))
+      this.#checking.set(key, checking)
+    }
+    return checking
+  }
+
+  /** 32 pseudo-random bytes that depend on the text and this process. */
+  derive(purpose: string, text: string): Bytes {
+    return this.#digests.hmacSha256(this.#key, Buffer.from(`${purpose}\0${text}`))
+  }
+
+  async #compute(key: string, hash: PasswordHash, password: Bytes): Promise<boolean> {
+    if (!this.#digests.same(await this.#hasher.hash(hash.work(password)), hash.expected)) return false
+    this.#cache.add(key)
+    if (this.#cache.size > this.#maxCached) this.#cache.delete(this.#cache.keys().next().value!)
+    return true
+  }
+
+  // Hashes do not contain NUL, so the keys are unique.
+  #keyOf(hash: PasswordHash, password: Bytes): string {
+    const text = Buffer.concat([Buffer.from(`${hash.text}\0`), password])
+    return Buffer.from(this.#digests.hmacSha256(this.#key, text)).toString('base64')
+  }
+}
+
+/** A user of a password file. */
+export interface PasswordUser extends UserTraits {
+  readonly password: PasswordHash
+}
+
+/**
+ * The users of a password file by name and index, with hashes that were replaced since. The original map is not copied,
+ * as it can have a million users.
+ */
+export class PasswordTable {
+  readonly #users: ShardedMap<TableUser>
+  readonly #changed = new Map<string, PasswordUser>()
+
+  constructor(users: Iterable<readonly [name: string, user: TableUser]> = []) {
+    this.#users = users instanceof ShardedMap ? (users as ShardedMap<TableUser>) : new ShardedMap(users)
+  }
+
+  get size(): number {
+    return this.#users.size
+  }
+
+  /** @returns undefined also for a user without a password */
+  get(name: string): PasswordUser | undefined {
+    return this.#changed.get(name) ?? withPassword(this.#users.get(name))
+  }
+
+  at(number: number): PasswordUser | undefined {
+    const name = this.#users.nameAt(number)
+    return name === undefined ? undefined : this.get(name)
+  }
+
+  /** Changes an existing user. */
+  set(name: string, user: PasswordUser): void {
+    this.#changed.set(name, user)
+  }
+}
+
+/** A user without a password can only log in with SCRAM. */
+type TableUser = Omit<PasswordUser, 'password'> & { readonly password: PasswordHash | undefined }
+
+function withPassword(user: TableUser | undefined): PasswordUser | undefined {
+  return user?.password && (user as PasswordUser)
+}
+
+type PasswordSource = Pick<PasswordTable, 'size' | 'get' | 'at'>
+
+/** Authenticates clients by user name and password. */
+export class PasswordAuthenticator implements Authenticator, Decoys {
+  readonly source: CredentialSource
+  readonly decoys: Decoys = this
+  readonly #table: PasswordSource
+  readonly #passwords: PasswordCheck
+  readonly #onVerified: (username: string, hash: PasswordHash, password: Bytes) => void
+
+  /**
+   * @param table only read here; the owner of the file may change it
+   * @param onVerified called with each correct password, so that its hash can be replaced by a better one
+   */
+  constructor(
+    source: CredentialSource,
+    table: PasswordSource,
+    passwords: PasswordCheck,
+    onVerified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
+  ) {
+    this.source = source
+    this.#table = table
+    this.#passwords = passwords
+    this.#onVerified = onVerified
+  }
+
+  get count(): number {
+    return this.#table.size
+  }
+
+  async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
+    const salt = this.#passwords.derive('salt', username)
+    const expected = this.#passwords.derive('hash', username)
+    const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
+    await this.#passwords.matches(decoy, password, turn)
+  }
+
+  authenticate({
+    username,
+    password,
+    turn,
+    refuses,
+  }: Credentials): AuthenticationResult | Promise<AuthenticationResult> {
+    // Checked before the name is looked up, so that the time reveals nothing about users.
+    if (username === undefined || password === undefined) return 'not-mine'
+    const user = this.#table.get(username)
+    if (user && refuses?.(user.tenant)) return bannedDenial
+    return user ? this.#compare(username, user, password, turn) : 'not-mine'
+  }
+
+  async #compare(
+    username: string,
+    user: PasswordUser,
+    password: Bytes,
+    turn?: PasswordTurn,
+  ): Promise<AuthenticationResult> {
+    if (!(await this.#passwords.matches(user.password, password, turn))) return { denied: 'wrong password' }
+    this.#onVerified(username, user.password, password)
+    return { identity: userIdentity(username, user, this.source) }
+  }
+}

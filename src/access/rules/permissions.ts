@@ -1,0 +1,252 @@
+import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
+import type { Topic, TopicFilter } from '../../message/topic.ts'
+import { Decisions } from './decisions.ts'
+import type { Identity } from '../identity.ts'
+import type { Pattern, Subject } from './placeholders.ts'
+import { RequestedTopic } from './rule-tree.ts'
+import {
+  Act,
+  allowsEverySubscription,
+  compileRules,
+  everyAction,
+  granted,
+  type Policy,
+  type Statement,
+  unusable,
+  verdict,
+} from './rules.ts'
+
+/** The parts of an identity that permissions depend on. */
+export interface Holder extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source'>> {
+  /** Instead of `permissions`, for one stored message: the actions (bits of `Act`) that they allowed on its topics. */
+  readonly granted?: number
+}
+
+export interface PermissionEffects {
+  /** A rule has no effect for this client, because its id or user name cannot be inserted into the rule's topics. */
+  unusable?(statement: Statement, pattern: Pattern, subject: Subject): void
+}
+
+/**
+ * Permissions of all clients. An action is denied if any policy denies it. Otherwise it is allowed if a policy allows
+ * it, or if there are no policies.
+ *
+ *   for(identity, client id) ─▶ ClientPermissions.may(actions, topic)
+ *                                    └▶ `Decisions`: the cached result, or else that of the rules
+ */
+export class Permissions {
+  readonly decisions: Decisions
+  readonly #effects: PermissionEffects
+  #policies: readonly Policy[]
+  #generation = 1
+  /** The last client number. Clients get new numbers after a reload, which invalidates their cached results. */
+  #numbers = 0
+  /** The topic of the last decision, parsed once for all clients. */
+  #topic: Topic | undefined = undefined
+  #requested: RequestedTopic | undefined = undefined
+
+  constructor(policies: readonly Policy[], effects: PermissionEffects = {}, decisions = new Decisions()) {
+    this.#policies = policies
+    this.#effects = effects
+    this.decisions = decisions
+  }
+
+  /** Incremented by each reload. */
+  get generation(): number {
+    return this.#generation
+  }
+
+  get policies(): readonly Policy[] {
+    return this.#policies
+  }
+
+  /** Replaces the policies, also for connected clients. */
+  reload(policies: readonly Policy[]): void {
+    this.#policies = policies
+    this.#generation++
+  }
+
+  /** As `for`, but undefined when the client has no restrictions. */
+  limiting(identity: Holder | undefined, clientId: string): ClientPermissions | undefined {
+    if (this.#policies.length === 0 && identity?.permissions === undefined && identity?.granted === undefined)
+      return undefined
+    return this.for(identity, clientId)
+  }
+
+  /** @param identity undefined: anonymous */
+  for(identity: Holder | undefined, clientId: string): ClientPermissions {
+    const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
+    const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
+    if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
+    const hasExternalRules = identity?.source === 'jwt' || identity?.source === 'http'
+    return new ClientPermissions(this, subject, own, hasExternalRules)
+  }
+
+  /** @internal The parsed topic, which is shared by all recipients of a message. */
+  requested(topic: Topic): RequestedTopic {
+    if (this.#topic !== topic) {
+      this.#topic = topic
+      this.#requested = new RequestedTopic(topic.shown)
+    }
+    return this.#requested!
+  }
+
+  /** @internal Returns a new client number, and reports rules that have no effect for the client. */
+  addClient(subject: Subject, policies: readonly Policy[]): number {
+    if (this.#effects.unusable)
+      for (const policy of policies)
+        for (const [statement, pattern] of unusable(policy, subject))
+          this.#effects.unusable(statement, pattern, subject)
+    return ++this.#numbers
+  }
+}
+
+/** The permissions of one client. They stay usable after a reload. */
+export class ClientPermissions {
+  readonly #all: Permissions
+  readonly #subject: Subject
+  readonly #own: readonly Policy[]
+  readonly #decisions: Decisions
+  #policies: readonly Policy[] = []
+  #generation = 0
+  #number = 0
+
+  /** Use `Permissions.for`. */
+  constructor(
+    all: Permissions,
+    subject: Subject,
+    own: readonly Policy[],
+    /** Its groups and rules come from a token or HTTP hook, not from a file. */
+    readonly hasExternalRules: boolean,
+  ) {
+    this.#all = all
+    this.#subject = subject
+    this.#own = own
+    this.#decisions = all.decisions
+  }
+
+  /** For explanations. */
+  get basis(): { readonly policies: readonly Policy[]; readonly subject: Subject } {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    return { policies: this.#policies, subject: this.#subject }
+  }
+
+  /** Whether all of these actions (bits of `Act`) are allowed on a topic. */
+  may(actions: number, topic: Topic): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    const known = this.#decisions.find(this.#number, topic)
+    return ((known < 0 ? this.#decide(topic) : known) & actions) === actions
+  }
+
+  publishes(topic: Topic): boolean {
+    return this.may(Act.publish, topic)
+  }
+
+  receives(topic: Topic): boolean {
+    return this.may(Act.receive, topic)
+  }
+
+  /**
+   * Whether the client may subscribe to a filter. A rule must allow the whole filter. Parts that are denied are checked
+   * for each message.
+   */
+  mayFilter(filter: TopicFilter, shared: boolean): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    if (this.#policies.length === 0) return true
+    const wanted = Act.subscribe | (shared ? Act.shared : 0)
+    return (this.#granted(new RequestedTopic(clientFilter(filter))) & wanted) === wanted
+  }
+
+  /** Whether a rule explicitly denies one of these actions on a topic, or on all topics of a filter. */
+  denies(actions: number, topic: string): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    return ((this.#verdicts(new RequestedTopic(topic)) >> 8) & actions) !== 0
+  }
+
+  /**
+   * As `mayFilter`, for the address of a queue or stream, or the filter that creates one. Such a subscription takes messages from
+   * others, or disk space, so an `acl_file` must have a line for it.
+   */
+  mayConsume(filter: string, group: string | undefined): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    if (this.#policies.length === 0) return true
+    const requested = new RequestedTopic(filter)
+    const wanted = Act.subscribe | (group === undefined ? 0 : Act.shared)
+    let verdicts = 0
+    for (const policy of this.#policies)
+      verdicts |= allowsEverySubscription(policy)
+        ? this.#verdictByReading(policy, filter, group)
+        : verdict(policy, this.#subject, requested)
+    return (granted(verdicts) & wanted) === wanted
+  }
+
+  /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
+  ownActions(topic: Topic): number | undefined {
+    const [own] = this.#own
+    return own && granted(verdict(own, this.#subject, this.#all.requested(topic)))
+  }
+
+  /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
+  receivesAll(filter: TopicFilter): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    if (this.#policies.length === 0) return true
+    if (isAboutDeadLetters(clientFilter(filter))) return false
+    const requested = new RequestedTopic(clientFilter(filter))
+    let allowed = false
+    for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
+      if (stage.overlapping(requested, this.#subject).some(deniesReceiving)) return false
+      allowed ||= stage.covering(requested, this.#subject).some(allowsReceiving)
+    }
+    return allowed
+  }
+
+  #decide(topic: Topic): number {
+    let bits = this.#policies.length === 0 ? everyAction : this.#granted(this.#all.requested(topic))
+    if ((bits & Act.receive) !== 0 && !this.#receivesOriginal(topic.shown)) bits &= ~Act.receive
+    this.#decisions.keep(this.#number, topic, bits)
+    return bits
+  }
+
+  /** A dead letter has the payload of the lost message, so it needs the permission for that message too. */
+  #receivesOriginal(topic: string): boolean {
+    if (this.#policies.length === 0 || !isAboutDeadLetters(topic)) return true
+    const original = originalOf(topic)
+    if (original === '#') return this.receivesAll(original as TopicFilter)
+    return (this.#granted(new RequestedTopic(original)) & Act.receive) !== 0 && this.#receivesOriginal(original)
+  }
+
+  /** The verdict on subscribing, by the lines for reading. A group needs a line for `$share/GROUP/ADDRESS`. */
+  #verdictByReading(policy: Policy, filter: string, group: string | undefined): number {
+    const reading = (topic: string): number => verdict(policy, this.#subject, new RequestedTopic(topic))
+    const plain = reading(filter)
+    const bits = group === undefined ? plain : reading(`$share/${group}/${filter}`) | (plain & (Act.receive << 8))
+    const subscribing = Act.subscribe | Act.shared
+    return (bits & Act.receive ? subscribing : 0) | (bits & (Act.receive << 8) ? subscribing << 8 : 0)
+  }
+
+  #granted(requested: RequestedTopic): number {
+    return granted(this.#verdicts(requested))
+  }
+
+  #verdicts(requested: RequestedTopic): number {
+    let verdicts = 0
+    for (const policy of this.#policies) verdicts |= verdict(policy, this.#subject, requested)
+    return verdicts
+  }
+
+  #renew(): void {
+    this.#generation = this.#all.generation
+    const { policies } = this.#all
+    this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
+    this.#number = this.#all.addClient(this.#subject, this.#policies)
+  }
+}
+
+function deniesReceiving({ allows, actions }: Statement): boolean {
+  return !allows && (actions & Act.receive) !== 0
+}
+
+function allowsReceiving({ allows, actions }: Statement): boolean {
+  return allows && (actions & Act.receive) !== 0
+}

@@ -1,0 +1,139 @@
+import type { Identity } from '../access/identity.ts'
+import { isOfEarlierRelease } from '../collections/collection-row.ts'
+import type { Collection, Collections } from '../collections/collections.ts'
+
+// An account tells a user from an earlier one with the same name. Sessions and stored messages keep that of their log-in.
+//
+//   "s" + incarnation of the stored user
+//   "f" + incarnation of the name's last removal from a file, if there was one
+//   "x"                      a token, certificate or hook has vouched for the name, or nobody: the broker learns of no deletion
+//   undefined                no user name, or an earlier release has stored it
+
+const [stored, inFile, external] = ['s', 'f', 'x']
+
+interface FileRemoval {
+  readonly removed: true
+  /** Nodes of an earlier release were members. They may have given sessions to a later user with the name. */
+  readonly duringUpgrade?: true
+}
+
+/** Knows which users were deleted, on any node. */
+export class Accounts {
+  /** Whether a file of this node has the user. Undefined: it has no files of users. */
+  isInFiles: (user: string) => boolean | undefined = () => undefined
+  /** It may end the account of an earlier user with the name. */
+  onFileLogIn: (user: string) => void = () => {}
+  /** Then a user who is missing in them cannot log in, but is not deleted. */
+  areFilesEmpty = false
+  /** Tokens, certificates or hooks can vouch for a name too. */
+  hasExternalUsers = false
+  /** A listener accepts names without a log-in. */
+  hasUnverifiedNames = false
+  readonly #users: Collection<object>
+  readonly #removals: Collection<FileRemoval>
+  readonly #collections: Collections
+  #removedHere: (user: string) => void = () => {}
+
+  constructor(collections: Collections) {
+    this.#collections = collections
+    this.#users = collections.of('stored-users')
+    this.#removals = collections.of('removed-users')
+  }
+
+  /** @param identity undefined: the configuration has not verified the name */
+  of(identity: Identity | undefined): string {
+    if (identity === undefined) return external
+    const { user, source, storedSecret } = identity
+    if (storedSecret !== undefined) return stored + (this.#users.incarnationOf(user) ?? '')
+    const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram'
+    if (!isOfFile) return external
+    this.onFileLogIn(user)
+    return this.ofFile(user)
+  }
+
+  ofFile(user: string): string {
+    return inFile + (this.#removals.incarnationOf(user) ?? '')
+  }
+
+  /** Changes with each deletion of a user with this name, wherever it was defined. Undefined: there was none. */
+  generationOf(user: string): string | undefined {
+    const [deleted, removal] = [this.#users.lastDeleted(user), this.#removals.incarnationOf(user)]
+    return (deleted ?? removal) === undefined ? undefined : `${deleted ?? '-'}/${removal ?? '-'}`
+  }
+
+  /** @param claimant the account of a client that wants to take over what `account` has left */
+  hasEnded(user: string | undefined, account: string | undefined, claimant = external): boolean {
+    if (user === undefined || account === external) return false
+    // It may belong to an external user of that name, so it ends only before a new user would inherit it.
+    if (account === undefined && this.hasExternalUsers && claimant === external) return false
+    if (account === undefined) return this.#hasEndedWithoutAccount(user)
+    account = this.#afterMove(user, account)
+    // Without files, their users have moved to the store.
+    if (account.startsWith(inFile) && this.isInFiles(user) === undefined && this.#users.wasDeleted(user)) return true
+    if (account === inFile) return this.#removals.has(user)
+    return (account.startsWith(stored) ? this.#users : this.#removals).hasEnded(user, account.slice(1))
+  }
+
+  /** The user has logged in by a file, and the files of this node do not have it. */
+  isMissing(user: string | undefined, account: string | undefined): user is string {
+    if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
+    return this.#afterMove(user, account).startsWith(inFile)
+  }
+
+  /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */
+  isUnknown(user: string): boolean {
+    if (this.hasExternalUsers || this.hasUnverifiedNames) return false
+    return this.isInFiles(user) === false && !this.#users.has(user)
+  }
+
+  /** Ends the account of a user who was removed from the files. */
+  remove(user: string): void {
+    this.#removals.set(user, { removed: true, ...(this.earlierNodes().length > 0 && { duringUpgrade: true }) })
+    this.#removedHere(user)
+  }
+
+  /** Deletes a stored user that a file hides. What it has left belongs to the user of the file. */
+  moveToFile(user: string): void {
+    this.#users.retire(user, user, this.ofFile(user))
+  }
+
+  /** The members of the cluster that may not tell a new user from a deleted one. */
+  earlierNodes(): readonly string[] {
+    return this.#collections.copier?.earlierNodes() ?? []
+  }
+
+  /** Called when an account may have ended. */
+  onEnd(listener: () => void): void {
+    this.#users.onChange((user) => this.#users.wasDeleted(user) && listener())
+    this.#removals.onChange(listener)
+  }
+
+  /** Called when a user is deleted now: a stored one on any node, or one of this node's files. There is one listener. */
+  onDeleted(listener: (user: string) => void): void {
+    this.#removedHere = listener
+    this.#users.onChange((user, _value, before) => {
+      if (before && this.#collections.isCurrent && !this.exists(user) && this.#users.wasDeleted(user)) listener(user)
+    })
+  }
+
+  /** Whether the store or a file of this node has a user with the name. */
+  exists(user: string): boolean {
+    return this.#users.has(user) || this.isInFiles(user) === true
+  }
+
+  #afterMove(user: string, account: string): string {
+    return (account.startsWith(stored) ? this.#users.successorOf(user, account.slice(1)) : undefined) ?? account
+  }
+
+  /** An earlier release cannot be kept from reusing a name. What it has stored may then belong to the new user. */
+  #hasEndedWithoutAccount(user: string): boolean {
+    const [removal, isInFiles] = [this.#removals.get(user), this.isInFiles(user)]
+    if (removal && !(removal.duringUpgrade && (isInFiles || this.#users.has(user)))) return true
+    return !isInFiles && this.#users.wasDeleted(user) && !isOfEarlierRelease(this.#users.incarnationOf(user))
+  }
+}
+
+/** Whether one of two accounts of a name has ended, although the node that uses it may not know that yet. */
+export function excludeEachOther(one: string | undefined, other: string | undefined): boolean {
+  return one !== undefined && other !== undefined && one !== other && one[0] === other[0]
+}

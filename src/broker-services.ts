@@ -1,0 +1,77 @@
+import type { Hooks } from './access/hooks.ts'
+import type { Clock, Host } from './host.ts'
+import type { OutputTurn } from './mqtt/output.ts'
+import type { Pace } from './util/pace.ts'
+import type { TopicTable } from './message/topic.ts'
+import type { StoredSessions } from './sessions/stored/stored-sessions.ts'
+import type { RetainedStore } from './retain/retained.ts'
+import type { SubscriptionTree } from './routing/tree.ts'
+import type { Ledger } from './sessions/ledger.ts'
+import type { LocalSubscriber } from './sessions/local-subscriber.ts'
+import type { Sessions } from './sessions/sessions.ts'
+import type { TimingWheel } from './sessions/wheel.ts'
+import type { Store } from './store/port.ts'
+import type { AckGate } from './durability/ack-gate.ts'
+import type { Accounts } from './authorization/accounts.ts'
+import type { PastBans } from './authorization/past-bans.ts'
+import type { ClientAudit } from './authorization/audit.ts'
+import type { SessionPermissions } from './authorization/authorization.ts'
+import type { Client } from './clients/client.ts'
+import type { Cluster } from './cluster-port/cluster-port.ts'
+import type { Collections } from './collections/collections.ts'
+import type { DurabilityPolicy } from './durability/durability.ts'
+import type { EventLog } from './monitoring/events.ts'
+import type { HookRunner } from './clients/hook-runner.ts'
+import type { ClientIdentities } from './authorization/identities.ts'
+import type { LimitWarnings } from './limits/limit-warnings.ts'
+import type { Limits } from './limits/limits.ts'
+import type { MemoryGuard } from './limits/memory.ts'
+import type { Observer } from './monitoring/observer.ts'
+import type { Throttle } from './limits/rates.ts'
+import type { Tenants } from './limits/tenants.ts'
+import type { TopicActivity } from './monitoring/topic-activity.ts'
+import type { Tracing } from './monitoring/trace.ts'
+import type { Watchdog } from './limits/watchdog.ts'
+
+/** The parts of a broker that its handlers share. A handler picks the members that it uses. */
+export interface BrokerServices {
+  // From outside.
+  readonly host: Host
+  readonly clock: Clock
+  readonly now: () => number
+  readonly store: Store
+  readonly cluster: Cluster
+  readonly hooks: Hooks
+  readonly observer: Observer
+  readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
+  readonly durabilityPolicy: DurabilityPolicy
+  // The state of the broker.
+  readonly sessions: Sessions
+  readonly stored: StoredSessions
+  readonly tree: SubscriptionTree<LocalSubscriber>
+  readonly retained: RetainedStore
+  readonly topics: TopicTable
+  readonly tenants: Tenants
+  readonly collections: Collections
+  readonly ledger: Ledger
+  readonly events: EventLog
+  readonly packetTrace: Tracing
+  readonly activity: TopicActivity
+  /** One for each open connection, before CONNECT and after. */
+  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  // Time and output.
+  readonly wheel: TimingWheel
+  readonly turn: OutputTurn
+  readonly pace: Pace
+  readonly gate: AckGate
+  // Permissions and limits.
+  readonly accounts: Accounts
+  readonly pastBans: PastBans
+  readonly identities: ClientIdentities
+  readonly permissions: SessionPermissions
+  readonly audit: ClientAudit
+  readonly hookRunner: HookRunner
+  readonly memory: MemoryGuard
+  readonly throttle: Throttle
+  readonly warnings: LimitWarnings
+}

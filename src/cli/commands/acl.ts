@@ -1,0 +1,160 @@
+import { Argument, Command } from 'commander'
+import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
+import type { ListFlags } from '../support/admin/list.ts'
+import { anyOf, ConfigOption } from '../support/config-option.ts'
+import { type ShowFlags, showFlags } from '../support/output.ts'
+import { applyHelp, commandGroup, integer, repeated } from '../support/flags.ts'
+import { CliError, Exit, type Io } from '../support/io.ts'
+
+export interface AclFlags extends StoreFlags {
+  readonly aclFile?: string
+}
+
+export interface AclListFlags extends AclFlags, Pick<ListFlags, keyof ShowFlags | 'limit'> {
+  readonly search?: string
+}
+
+export interface AclSetFlags extends AclFlags {
+  readonly user?: readonly string[]
+  readonly group?: readonly string[]
+  readonly client?: readonly string[]
+  readonly anonymous?: true
+  readonly everybody?: true
+  /** The number of a rule in the file, or the id of a stored one. */
+  readonly rule?: number | string
+}
+
+export interface AclTestFlags extends AclFlags {
+  readonly client?: string
+  readonly group?: readonly string[]
+  readonly retain?: true
+  readonly will?: true
+}
+
+/** `godwit acl`: lists, changes and checks permissions. */
+export function aclCommand(io: Io): Command {
+  return commandGroup('acl', 'list, change and check what clients may do')
+    .addCommand(listCommand(io))
+    .addCommand(setCommand(io))
+    .addCommand(removeCommand(io))
+    .addCommand(testCommand(io))
+}
+
+const configOption = (): ConfigOption =>
+  new ConfigOption('configuration file with the rules', (flags, env) =>
+    namesStore(flags) ? otherBroker(flags, env) : anyOf('--acl-file')(flags, env),
+  )
+const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
+const dryRunHelp = 'print the new file instead of saving it; with --stored, show which clients would be affected'
+const ruleNumber = integer(1, 1_000_000_000)
+const numberOrId = (text: string): number | string => (/^[\da-f]{16}$/.test(text) ? text : ruleNumber(text))
+
+/** The commands for the store; undefined: those for files apply. @param rule an id implies `--stored` */
+async function storedRules(flags: AclFlags, { env }: Io, rule?: number | string) {
+  const { configOf, usesStore } = await import('../support/access/store.ts')
+  const hasFile = (): boolean => (flags.aclFile ?? configOf(flags, env)) !== undefined
+  return typeof rule === 'string' || (await usesStore(flags, hasFile, env)) ? import('./acl/stored.ts') : undefined
+}
+
+const listHelp = `
+Lines of an acl_file have no rule number, because godwit does not change that file.
+
+Examples:
+  godwit acl ls --config godwit.yaml
+  godwit acl ls --stored --search lamp-7
+  godwit acl ls --acl-file mosquitto.acl --json`
+
+function listCommand(io: Io): Command {
+  return storeFlags(showFlags(new Command('ls').description('list the rules; with --stored all that the broker has')))
+    .option('--data <directory>', storeDataHelp)
+    .option('--search <text>', 'only rules that contain this text')
+    .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
+    .addOption(configOption())
+    .option('--acl-file <file>', aclFileHelp)
+    .addHelpText('after', listHelp)
+    .action(async (flags: AclListFlags) =>
+      ((await storedRules(flags, io)) ?? (await import('./acl/inspect.ts'))).listRules(flags, io),
+    )
+}
+
+const setHelp = `
+A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker gets the
+change at once, unless the rules of the file have other changes that it has not read.
+
+Examples:
+  godwit acl set allow publish,retain,will 'lamps/%u/#' --group lamps --config godwit.yaml
+  godwit acl set allow subscribe,receive 'lamps/#' --user ann --config godwit.yaml
+  godwit acl set allow publish 'lamps/7/#' --user lamp-7 --stored
+  godwit acl set deny receive lamps/+/key --everybody --rule 2 --config godwit.yaml`
+
+function setCommand(io: Io): Command {
+  return storeFlags(new Command('set'))
+    .description('add a rule to the configuration file or the store, or replace one')
+    .addArgument(new Argument('<effect>', 'allow or deny').choices(['allow', 'deny']))
+    .argument('<actions>', 'separated by commas: publish, retain, will, subscribe, shared, receive')
+    .argument('<topics...>', 'topic filters; a level may be %c (client id) or %u (user name)')
+    .option('--user <name>', 'for this user; may be repeated', repeated)
+    .option('--group <name>', 'for this group of users; may be repeated', repeated)
+    .option('--client <id>', 'for any client with this id, whatever its user; may be repeated', repeated)
+    .option('--anonymous', 'for clients without a user name')
+    .option('--everybody', 'for all clients')
+    .option('--rule <number>', 'replace the rule with this number or id in godwit acl ls', numberOrId)
+    .option('-y, --yes', 'do not ask before a stored rule is replaced, or clients lose subscriptions')
+    .addOption(configOption())
+    .option('--data <directory>', applyHelp)
+    .option('--dry-run', dryRunHelp)
+    .addHelpText('after', setHelp)
+    .action(async (effect: string, list: string, topics: string[], flags: AclSetFlags) => {
+      const actions = list.split(',').map((action) => action.trim())
+      const commands = (await storedRules(flags, io, flags.rule)) ?? (await import('./acl/change.ts'))
+      await commands.setRule({ effect, actions, topics }, flags, io)
+    })
+}
+
+const removeHelp = `
+The rules that follow get lower numbers. The last rule is not removed if that would allow everything.
+
+Examples:
+  godwit acl rm 2 --config godwit.yaml --yes`
+
+function removeCommand(io: Io): Command {
+  return storeFlags(new Command('rm'))
+    .description('remove a rule from the configuration file or the store')
+    .argument('<number>', 'number of the rule in godwit acl ls, or id of a stored rule', numberOrId)
+    .addOption(configOption())
+    .option('--data <directory>', applyHelp)
+    .option('--dry-run', dryRunHelp)
+    .option('-y, --yes', 'do not ask')
+    .addHelpText('after', removeHelp)
+    .action(async (rule: number | string, flags: AclFlags) => {
+      const stored = await storedRules(flags, io, rule)
+      if (stored) return stored.removeRule(rule, flags, io)
+      await (await import('./acl/change.ts')).removeRule(rule as number, flags, io)
+    })
+}
+
+const help = `
+The filter may be a shared subscription: $share/GROUP/FILTER. The exit code is 0 when the action is allowed, 5 when it
+is denied, and 3 when the rules contain a mistake.`
+
+function testCommand(io: Io): Command {
+  return storeFlags(new Command('test'))
+    .option('--data <directory>', storeDataHelp)
+    .description('show whether a client may publish or subscribe, and which rule decides')
+    .argument('<user>', "user name; '' for a client without one")
+    .addArgument(new Argument('<action>', 'pub or sub').choices(['pub', 'sub']))
+    .argument('<topic>', 'topic for pub, topic filter for sub')
+    .option('--client <id>', 'client id, for rules that name client ids or contain %c')
+    .option('--group <name>', 'group of the user, in addition to those in the users file; may be repeated', repeated)
+    .option('--retain', 'pub: check a retained message')
+    .option('--will', 'pub: check a will')
+    .addOption(configOption())
+    .option('--acl-file <file>', aclFileHelp)
+    .option('--json', 'print JSON')
+    .addHelpText('after', help)
+    .action(async (user: string, action: 'pub' | 'sub', topic: string, flags: AclTestFlags) => {
+      const { testAccess } = (await storedRules(flags, io)) ?? (await import('./acl/inspect.ts'))
+      // The result is already printed; this only sets the exit code.
+      if (!(await testAccess({ user, action, topic }, flags, io))) throw new CliError(Exit.refused, '')
+    })
+}

@@ -1,0 +1,118 @@
+import { chmodSync, readFileSync, statSync } from 'node:fs'
+import { isDeepStrictEqual } from 'node:util'
+import { type Rule, ruleText } from '../../../access/rules/rules.ts'
+import { issueText, parseFile } from '../../../config/file.ts'
+import { permissionsSchema } from '../../../config/permissions.ts'
+import { definedOnly } from '../../../platform/defined-only.ts'
+import { changeOwned } from '../../../platform/files/owned-file.ts'
+import type { AclFlags, AclSetFlags } from '../acl.ts'
+import { applyChanges, definitionsChange } from '../../support/admin/apply.ts'
+import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
+import { confirm } from '../../support/confirm.ts'
+import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { withRule } from './rules-text.ts'
+
+interface RulesFile extends ConfigFile {
+  readonly rules: readonly Rule[]
+}
+
+export interface RuleArguments {
+  readonly effect: string
+  readonly actions: readonly string[]
+  readonly topics: readonly string[]
+}
+
+/** `godwit acl set`. @throws CliError, ConfigError; the file is unchanged then */
+export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
+  const written = { effect, who: whoOf(flags), ...rest }
+  const rule = parseRule(written)
+  const file = readRulesFile(flags, io)
+  const replaced = flags.rule as number | undefined
+  const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
+  if (same >= 0 && replaced === undefined) return note(io, `rule ${same + 1} is the same, so nothing was changed`)
+  const old = replaced === undefined ? undefined : describeRule(file, replaced)
+  const at = replaced === undefined ? file.rules.length : replaced - 1
+  const text = withRule(file.text, at, written)
+  verify(file, text, file.rules.toSpliced(at, 1, rule))
+  if (file.rules.length === 0 && !hasAclFile(file))
+    note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
+  if (flags.dryRun) return void io.stdout.write(text)
+  await save(file, text)
+  if (old) note(io, `removed ${old}`)
+  note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})`)
+  await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
+}
+
+/** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
+export async function removeRule(number: number, flags: AclFlags, io: Io): Promise<void> {
+  const file = readRulesFile(flags, io)
+  const old = describeRule(file, number)
+  if (file.rules.length === 1 && !hasAclFile(file))
+    throw new CliError(
+      Exit.refused,
+      'this is the last rule, and without rules everything is allowed: add another one first',
+    )
+  const text = withRule(file.text, number - 1, undefined)
+  verify(file, text, file.rules.toSpliced(number - 1, 1))
+  if (flags.dryRun) return void io.stdout.write(text)
+  await confirm(io, `Remove ${old}?`, flags.yes)
+  await save(file, text)
+  note(io, `removed ${old}`)
+  await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
+}
+
+export function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags): string | object {
+  const who = definedOnly({ anonymous, users: user, groups: group, clientIds: client })
+  const isNamed = Object.keys(who).length > 0
+  if (isNamed === (everybody ?? false))
+    throw usageError('name the clients: either --everybody, or any of --user, --group, --client and --anonymous')
+  return isNamed ? who : 'everybody'
+}
+
+export function parseRule(written: object): Rule {
+  const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
+  if (data) return data as Rule
+  const issue = error.issues[0]!
+  throw usageError(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))
+}
+
+function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {
+  const source = config ?? env['GODWIT_CONFIG']
+  if (!source) throw usageError('name the configuration: --config FILE')
+  const file = readConfigFile(source)
+  checkEditable(file)
+  return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
+}
+
+function hasAclFile({ values }: RulesFile): boolean {
+  return values.auth?.mosquitto?.acl_file !== undefined
+}
+
+function describeRule({ rules, source }: RulesFile, number: number): string {
+  const rule = rules[number - 1]
+  if (!rule) throw new CliError(Exit.notFound, `${source} has no rule ${number}; godwit acl ls shows the numbers`)
+  return `rule ${number} (${escapeControls(ruleText(rule))})`
+}
+
+/** Checks that the new text has these rules, and all other settings as before. */
+function verify({ source, written }: RulesFile, text: string, rules: readonly Rule[]): void {
+  const after = parseFile(source, text, [])
+  const found = after && { ...(after.written as object), permissions: after.values.permissions ?? [] }
+  if (!isDeepStrictEqual(found, { ...(written as object), permissions: rules }))
+    throw new CliError(
+      Exit.config,
+      `this would change other settings, as when they use a YAML anchor of the rule: edit ${source} by hand`,
+    )
+}
+
+async function save({ source, text: before }: RulesFile, text: string): Promise<void> {
+  const { mode } = statSync(source)
+  await changeOwned(source, (current) => {
+    if (current !== before) throw new CliError(Exit.failure, `another program has changed ${source}: try again`)
+    return readFileSync(source).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text
+  })
+
+  // `changeOwned` makes the file unreadable for other users, and the broker may be one of them.
+  if (statSync(source).mode !== mode) chmodSync(source, mode)
+}

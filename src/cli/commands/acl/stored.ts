@@ -1,0 +1,63 @@
+import { ruleText } from '../../../access/rules/rules.ts'
+import type { RulePage } from '../../../api/access.ts'
+import { api } from '../../../api/index.ts'
+import type { Question } from '../../../publish/admission/rule-test.ts'
+import { located, previewed, storeCalls } from '../../support/access/store.ts'
+import type { AclFlags, AclListFlags, AclSetFlags, AclTestFlags } from '../acl.ts'
+import { showList } from '../../support/admin/list.ts'
+import { type Io, note, usageError } from '../../support/io.ts'
+import { type Column, printJson } from '../../support/output.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { parseRule, type RuleArguments, whoOf } from './change.ts'
+import { showAnswer } from './inspect.ts'
+
+// The commands of `godwit acl` for the store of a running broker.
+
+const columns: readonly Column<RulePage['items'][number]>[] = [
+  { head: 'RULE', plain: ({ id, number }) => id ?? number ?? '-' },
+  'effect',
+  'who',
+  { head: 'ACTIONS', plain: ({ actions }) => actions.join(',') },
+  { head: 'TOPICS', plain: ({ topics }) => topics.join(', ') },
+  { head: 'SOURCE', plain: ({ readOnly, source, line }) => (readOnly ? `${source}:${line}, read-only` : 'stored') },
+]
+
+export async function listRules(flags: AclListFlags, io: Io): Promise<void> {
+  await showList(api.access.rules, { search: flags.search }, columns, await located(flags, io.env), io)
+}
+
+export async function setRule(given: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
+  const rule = parseRule({ ...given, who: whoOf(flags) })
+  const replaces = flags.rule === undefined ? undefined : storedId(flags.rule)
+  const call = await storeCalls(flags, io)
+  const change = (dryRun: boolean) => call(api.access.addRule, { ...rule, replaces, dryRun })
+  const question = replaces === undefined ? 'Add the rule?' : `Replace rule ${replaces}?`
+  const done = await previewed(change, { question, asks: replaces === undefined ? 'if-affected' : 'always' }, flags, io)
+  if (done?.changed === 0) note(io, `rule ${done.id} is the same, so nothing was changed`)
+  else if (done) note(io, `stored rule ${done.id} (${escapeControls(ruleText(rule))})`)
+}
+
+export async function removeRule(rule: number | string, flags: AclFlags, io: Io): Promise<void> {
+  const id = storedId(rule)
+  const call = await storeCalls(flags, io)
+  const found = (await call(api.access.rules, { search: id, stored: true })).items.find((one) => one.id === id)
+  const text =
+    found && `rule ${id} (${found.effect} ${found.actions.join(', ')} on ${found.topics.join(', ')} for ${found.who})`
+  const change = (dryRun: boolean) => call(api.access.deleteRule, { id, dryRun })
+  if (await previewed(change, { question: `Remove ${text ?? id}?`, asks: 'always' }, flags, io))
+    note(io, `removed ${escapeControls(text ?? id)}`)
+}
+
+export async function testAccess(question: Question, flags: AclTestFlags, io: Io): Promise<boolean> {
+  if (flags.group) throw usageError('--group needs a file: a running broker uses the groups of the user')
+  const { client, retain, will } = flags
+  const answer = await (await storeCalls(flags, io))(api.access.test, { ...question, client, retain, will })
+  if (flags.json) printJson(io, answer)
+  else showAnswer(question, answer, io)
+  return answer.allowed
+}
+
+function storedId(rule: number | string): string {
+  if (typeof rule === 'string') return rule
+  throw usageError(`rule ${rule} is in a configuration file: name that with --config, and leave out --stored`)
+}

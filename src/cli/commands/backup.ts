@@ -1,0 +1,79 @@
+import { Command } from 'commander'
+import { locatingOption } from '../support/config-option.ts'
+import { dataHelp } from '../support/flags.ts'
+import { showFlags, type ShowFlags } from '../support/output.ts'
+import type { Io } from '../support/io.ts'
+
+export interface BackupFlags {
+  readonly data?: string
+  readonly json?: true
+}
+
+export interface RestoreFlags {
+  readonly data?: string
+  readonly replace?: true
+  readonly dryRun?: true
+  readonly yes?: true
+}
+
+/** `godwit backup`: copies of a data directory. */
+export function backupCommand(io: Io): Command {
+  return new Command('backup')
+    .description('create, verify and list backups of a data directory')
+    .helpCommand(false)
+    .addCommand(createCommand(io))
+    .addCommand(verifyCommand(io))
+    .addCommand(listCommand(io))
+}
+
+const createHelp = `
+The backup contains all stored data that the node had acknowledged when the command began, including stored users,
+rules and bans. The command prints its path. If the store is damaged, the backup is kept and the exit code is 1.`
+
+function createCommand(io: Io): Command {
+  return new Command('create')
+    .description('back up the data directory of a running or stopped node on this machine')
+    .argument('<directory>', 'directory for backups; each one gets a new subdirectory')
+    .addOption(locatingOption())
+    .option('--data <directory>', dataHelp)
+    .option('--json', 'print JSON')
+    .addHelpText('after', createHelp)
+    .action(async (directory: string, flags: BackupFlags) =>
+      (await import('./backup/create.ts')).create(directory, flags, io),
+    )
+}
+
+function verifyCommand(io: Io): Command {
+  return new Command('verify')
+    .description('check all files and records of a backup; the exit code is 1 if it is damaged')
+    .argument('<backup>', 'path of the backup')
+    .option('--json', 'print JSON')
+    .action(async (backup: string, flags: BackupFlags) =>
+      (await import('./backup/verify.ts')).verify(backup, flags, io),
+    )
+}
+
+function listCommand(io: Io): Command {
+  return showFlags(new Command('ls'))
+    .description('list backups, the oldest first')
+    .argument('<directory>', 'directory for backups')
+    .action(async (directory: string, flags: ShowFlags) =>
+      (await import('./backup/list.ts')).list(directory, flags, io),
+    )
+}
+
+/** `godwit restore`. */
+export function restoreCommand(io: Io): Command {
+  return new Command('restore')
+    .description('restore a backup to a data directory that no broker is using')
+    .argument('<backup>', 'path of the backup')
+    .addOption(locatingOption())
+    .option('--data <directory>', dataHelp)
+    .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
+    .option('--dry-run', 'check the backup and the data directory, and change nothing')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', '\nStored users, rules and bans are restored together with sessions and messages.')
+    .action(async (backup: string, flags: RestoreFlags) =>
+      (await import('./backup/restore.ts')).restore(backup, flags, io),
+    )
+}

@@ -1,0 +1,84 @@
+import { createHash } from 'node:crypto'
+import { existsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { stateEntries } from '../../../platform/files/data-snapshot.ts'
+import { readText } from '../../../platform/files/read-file.ts'
+import { CliError, Exit } from '../../support/io.ts'
+import { bytesText, plural, sum } from '../../support/text.ts'
+
+// A backup is a directory:
+//
+//   backup.json   the manifest; written last
+//   data/         the files of the data directory
+
+export const manifestName = 'backup.json'
+const format = 1
+
+const count = z.int().min(0)
+const fileSchema = z.object({
+  name: z.string().refine(isStateFile, 'is not a file of a data directory'),
+  bytes: count,
+  sha256: z.string(),
+})
+const manifestSchema = z.object({
+  created: z.iso.datetime(),
+  version: z.string(),
+  source: z.string(),
+  sessions: count,
+  queued: count,
+  retained: count,
+  /** False: the store was damaged when it was copied. */
+  sound: z.boolean(),
+  files: z.array(fileSchema),
+})
+export type BackupFile = z.infer<typeof fileSchema>
+export type Manifest = z.infer<typeof manifestSchema>
+export type BackupSummary = Omit<Manifest, 'files'> & { readonly backup: string; readonly bytes: number }
+
+export function writeManifest(backup: string, manifest: Manifest): void {
+  const text = JSON.stringify({ format, ...manifest, sha256: checksumOf(manifest) }, undefined, 2)
+  writeFileSync(join(backup, manifestName), `${text}\n`, { mode: 0o600, flush: true })
+}
+
+/** @throws CliError when it is missing, damaged or of a newer format */
+export function readManifest(backup: string): Manifest {
+  const file = join(backup, manifestName)
+  if (!existsSync(file))
+    throw new CliError(Exit.notFound, `${backup} is not a backup: cannot find ${manifestName}; see godwit backup ls`)
+  const damaged = (cause: string): CliError => new CliError(Exit.failure, `${file} is damaged: ${cause}`)
+  let fields: { readonly format?: unknown; readonly sha256?: unknown }
+  try {
+    fields = Object(JSON.parse(readText(file))) as object
+  } catch (fault) {
+    throw fault instanceof SyntaxError ? damaged('it is not JSON') : fault
+  }
+  if (Number(fields.format) > format)
+    throw new CliError(Exit.data, `${backup} was written by a newer version; use that version`)
+  const { data, error } = manifestSchema.safeParse(fields)
+  if (error) throw damaged(`${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`)
+  if (fields.sha256 !== checksumOf(data)) throw damaged('wrong checksum')
+  return data
+}
+
+export function summaryOf(backup: string, { files, ...rest }: Manifest): BackupSummary {
+  return { backup, ...rest, bytes: sum(files, ({ bytes }) => bytes) }
+}
+
+export function contentText({ sessions, queued, retained, files }: Manifest): string {
+  const size = bytesText(sum(files, ({ bytes }) => bytes))
+  return `${plural(sessions, 'session')}, ${plural(queued, 'queued message')}, ${plural(retained, 'retained message')} (${size})`
+}
+
+function checksumOf(manifest: Manifest): string {
+  // The schema puts the fields in a fixed order.
+  return createHash('sha256')
+    .update(JSON.stringify(manifestSchema.parse(manifest)))
+    .digest('hex')
+}
+
+/** A restore must not write outside the data directory. */
+function isStateFile(name: string): boolean {
+  const parts = name.split(/[/\\]/)
+  return stateEntries.some((entry) => entry === parts[0]) && !parts.includes('..') && !name.includes('\0')
+}

@@ -1,0 +1,116 @@
+import { randomBytes } from 'node:crypto'
+import { existsSync, lchownSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { join, resolve, sep } from 'node:path'
+import { identityOf } from '../../../platform/files/data-folder.ts'
+import { stateEntries } from '../../../platform/files/data-snapshot.ts'
+import { createFolder, namesIn, rename, sync } from '../../../platform/files/file-system.ts'
+import { FolderLock, LockedError } from '../../../platform/files/folder-lock.ts'
+import type { RestoreFlags } from '../backup.ts'
+import { confirm } from '../../support/confirm.ts'
+import { withFileFaults } from '../../support/errors.ts'
+import { dataDirectory } from '../../support/flags.ts'
+import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { timeName, withCopier } from './files.ts'
+import { contentText, type Manifest, readManifest } from './manifest.ts'
+
+/** Inside the data directory, which may be a mount point and so cannot be renamed. */
+const partialName = 'restore.partial'
+
+/** `godwit restore`. */
+export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<void> {
+  const data = resolve(dataDirectory(flags.data, io.env))
+  const inUse = (error: unknown): never => {
+    throw error instanceof LockedError
+      ? new CliError(Exit.data, `${data} is ${error.message}: stop the broker first`)
+      : error
+  }
+  return withFileFaults(`restore to ${data}`, async () => {
+    const manifest = readManifest(backup)
+    if ((data + sep).startsWith(resolve(backup) + sep)) throw usageError(`--data: ${data} is inside the backup`)
+    await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
+    const replaces = checkTarget(data, flags.replace ?? false)
+    if (!manifest.sound) note(io, 'warning: this is a backup of a damaged store; see godwit backup verify')
+    const content = `${contentText(manifest)} of ${manifest.created} to ${data}`
+    if (flags.dryRun) {
+      await readBackup(backup, manifest, undefined, io)
+      return note(io, `would restore ${content}`)
+    }
+    if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes)
+    createFolder(data)
+    const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
+    // Checked again, because a broker may have run before the lock was taken.
+    try {
+      await install(backup, manifest, data, checkTarget(data, replaces), io)
+    } finally {
+      lock.release()
+    }
+    note(io, `restored ${content}`)
+  })
+}
+
+/** @returns whether `data` has a store, or remains of one. @throws CliError when it must not be written to */
+function checkTarget(data: string, mayReplace: boolean): boolean {
+  const names = namesIn(data)
+  const other = names.find((name) => !['lock', 'lost+found', partialName].includes(name))
+  if (other === undefined) return false
+  const isStore = names.includes('store.json') || names.includes(partialName)
+  if (!isStore)
+    throw new CliError(
+      Exit.data,
+      `${data} contains "${escapeControls(other)}" and no store: name an empty or new directory`,
+    )
+  if (!mayReplace)
+    throw new CliError(Exit.refused, `${data} contains a store: name another directory, or add --replace`)
+  return true
+}
+
+async function readBackup(backup: string, manifest: Manifest, target: string | undefined, io: Io): Promise<void> {
+  const problems = await withCopier(io, (copier) => copier.check(backup, manifest, target))
+  for (const problem of problems) note(io, escapeControls(problem))
+  if (problems.length > 0) throw new CliError(Exit.failure, `${backup} is damaged; nothing was restored`)
+  // Refuses a format that this version cannot start with.
+  identityOf(join(backup, 'data'))
+}
+
+async function install(backup: string, manifest: Manifest, data: string, replaces: boolean, io: Io): Promise<void> {
+  const partial = join(data, partialName)
+  const removePartial = (): void => rmSync(partial, { recursive: true, force: true })
+  removePartial()
+  try {
+    adoptOwner(data, join(data, 'lock'))
+    await readBackup(backup, manifest, partial, io)
+    adoptOwner(data, partial)
+  } catch (error) {
+    removePartial()
+    throw error
+  }
+  // store.json is moved away first and put in place last, so no broker starts with a mix of two stores after a crash.
+  if (replaces) {
+    const replaced = join(data, `replaced-${timeName(new Date())}`)
+    createFolder(replaced)
+    // Without `replica-id`, a start neither continues the copy in the replica nor overwrites the restored store.
+    if (existsSync(join(data, 'replica-id')))
+      note(io, 'the previous store has a replica: delete it with godwit replica rm before you start the broker')
+    move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
+    note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
+  }
+  move(stateEntries, partial, data)
+  removePartial()
+}
+
+function move(names: readonly string[], from: string, to: string): void {
+  for (const name of names.filter((one) => existsSync(join(from, one)))) {
+    rename(join(from, name), join(to, name))
+    sync(to)
+    sync(from)
+  }
+}
+
+/** After a restore by root, the user of the broker must be able to use the files. */
+function adoptOwner(data: string, folder: string): void {
+  const { uid, gid } = statSync(data)
+  if (process.getuid?.() !== 0 || uid === 0) return
+  for (const name of [...readdirSync(folder, { recursive: true, encoding: 'utf8' }), ''])
+    lchownSync(join(folder, name), uid, gid)
+}

@@ -1,0 +1,36 @@
+import { join } from 'node:path'
+import { verifyStore } from '../../../store/inspect/verify.ts'
+import type { BackupFlags } from '../backup.ts'
+import { withFileFaults } from '../../support/errors.ts'
+import { CliError, Exit, type Io } from '../../support/io.ts'
+import { printRecord } from '../../support/output.ts'
+import { statsOf } from '../store/stats.ts'
+import { withStore } from '../store/open.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { withCopier } from './files.ts'
+import { contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
+
+export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'retained'> & { readonly damage: readonly string[] }
+
+/** `godwit backup verify`. */
+export function verify(backup: string, { json }: BackupFlags, io: Io): Promise<void> {
+  return withFileFaults(`read ${backup}`, async () => {
+    const manifest = readManifest(backup)
+    const changed = await withCopier(io, (copier) => copier.check(backup, manifest))
+    const damage = changed.length > 0 ? changed : (await inspectStore(backup)).damage
+    const sound = damage.length === 0
+    if (json) printRecord(io, { ...summaryOf(backup, manifest), sound, damage })
+    else if (sound) io.stdout.write(`nothing is damaged: ${contentText(manifest)}\n`)
+    else io.stdout.write(damage.map((line) => `${escapeControls(line)}\n`).join(''))
+    if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)
+  })
+}
+
+/** Reads the store of a backup as a start would, and verifies all of its records. */
+export function inspectStore(backup: string): Promise<StoreContent> {
+  return withStore(join(backup, 'data'), ({ store }) => {
+    const { sessions, queued, retained } = statsOf(store)
+    const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
+    return { sessions, queued: queued.messages, retained: retained.messages, damage }
+  })
+}

@@ -1,0 +1,96 @@
+import type { Command } from 'commander'
+import { type BanTarget, banTargetText } from '../../access/bans/bans.ts'
+import type { BanItem, LoopItem } from '../../api/bans.ts'
+import { api } from '../../api/index.ts'
+import { adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
+import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { commandGroup, duration } from '../support/flags.ts'
+import { type Io, note, usageError } from '../support/io.ts'
+import { type Column, numbers } from '../support/output.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { plural } from '../support/text.ts'
+
+const banColumns: readonly Column<BanItem>[] = [
+  ...(['client', 'user', 'address', 'tenant'] as const),
+  { head: 'EXPIRES', plain: ({ expiresAt = 'never' }) => expiresAt },
+  'reason',
+]
+
+const loopColumns: readonly Column<LoopItem>[] = [
+  ...(['client', 'user', 'tenant', 'remote', 'node'] as const),
+  numbers('CONNECTIONS', ({ connections }) => connections),
+  { head: 'LAST', plain: ({ lastAt }) => lastAt },
+  'banned',
+  'reason',
+]
+
+const addHelp = `
+A ban applies to the clients that match all its options, on all nodes.
+
+Examples:
+  godwit bans add --client lamp-7 --for 1h --reason 'floods the broker'
+  godwit bans add --user anna
+  godwit bans add --address 192.0.2.0/24 --tenant north`
+
+const example = (line: string): string => `\nExamples:\n  godwit bans ${line}`
+
+type TargetFlags = AdminFlags & BanTarget
+
+/** `godwit bans`: keeps clients out, and shows those that reconnect in a loop. */
+export function bansCommand(io: Io): Command {
+  return commandGroup('bans', 'ban clients, users and addresses, and list clients that reconnect in a loop')
+    .addCommand(
+      listFlags(adminCommand('ls', 'list bans, the newest first'))
+        .option('--search <text>', 'only bans with this text in a name, the address or the reason')
+        .addHelpText('after', example('ls --search lamp'))
+        .action((flags: ListFlags & { readonly search?: string }) =>
+          showList(api.bans.list, { search: flags.search }, banColumns, flags, io),
+        ),
+    )
+    .addCommand(
+      targetFlags(adminCommand('add', 'disconnect clients, and refuse them from now on'))
+        .option('--for <time>', 'duration, such as 10m or 7d (default: until it is removed)', duration())
+        .option('--reason <text>', 'note for operators; clients do not get it')
+        .option('--literal', 'accept * as a character of the client id or user name; it is no wildcard')
+        .addHelpText('after', addHelp)
+        .action(
+          async (flags: TargetFlags & { readonly for?: number; readonly reason?: string; readonly literal?: true }) => {
+            const ban = await callAdmin(flags, io, api.bans.add, {
+              ...targetOf(flags),
+              seconds: flags.for,
+              reason: flags.reason,
+              literal: flags.literal,
+            })
+            note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
+            // An earlier release sends none.
+            if (ban.note) note(io, escapeControls(ban.note))
+          },
+        ),
+    )
+    .addCommand(
+      targetFlags(adminCommand('rm', 'remove the bans that have all given fields'))
+        .addHelpText('after', example('rm --client lamp-7'))
+        .action(async (flags: TargetFlags) => {
+          const { removed } = await callAdmin(flags, io, api.bans.delete, targetOf(flags))
+          note(io, `removed ${plural(removed, 'ban')}`)
+        }),
+    )
+    .addCommand(
+      listFlags(adminCommand('loops', 'list clients that have reconnected in a loop in the last ten minutes'))
+        .addHelpText('after', example('loops'))
+        .action((flags: ListFlags) => showList(api.bans.loops, {}, loopColumns, flags, io)),
+    )
+}
+
+function targetFlags(command: Command): Command {
+  return command
+    .option('--client <id>', 'client id')
+    .option('--user <name>', 'user name')
+    .option('--address <range>', 'IP address, or a range such as 192.0.2.0/24 or 2001:db8::/32')
+    .option('--tenant <name>', 'only for clients of this tenant')
+}
+
+function targetOf({ client, user, address, tenant }: TargetFlags): BanTarget {
+  if (!client && !user && !address) throw usageError('give --client, --user or --address')
+  return { client, user, address, tenant }
+}

@@ -1,0 +1,198 @@
+import { Command, Option } from 'commander'
+import { decimal, integer, protocolVersion, qos } from '../../support/flags.ts'
+import { CliError, Exit, note, silenced, usageError, type Io } from '../../support/io.ts'
+import { csvOption, jsonLines } from '../../support/output.ts'
+import { Progress } from '../../support/progress.ts'
+import { countText } from '../../support/text.ts'
+import type { BenchHost, BenchOutcome } from './bench.ts'
+import type { BenchVersion } from './frames.ts'
+import {
+  faultOf,
+  modes,
+  type BenchPublishOptions,
+  type CommonOptions,
+  type ConnectOptions,
+  type SubscribeOptions,
+} from './options.ts'
+import { tcpDial } from './socket.ts'
+import { csvLine, table } from '../../support/table.ts'
+
+const maxClients = 1_000_000
+const maxMessages = 1e12
+const maxSeconds = 86_400
+
+/** `godwit bench`: a load generator for any MQTT broker. */
+export function benchCommand(io: Io): Command {
+  return new Command('bench')
+    .description('measure the throughput and latency of a broker, and count lost messages')
+    .addCommand(pubCommand(io))
+    .addCommand(subCommand(io))
+    .addCommand(connCommand(io))
+    .addCommand(latencyCommand(io))
+}
+
+function pubCommand(io: Io): Command {
+  return publishFlags(subcommand('pub', 'publish as fast as possible, and count the messages that arrive'))
+    .option('-C, --count <n>', 'number of messages', integer(1, maxMessages), 1_000_000)
+    .option('--warmup <n>', 'number of messages before the measurement', integer(0, maxMessages), 0)
+    .option('--window <n>', 'messages of one publisher that are in transit at the same time', integer(1, 65_535), 1000)
+    .option('-q, --qos <qos>', 'QoS of the messages', qos, 0)
+    .action((flags: PublishFlags) => publish('pub', io, flags))
+}
+
+function latencyCommand(io: Io): Command {
+  return publishFlags(
+    subcommand('latency', 'publish at a constant rate, and measure the latency of messages and acknowledgements'),
+  )
+    .option('--rate <n>', 'messages per second of all publishers together', integer(1, 10_000_000), 1000)
+    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
+    .option('--warmup-seconds <s>', 'time before the measurement', decimal(0, maxSeconds), 1)
+    .option(
+      '--window <n>',
+      'messages of one publisher that are in transit at the same time',
+      integer(1, 65_535),
+      65_535,
+    )
+    .option('-q, --qos <qos>', 'QoS of the messages', qos, 1)
+    .action((flags: LatencyFlags) => {
+      const { rate, seconds, warmupSeconds } = flags
+      const count = Math.max(flags.publishers, Math.round(rate * seconds))
+      const timeout = flags.timeout + seconds + warmupSeconds
+      return publish('latency', io, { ...flags, count, timeout, warmup: Math.round(rate * warmupSeconds) })
+    })
+}
+
+function subCommand(io: Io): Command {
+  return subcommand('sub', 'subscribe, and count the messages that arrive')
+    .option('-t, --filter <filter>', 'topic filter', '#')
+    .option('-S, --subscribers <n>', 'number of clients', integer(1, maxClients), 1)
+    .option('--seconds <s>', 'duration of the measurement', decimal(0.001, maxSeconds), 10)
+    .option('-C, --count <n>', 'end after this number of messages instead', integer(1, maxMessages))
+    .option('-q, --qos <qos>', 'QoS of the subscription', qos, 0)
+    .option(
+      '--persistent',
+      'resume the sessions of an earlier bench pub --persistent, with their queues; needs the same --prefix',
+    )
+    .action((options: SubscribeOptions) =>
+      runAndReport('sub', io, options, async (host) => (await import('./run.ts')).runSubscribe(options, host)),
+    )
+}
+
+function connCommand(io: Io): Command {
+  return subcommand('conn', 'open idle connections, and count those that are lost')
+    .option('-n, --connections <n>', 'number of clients', integer(1, maxClients), 1000)
+    .option('--hold <s>', 'time for which the connections are held', decimal(0, maxSeconds), 5)
+    .action((options: ConnectOptions) =>
+      runAndReport('conn', io, options, async (host) => (await import('./run.ts')).runConnect(options, host)),
+    )
+}
+
+/** A subcommand with the common options. As with Mosquitto's clients, -h is the host. */
+function subcommand(name: string, description: string): Command {
+  const version = new Option('-V, --protocol-version <version>', 'mqttv311 or mqttv5')
+    .argParser(protocolVersion)
+    .default(4 satisfies BenchVersion, 'mqttv311')
+  return new Command(name)
+    .description(description)
+    .option('-h, --host <host>', 'host name or address of the broker', '127.0.0.1')
+    .option('-p, --port <port>', 'port of the broker', integer(1, 65_535), 1883)
+    .addOption(version)
+    .option('-u, --username <name>', 'user name')
+    .option('-P, --pw <password>', 'password; other users of this machine can see it')
+    .option('--prefix <text>', 'prefix of client ids and topics', 'bench')
+    .option('--at-once <n>', 'number of clients that connect at the same time', integer(1, 10_000), 200)
+    .option('--timeout <s>', 'time limit, in addition to --seconds and --hold', decimal(0.001, maxSeconds), 60)
+    .option('--json', 'print the result as a line of JSON')
+    .addOption(csvOption())
+    .option('--quiet', 'print no notes on stderr')
+    .option('--no-headers', 'print no column names in a pipe')
+}
+
+function publishFlags(command: Command): Command {
+  const subscribers =
+    'number of subscribing clients (default: 1, with pairs one for each publisher; pairs accepts any multiple of that)'
+  return command
+    .addOption(new Option('--mode <mode>', 'which subscribers receive which messages').choices(modes).default('pairs'))
+    .option('-n, --publishers <n>', 'number of publishing clients', integer(1, maxClients), 1)
+    .option('-S, --subscribers <n>', subscribers, integer(0, maxClients))
+    .option(
+      '--sub-port <port>',
+      'port for the subscribers, to connect them to another node of a cluster',
+      integer(1, 65_535),
+    )
+    .option('--sub-qos <qos>', 'QoS of the subscriptions (default: that of --qos)', qos)
+    .option('--size <bytes>', 'size of the payload', integer(0, 100_000_000), 64)
+    .option('--persistent', 'use persistent sessions for the subscribers')
+    .option(
+      '--offline',
+      'like --persistent, but disconnect the subscribers before publishing, to measure queued messages',
+    )
+    .option('--order', 'number the messages, and check their order')
+    .option(
+      '--settle <s>',
+      'time without any message after which missing ones count as lost',
+      decimal(0.001, maxSeconds),
+      3,
+    )
+}
+
+/** Some defaults depend on other options. */
+type PublishFlags = Omit<BenchPublishOptions, 'subscribers' | 'subQos'> &
+  Partial<Pick<BenchPublishOptions, 'subscribers' | 'subQos'>>
+type LatencyFlags = PublishFlags & { readonly rate: number; readonly seconds: number; readonly warmupSeconds: number }
+
+async function publish(name: string, io: Io, flags: PublishFlags): Promise<void> {
+  const { mode, publishers, subscribers = mode === 'pairs' ? publishers : 1, subQos = flags.qos } = flags
+  const options = { ...flags, subscribers, subQos }
+  const error = faultOf(options)
+  if (error !== undefined) throw usageError(error)
+  await runAndReport(name, io, options, async (host) => new (await import('./run.ts')).PublishRun(options, host).run())
+}
+
+async function runAndReport(
+  name: string,
+  given: Io,
+  options: CommonOptions,
+  run: (host: BenchHost) => Promise<BenchOutcome>,
+): Promise<void> {
+  const io = options.quiet ? silenced(given) : given
+  const progress = new Progress(io)
+  const outcome = await run({
+    dial: tcpDial,
+    nowUs: () => performance.now() * 1000,
+    cpuUs: () => {
+      const { user, system } = process.cpuUsage()
+      return user + system
+    },
+    onStart: (status) => progress.poll(status),
+  }).finally(() => progress.end())
+  io.stdout.write(render(name, outcome, options, io.stdout.isTTY ?? false))
+  for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
+  const exit = exitOf(outcome)
+  if (exit !== Exit.ok) throw new CliError(exit, '')
+}
+
+export interface ReportOptions {
+  readonly json?: boolean
+  readonly csv?: boolean
+  readonly headers: boolean
+}
+
+/** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
+function render(command: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
+  const { stats, ok, ending } = outcome
+  if (options.json) return jsonLines([{ bench: command, ok, ending, ...stats }])
+  const rows = Object.entries(stats)
+  if (options.csv) return [...(options.headers ? [['figure', 'value']] : []), ...rows].map(csvLine).join('')
+  if (!terminal) {
+    const lines = rows.map(([name, value]) => `${name}\t${value}`)
+    return [...(options.headers ? ['figure\tvalue'] : []), ...lines, ''].join('\n')
+  }
+  const cells = rows.map(([name, value]) => [name, typeof value === 'number' ? countText(value) : value])
+  return table(cells, { right: new Set([1]) })
+}
+
+/** A run fails when a client or message was lost or refused. */
+function exitOf(outcome: BenchOutcome): Exit {
+  return outcome.ending === 'timeout' ? Exit.timeout : outcome.ok ? Exit.ok : Exit.failure
+}

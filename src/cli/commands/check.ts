@@ -1,0 +1,129 @@
+import { Command, Option } from 'commander'
+import { kindNames } from '../../api/alarm-kinds.ts'
+import type { ConnectFlags } from './check/measure.ts'
+import { type CheckMeasurement, performanceData, printResult, stateOf, type Thresholds } from './check/result.ts'
+import { adminCommand, type AdminFlags } from '../support/admin/client.ts'
+import { byteSize, commandGroup, decimal, integer } from '../support/flags.ts'
+import { CliError, Exit, usageError, type Io } from '../support/io.ts'
+import { bytesText } from '../support/text.ts'
+
+const help = `
+Each check prints one line with performance data, and ends as Nagios, Icinga and others expect: 0 ok, 1 warning,
+2 critical, 3 unknown. All but conn read the admin API; a token with the scope read is enough.`
+
+/** `godwit check`: checks for monitoring systems. */
+export function checkCommand(io: Io): Command {
+  return commandGroup('check', 'check one aspect of a node, for monitoring systems such as Nagios')
+    .addHelpText('after', help)
+    .addCommand(alarmsCommand(io))
+    .addCommand(connCommand(io))
+    .addCommand(measuring(clusterCommand(), 'cluster', io))
+    .addCommand(measuring(diskCommand(), 'disk', io, true))
+    .addCommand(measuring(queueCommand(), 'queue', io))
+    .addCommand(measuring(certCommand(), 'certificate', io, true))
+    .addCommand(measuring(lagCommand(), 'lag', io))
+}
+
+type CheckLimits = Omit<Thresholds, 'low'>
+
+const measures = () => import('./check/measure.ts')
+
+function alarmsCommand(io: Io): Command {
+  return adminCommand('alarms', 'list the alarms of all nodes; the state is that of the most urgent one')
+    .option('--node <name>', 'only those of this node')
+    .addOption(new Option('--ignore <kind...>', 'kinds of alarms to leave out').choices(kindNames))
+    .action((flags: AdminFlags & { readonly ignore?: string[] }) =>
+      run('alarms', undefined, io, async () => (await measures()).alarms(flags, io)),
+    )
+}
+
+function connCommand(io: Io): Command {
+  const command = new Command('conn')
+    .description('connect to the broker as a client, and measure the time')
+    .argument('[url]', 'address of the broker', 'mqtt://127.0.0.1:1883')
+    .option('-u, --username <name>', 'user name')
+    .option('--pw-file <file>', 'file with the password in its first line')
+    .option('--cafile <file>', 'certificates of trusted authorities (PEM), for mqtts:// and wss://')
+    .option('--timeout <seconds>', 'time limit', decimal(0.1, 3600), 10)
+  return thresholds(command, 'seconds', decimal(0, 3600), [1, 5]).action(
+    (url: string, flags: ConnectFlags & CheckLimits) =>
+      run('conn', { ...flags, low: false }, io, async () => (await measures()).connection(url, flags, io)),
+  )
+}
+
+function clusterCommand(): Command {
+  const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
+  return thresholds(command, 'nodes', integer(0, 10_000), [1, 2])
+}
+
+function diskCommand(): Command {
+  const command = nodeCommand('disk', 'check the free space for the data directory')
+  return thresholds(command, 'size', byteSize, [2 * 2 ** 30, 512 * 2 ** 20], bytesText)
+}
+
+function queueCommand(): Command {
+  const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client')
+  command.option('--client <id>', 'only those for this client, on any node')
+  return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000])
+}
+
+function certCommand(): Command {
+  const command = nodeCommand('cert', 'check when the first certificate of the node expires')
+  return thresholds(command, 'days', integer(0, 10_000), [21, 7])
+}
+
+function lagCommand(): Command {
+  const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for')
+  return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5])
+}
+
+/** @param low small values are bad */
+function measuring(
+  command: Command,
+  measure: 'cluster' | 'disk' | 'queue' | 'certificate' | 'lag',
+  io: Io,
+  low = false,
+) {
+  return command.action((flags: AdminFlags & CheckLimits) =>
+    run(command.name(), { ...flags, low }, io, async () => (await measures())[measure](flags, io)),
+  )
+}
+
+/** As in other plugins for Nagios, `-c` is the critical threshold. */
+function nodeCommand(name: string, description: string): Command {
+  return adminCommand(name, description, true).option('--node <name>', 'another node of the cluster')
+}
+
+function thresholds(
+  command: Command,
+  unit: string,
+  parse: (text: string) => number,
+  [warning, critical]: readonly [number, number],
+  shown: (value: number) => string = String,
+): Command {
+  return command
+    .option(`-w, --warning <${unit}>`, `threshold for a warning (default: ${shown(warning)})`, parse)
+    .option(`-c, --critical <${unit}>`, `threshold for the critical state (default: ${shown(critical)})`, parse)
+    .hook('preAction', (_, action) => {
+      for (const [name, value] of Object.entries({ warning, critical }))
+        if (action.getOptionValue(name) === undefined) action.setOptionValue(name, value)
+    })
+}
+
+async function run(
+  check: string,
+  limits: Thresholds | undefined,
+  io: Io,
+  measure: () => Promise<CheckMeasurement>,
+): Promise<void> {
+  let measured: CheckMeasurement
+  try {
+    if (limits && (limits.low ? limits.critical > limits.warning : limits.critical < limits.warning))
+      throw usageError(`the critical threshold must be ${limits.low ? 'below' : 'above'} the one for warnings`)
+    measured = await measure()
+  } catch (error) {
+    if (error instanceof CliError && error.exit === Exit.interrupted) throw error
+    return printResult(io, check, 'unknown', (error as Error).message)
+  }
+  printResult(io, check, stateOf(measured, limits), measured.text, performanceData(measured, limits), measured.details)
+}

@@ -1,0 +1,19 @@
+import type { Command } from 'commander'
+import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
+import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
+import { commandGroup } from '../support/flags.ts'
+import type { Io } from '../support/io.ts'
+
+/** `godwit cluster`: creates a cluster, and manages its nodes. */
+export function clusterCommand(io: Io): Command {
+  return commandGroup('cluster', 'create a cluster, and manage its nodes')
+    .addCommand(initCommand(io))
+    .addCommand(tokenCommand(io))
+    .addCommand(joinCommand(io))
+    .addCommand(statusCommand(io))
+    .addCommand(drainCommand(io))
+    .addCommand(leaveCommand(io))
+    .addCommand(evictCommand(io))
+    .addCommand(routesCommand(io))
+    .addCommand(rotateKeyCommand(io))
+}

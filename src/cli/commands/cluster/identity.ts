@@ -1,0 +1,201 @@
+import { Argument, Command, Option } from 'commander'
+import { hostPortText, parseHostPort } from '../../../config/host-port.ts'
+import { openDataFolder } from '../../../platform/files/data-folder.ts'
+import { ClusterDirectory, initCluster } from '../../../platform/identity/cluster-directory.ts'
+import { isNodeName } from '../../../platform/identity/cluster-names.ts'
+import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../../platform/identity/key-rotation.ts'
+import { expiryOf, joinCluster } from '../../../platform/identity/node-identity.ts'
+import { anyOf, localFiles, locatingOption } from '../../support/config-option.ts'
+import { duration, flagParser, repeatedly, type CommonFlags } from '../../support/flags.ts'
+import { note, usageError, type Io } from '../../support/io.ts'
+import { printRecord } from '../../support/output.ts'
+import { shellWord } from '../../support/terminal.ts'
+
+function directoryOption(): Option {
+  return new Option('--cluster <directory>', 'directory of the cluster (default: GODWIT_CLUSTER_DIRECTORY)')
+}
+
+/** @throws CliError when neither the flag nor the environment names the cluster directory */
+function directoryOf(flag: string | undefined, { env }: Io): string {
+  const path = flag ?? env['GODWIT_CLUSTER_DIRECTORY']
+  if (!path) throw usageError('name the directory of the cluster: --cluster DIR (godwit cluster init creates it)')
+  return path
+}
+
+/** A start with options ignores ./godwit.yaml, so the node would run without its log-ins. */
+function configFlag(given: string | undefined, { env }: Io): string {
+  const file = given ?? (env['GODWIT_CONFIG'] || localFiles()[0])
+  return file === undefined ? '' : ` --config ${shellWord(file)}`
+}
+
+const nodeName = flagParser((text: string): string => {
+  if (isNodeName(text)) return text
+  throw new Error('A node name has up to 63 lowercase letters, digits and inner hyphens')
+})
+
+const initHelp = `
+Keep the directory secret: anyone who can read it can pose as any node of the cluster. Start nodes on this machine
+with --cluster DIRECTORY. For a node on another machine, create a token with godwit cluster token; do not copy the
+directory.`
+
+/** `godwit cluster init`: creates the directory of a new cluster. */
+export function initCommand(io: Io): Command {
+  return new Command('init')
+    .description('create a cluster: the certificate authority of its nodes, and a secret for tokens')
+    .argument('<directory>', 'directory to create')
+    .option('--json', 'print JSON')
+    .addHelpText('after', initHelp)
+    .action(async (directory: string, { json }: { json?: true }) => {
+      const clusterId = await initCluster(directory)
+      if (json) return printRecord(io, { clusterId, directory })
+      const word = shellWord(directory)
+      note(io, `cluster ${clusterId} is in ${directory}; keep it secret. Start the first node:`)
+      note(
+        io,
+        `  ${io.invocation} start --cluster ${word} --node a --cluster-listen 127.0.0.1:7001 --data ./a${configFlag(undefined, io)}`,
+      )
+    })
+}
+
+const tokenHelp = `
+The token is printed on stdout. Until it expires, anyone who has it can add one node to the cluster. On the other
+machine, run:
+
+  godwit start --join-token TOKEN --join HOST:PORT --node NAME --cluster-listen HOST:PORT --data DIR --config FILE
+
+--join is the address of a node that was started with this directory. --config gives the node its log-ins and rules.`
+
+interface TokenFlags {
+  readonly cluster?: string
+  readonly expires?: number
+  readonly json?: true
+}
+
+/** `godwit cluster token`: lets one node on another machine join. */
+export function tokenCommand(io: Io): Command {
+  return new Command('token')
+    .description('create a token with which one node on another machine can join')
+    .addOption(locatingOption(anyOf('--cluster', 'GODWIT_CLUSTER_DIRECTORY')))
+    .addOption(directoryOption())
+    .option('--expires <time>', 'time for which the token is valid, such as 90s, 10m or 7d (default: 1h)', duration(30))
+    .option('--json', 'print JSON')
+    .addHelpText('after', tokenHelp)
+    .action(({ cluster, expires = 3600, json }: TokenFlags) => {
+      const path = directoryOf(cluster, io)
+      const expiresMs = Date.now() + expires * 1000
+      const token = new ClusterDirectory(path).token(expiresMs)
+      const expiresAt = new Date(expiresMs).toISOString()
+      if (json) return printRecord(io, { token, expiresAt })
+      io.stdout.write(`${token}\n`)
+      note(io, `valid for one node, until ${expiresAt}`)
+    })
+}
+
+const joinHelp = `
+Run it on the machine of the node, while the node is stopped. The certificate is stored in the data directory, so
+godwit start needs no token. Without a token, the command updates the certificates of a node that has joined before,
+as each step of godwit cluster rotate-key requires.
+
+Examples:
+  godwit cluster join 10.0.0.1:7001 --join-token TOKEN --node d --data ./d
+  godwit cluster join 10.0.0.1:7001 --data ./d`
+
+interface JoinFlags extends CommonFlags {
+  readonly config?: string
+  readonly joinToken?: string
+  readonly data?: string
+}
+
+/** `godwit cluster join ADDRESS`: gets the certificate of a node without starting it. */
+export function joinCommand(io: Io): Command {
+  return new Command('join')
+    .description('get or update the certificate of a node on a machine without the cluster directory')
+    .argument('<address>', 'cluster address of a node that was started with --cluster', flagParser(checkedAddress))
+    .option('--join-token <token>', 'token from godwit cluster token')
+    .option('--node <name>', 'name of this node; required with a token', nodeName)
+    .addOption(locatingOption())
+    .option('--data <directory>', 'data directory of this node (default: GODWIT_DATA)')
+    .option('--json', 'print JSON')
+    .addHelpText('after', joinHelp)
+    .action((address: string, flags: JoinFlags) => join(address, flags, io))
+}
+
+async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
+  const { joinToken, data = io.env['GODWIT_DATA'] } = flags
+  if (!data) throw usageError('name the data directory of this node: --data DIR')
+  if (joinToken !== undefined && flags.node === undefined) throw usageError('name this node: --node NAME')
+  // Takes the lock: a running node would keep its old certificate, but count as updated in a key rotation.
+  const folder = await openDataFolder(data, joinToken !== undefined)
+  const identity = await joinCluster({ address, joinToken, node: flags.node, data }).finally(() => folder.close())
+  const { clusterId, node } = identity
+  const expiresAt = new Date(expiryOf(identity)).toISOString()
+  if (flags.json) return printRecord(io, { clusterId, node, expiresAt })
+  note(io, `node ${node} has a certificate of cluster ${clusterId}, valid until ${expiresAt}. Start it:`)
+  const words = `--node ${node} --join ${shellWord(address)} --cluster-listen HOST:PORT --data ${shellWord(data)}`
+  note(io, `  ${io.invocation} start ${words}${configFlag(flags.config, io)}`)
+}
+
+function checkedAddress(text: string): string {
+  const parsed = parseHostPort(text)
+  if (typeof parsed === 'string') throw new Error(parsed)
+  return hostPortText(parsed)
+}
+
+const rotateKeyHelp = `
+Run it on the machine with the cluster directory. The steps:
+
+  prepare   creates the new key; nodes trust both keys
+  switch    nodes get certificates of the new key
+  finish    deletes the old key; nodes no longer trust it
+
+After each step, restart the nodes one at a time, first those that have the directory. For each other node, run
+godwit cluster join while it is stopped. A step is refused until all nodes have applied the previous one. Each step
+makes all earlier join tokens invalid.
+
+Examples:
+  godwit cluster rotate-key prepare --cluster ./cluster
+  godwit cluster rotate-key status --cluster ./cluster
+  godwit cluster rotate-key switch --cluster ./cluster --without lost-node
+  godwit cluster rotate-key finish --cluster ./cluster`
+
+interface RotateFlags {
+  readonly cluster?: string
+  readonly without?: readonly string[]
+  readonly json?: true
+}
+
+/** `godwit cluster rotate-key STEP`: replaces the certificate authority and the join secret. */
+export function rotateKeyCommand(io: Io): Command {
+  return new Command('rotate-key')
+    .description('replace the key of the certificate authority and the secret for tokens, while the cluster runs')
+    .addArgument(new Argument('<step>', 'step to take; status changes nothing').choices([...rotationSteps, 'status']))
+    .addOption(locatingOption(anyOf('--cluster', 'GODWIT_CLUSTER_DIRECTORY')))
+    .addOption(directoryOption())
+    .option(
+      '--without <node>',
+      'exclude a lost or removed node: it gets no new certificate (may be repeated)',
+      repeatedly(nodeName),
+    )
+    .option('--json', 'print JSON')
+    .addHelpText('after', rotateKeyHelp)
+    .action((step: RotationStep | 'status', flags: RotateFlags) => rotate(step, flags, io))
+}
+
+async function rotate(step: RotationStep | 'status', { cluster, without, json }: RotateFlags, io: Io): Promise<void> {
+  const path = directoryOf(cluster, io)
+  if (step !== 'status') await rotateKey(path, step, without ?? [])
+  else if (without) throw usageError('--without needs a step: prepare, switch or finish')
+  const directory = new ClusterDirectory(path)
+  const nodes = directory.nodes()
+  const next = nextStep(directory)
+  if (json) return printRecord(io, { next, nodes })
+  for (const { node, updated } of nodes) io.stdout.write(`${node}\t${updated ? 'up to date' : 'needs a restart'}\n`)
+  const isApplied = nodes.every(({ updated }) => updated)
+  if (!isApplied) {
+    note(io, 'restart the nodes one at a time, first those that have the cluster directory')
+    note(io, `while a node without it is stopped, run there: ${io.invocation} cluster join HOST:PORT --data DIR`)
+  }
+  if (next !== 'prepare')
+    note(io, `next step: ${io.invocation} cluster rotate-key ${next} --cluster ${shellWord(path)}`)
+  else note(io, isApplied ? 'no rotation is in progress' : 'each node trusts the old key until then')
+}

@@ -1,0 +1,264 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import { Argument, type Command } from 'commander'
+import type { ClusterStatus, DrainReport, GivenUp, TableReport, Verified } from '../../../api/cluster.ts'
+import { api, type AnswerOf } from '../../../api/index.ts'
+import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
+import { confirm } from '../../support/confirm.ts'
+import { decimal } from '../../support/flags.ts'
+import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
+import {
+  type Column,
+  isForScreen,
+  jsonLine,
+  numbers,
+  printJson,
+  rowsText,
+  showFlags,
+  type ShowFlags,
+} from '../../support/output.ts'
+import { Progress } from '../../support/progress.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { bytesText, plural } from '../../support/text.ts'
+
+/** `godwit cluster status`: shows the nodes, and the messages queued for each. */
+export function statusCommand(io: Io): Command {
+  const command = adminCommand('status', 'show the nodes as one of them sees them, and the messages that wait for each')
+  return showFlags(command).action(async (flags: AdminFlags & ShowFlags) => {
+    const status = await callAdmin(flags, io, api.cluster.status, {})
+    if (flags.json) return printJson(io, status)
+    if (isForScreen(flags, io)) io.stdout.write(summary(status))
+    io.stdout.write(rowsText(status.nodes, statusColumns, flags, io))
+  })
+}
+
+function summary({
+  clusterId,
+  state,
+  clients,
+  sessions,
+  evicted,
+  unserved,
+  lost: { offline = 0 },
+}: ClusterStatus): string {
+  const who = clusterId === undefined ? 'a single node' : `cluster ${escapeControls(clusterId)}`
+  const losses = [
+    ...(evicted > 0 ? [`${plural(evicted, 'message')} dropped with evicted nodes`] : []),
+    ...(unserved > 0 ? [`${plural(unserved, 'message')} for shared subscriptions without a member`] : []),
+    ...(offline > 0 ? [`${plural(offline, 'message')} for clients of unreachable nodes`] : []),
+  ]
+  const lost = losses.length > 0 ? `lost since the start: ${losses.join(', ')}\n` : ''
+  const gone = state === 'evicted' ? 'the other nodes have evicted this node: restart it\n' : ''
+  return `${who}, ${escapeControls(state)}; here ${plural(clients, 'client')}, ${plural(sessions, 'session')}\n${gone}${lost}\n`
+}
+
+const statusColumns: readonly Column<ClusterStatus['nodes'][number]>[] = [
+  'node',
+  { head: 'STATE', plain: ({ state, draining }) => (draining && state !== 'dead' ? 'draining' : state) },
+  'address',
+  { head: 'INCARNATION', plain: ({ incarnation }) => incarnation, right: true },
+  // The wire version.
+  { head: 'LINK', plain: ({ version }) => version, shown: ({ version }) => (version === 0 ? '-' : `v${version}`) },
+  numbers('WAITING', ({ queueMessages }) => queueMessages),
+  numbers('BYTES', ({ queueBytes }) => queueBytes, bytesText),
+  { head: 'HANDOFF', plain: ({ handoff }) => handoff, shown: ({ handoff }) => (handoff ? 'yes' : 'no') },
+  numbers('DROPPED', ({ droppedQos0 }) => droppedQos0),
+  numbers('REFUSED', ({ refused }) => refused),
+]
+
+const drainHelp = `
+The node accepts no new clients, sends its clients to other nodes (MQTT 5: 0x9D with a server reference), moves their
+sessions, and its queues, streams, delayed messages, dead letters and open transactions. Then it leaves the cluster and
+ends. If something cannot be moved, the command reports it, and the node stays in the cluster. The node continues even
+if this command is interrupted.`
+
+/** `godwit cluster drain`: moves everything on a node, and removes it from the cluster. */
+export function drainCommand(io: Io): Command {
+  return adminCommand('drain', 'move all sessions and messages to other nodes, then take the node out of the cluster')
+    .option('--rate <clients>', 'clients to move per second (default: 100)', decimal(0.1, 1_000_000))
+    .option('--json', 'print JSON')
+    .addHelpText('after', drainHelp)
+    .action((flags: DrainFlags) => drain(flags, io))
+}
+
+interface DrainFlags extends AdminFlags {
+  readonly rate?: number
+}
+
+async function drain(flags: DrainFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const request = client.call(api.cluster.drain, { clientsPerSecond: flags.rate ?? 100 }, Infinity)
+  const progress = new Progress(io)
+  progress.poll(() => statusText(client))
+  const answer = await interruptible(io, request).finally(() => progress.end())
+  if (flags.json) printJson(io, answer)
+  else note(io, `${plural(answer.moved, 'session')} moved`)
+  const failure = failureText(answer)
+  if (failure !== undefined) throw new CliError(Exit.failure, failure)
+  if (!flags.json) note(io, 'the node has left the cluster, and stops')
+}
+
+/** Ignores errors: the node may stop at any moment, and the drain request returns the result. */
+async function statusText(client: AdminClient): Promise<string | undefined> {
+  const status = await client.call(api.cluster.status, {}).catch(() => undefined)
+  if (status === undefined) return undefined
+  const { clients, sessions, unmoved: [first, ...others] = [] } = status
+  const text = `draining: ${plural(clients, 'client')}, ${plural(sessions, 'session')} remaining`
+  if (first === undefined) return text
+  return `${text}; ${others.length > 0 ? `${others.length + 1} other items, such as ` : ''}${escapeControls(first)}`
+}
+
+/** Why the node has not left the cluster; undefined if it has. */
+function failureText({ remaining, waiting, sources = [], unmoved = [] }: DrainReport): string | undefined {
+  if (unmoved.length > 0) {
+    const all = [
+      ...(remaining > 0 ? [plural(remaining, 'session')] : []),
+      ...unmoved.map((text) => escapeControls(text)),
+    ]
+    return `the node has not left the cluster, and accepts no clients, because this could not be moved: ${all.join('; ')}`
+  }
+  if (remaining > 0)
+    return `${plural(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
+  const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
+  if (queues.length > 0)
+    return `${queues.join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`
+  return sources.length > 0 ? stayingText(sources) : undefined
+}
+
+/** For a node of an earlier release, which cannot move queues and streams. */
+function stayingText(sources: readonly string[]): string {
+  const names = escapeControls(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
+  return (
+    `the node stays in the cluster without clients, because it stores ${names}. Give each another node ` +
+    '(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are ' +
+    'consumed or trimmed. To give them up, run godwit cluster leave. For maintenance, the node can be stopped now'
+  )
+}
+
+const leaveHelp = `
+The other nodes forget this node, and it ends. What it stores is not available until it is started again, and messages
+that wait on it for other nodes may never be delivered. The command lists all of this before it asks. To move it first,
+use drain. To stop a node for a while, end its process instead: the other nodes then keep messages for it.`
+
+/** `godwit cluster leave`: removes a node without moving its sessions. */
+export function leaveCommand(io: Io): Command {
+  return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
+    .option('--node <name>', 'another node of the cluster, or the stand-in of a failed one')
+    .option('--yes', 'do not ask for confirmation when something stays on the node')
+    .option('--json', 'print JSON')
+    .addHelpText('after', leaveHelp)
+    .action(async (flags: AdminFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const leave = (force: boolean) => client.call(api.cluster.leave, { node: flags.node, force })
+      const answer = await leave(flags.yes ?? false).catch(async (error: unknown) => {
+        if (!(error instanceof AdminRefusal) || error.error !== 'would-lose') throw error
+        await confirm(io, `${error.message}. Leave anyway?`)
+        return leave(true)
+      })
+      if (flags.json) return printJson(io, answer)
+      const { sessions, messages, waiting } = answer.lost
+      note(io, 'the node has left the cluster, and stops')
+      if (answer.givenUp) return noteGivenUp(io, 'given up:', answer.givenUp)
+      for (const address of answer.sources ?? [])
+        note(
+          io,
+          `${escapeControls(address)} stays on the node: its messages are not available until the node is started again`,
+        )
+      if (sessions > 0) note(io, `${plural(sessions, 'session')} with ${plural(messages, 'message')} remain on it`)
+      for (const { node, messages } of waiting)
+        note(io, `${plural(messages, 'message')} for ${escapeControls(node)} remain on it`)
+    })
+}
+
+const evictHelp = `
+It first lists what is given up: what the node has last reported to store, and the messages that wait for it on all nodes.
+Of these, messages for configured queues and streams are kept until a node has the queue or stream again, and those for
+a shared subscription go to another member if there is one.`
+
+function noteGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
+  if (items.length > 0) note(io, head)
+  for (const { text } of items) note(io, `  ${escapeControls(text)}`)
+}
+
+/** `godwit cluster evict NODE`: removes a lost node, and drops the messages queued for it. */
+export function evictCommand(io: Io): Command {
+  return adminCommand('evict', 'forget a node that will not come back, and drop the messages that wait for it')
+    .argument('<node>', 'name of the node, as shown by status')
+    .option('--yes', 'do not ask for confirmation')
+    .option('--json', 'print JSON')
+    .addHelpText('after', evictHelp)
+    .action(async (node: string, flags: AdminFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const { nodes } = await client.call(api.cluster.status, {})
+      const found = nodes.find((one) => one.node === node)
+      const name = escapeControls(node)
+      if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
+      const { queueMessages, queueBytes, state } = found
+      const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
+      const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
+      // Nodes of earlier releases have no inventory.
+      const { items } = await client.call(api.cluster.inventory, { of: node }).catch((error: unknown) => {
+        if (error instanceof AdminRefusal && error.error === 'not-found') return { items: [] }
+        throw error
+      })
+      if (!(flags.json && flags.yes)) noteGivenUp(io, `an eviction of ${name} gives up:`, items)
+      await confirm(io, question, flags.yes)
+      const answer = await client.call(api.cluster.evict, { node })
+      if (flags.json) return printJson(io, answer)
+      const { messages, bytes } = answer.lost
+      note(io, `${name} was evicted; ${plural(messages, 'message')} (${bytesText(bytes)}) dropped`)
+      if (messages < queueMessages) note(io, 'messages for configured queues and streams are kept')
+      note(io, 'if it is still running, restart it: it may not know that it was evicted')
+    })
+}
+
+const routesHelp = `
+verify compares hashes of the tables with every node that this one has a link to. The exit code is 1 when tables
+differ that should be the same, or when a running node does not answer.`
+
+/** `godwit cluster routes [verify]`: shows and compares the subscription tables. */
+export function routesCommand(io: Io): Command {
+  return showFlags(
+    adminCommand('routes', 'show the subscription table of each node, and whether all nodes have the same'),
+  )
+    .addArgument(new Argument('[verify]', 'compare the tables with those of the other nodes').choices(['verify']))
+    .addHelpText('after', routesHelp)
+    .action(async (verify: string | undefined, flags: AdminFlags & ShowFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const routes = verify === undefined ? await client.call(api.cluster.routes, {}) : await verified(client)
+      io.stdout.write(flags.json ? jsonLine(routes) : rowsText(routes.tables, routesColumns, flags, io))
+      if (routes.verified) checkTables(routes.verified, io)
+    })
+}
+
+/** Number of comparisons, so that updates in transit do not count as differences. */
+const maxAttempts = 10
+const pauseMs = 500
+
+async function verified(client: AdminClient): Promise<AnswerOf<typeof api.cluster.routes>> {
+  for (let attempt = 1; ; attempt++) {
+    const routes = await client.call(api.cluster.routes, { verify: '' })
+    const { differences = [] } = routes.verified ?? {}
+    if (attempt === maxAttempts || !differences.some(({ behind }) => behind)) return routes
+    await wait(pauseMs)
+  }
+}
+
+/** @throws CliError when the tables are not what they should be */
+function checkTables({ asked, silent, differences }: Verified, io: Io): void {
+  for (const { owner, peer, behind } of differences) {
+    const how = behind ? 'has not caught up' : 'has other entries under the same version'
+    note(io, `the table of ${escapeControls(owner)}: ${escapeControls(peer)} ${how}`)
+  }
+  for (const node of silent) note(io, `${escapeControls(node)} does not answer`)
+  if (differences.length > 0) throw new CliError(Exit.failure, `${plural(differences.length, 'table')} differ`)
+  if (silent.length > 0) throw new CliError(Exit.failure, `${plural(silent.length, 'node')} could not be asked`)
+  note(io, `all tables are the same on this node and ${plural(asked.length, 'other')}`)
+}
+
+const routesColumns: readonly Column<TableReport>[] = [
+  'node',
+  { head: 'INCARNATION', plain: ({ incarnation }) => incarnation, right: true },
+  { head: 'VERSION', plain: ({ version }) => version, right: true },
+  numbers('ENTRIES', ({ entries }) => entries),
+  'hash',
+]

@@ -1,0 +1,157 @@
+import { accessSync, constants, existsSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { loadConfig, type Config } from '../../../config/config.ts'
+import { parseFile, type ProblemPlace } from '../../../config/file.ts'
+import { faultText, type ReadFile } from '../../../config/files.ts'
+import { filterWarnings } from '../../../config/joined-filters.ts'
+import { Conversion, importedUsersFile } from '../../../config/mosquitto/conversion.ts'
+import { type ConfLine, results } from '../../../config/mosquitto/lines.ts'
+import { outputWarnings } from '../../../config/outputs.ts'
+import type { Flags } from '../../../config/overrides.ts'
+import { ruleWarnings } from '../../../config/permissions.ts'
+import { ConfigError, firstProblems, type Problem, problemText } from '../../../config/problem.ts'
+import { readToken } from '../../../platform/files/admin-files.ts'
+import { ClusterDirectory } from '../../../platform/identity/cluster-directory.ts'
+import { TlsContexts } from '../../../platform/tls/contexts.ts'
+import { Exit, CliError, type Io, note } from '../../support/io.ts'
+import { printRecord } from '../../support/output.ts'
+import { readTextFile, readWith } from '../../support/read-file.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { loadAsStart } from './load.ts'
+import { valueAt } from '../../../config/readings.ts'
+import { tenantWarnings } from '../../../config/user-tenants.ts'
+
+/** Enough for all options of a mosquitto.conf. */
+const maxWarnings = 100
+
+/** `godwit config check`. @throws ConfigError; with `--json` a CliError with the same exit code */
+export async function check(flags: Flags & { readonly json?: true }, io: Io): Promise<void> {
+  const name = flags.config ?? (io.env['GODWIT_CONFIG'] || undefined)
+  let problems: readonly Problem[] = []
+  let warnings: readonly Problem[] = []
+  try {
+    const config = loadAsStart(flags, io.env)
+    ;({ problems, warnings } = await checkNamedFiles(config))
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error
+    problems = error.problems
+  }
+  if (flags.json) {
+    printRecord(io, { valid: problems.length === 0, problems, warnings })
+    if (problems.length > 0) throw new CliError(Exit.config, '')
+    return
+  }
+  for (const line of firstProblems(warnings, maxWarnings)) note(io, `warning: ${escapeControls(line)}`)
+  if (problems.length > 0) throw new ConfigError(problems)
+  note(io, `${name ?? 'the configuration of flags and variables'} is valid`)
+}
+
+interface Findings {
+  readonly problems: readonly Problem[]
+  readonly warnings: readonly Problem[]
+}
+
+/** Reads the files that only a start reads: certificates, tokens and the cluster directory. */
+export async function checkNamedFiles(config: Config): Promise<Findings> {
+  const problems: Problem[] = []
+  const auths = [config.auth, ...(config.listenerAuth?.values() ?? [])]
+  const warnings = [
+    ...(config.file?.converted?.notes ?? []),
+    ...auths.flatMap((auth) => auth?.warnings ?? []),
+    ...ruleWarnings(config),
+    ...tenantWarnings(config),
+  ]
+  const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))
+  /** Flags and variables can also name most of these files. */
+  const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
+    return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
+  }
+  for (const [path, message] of [...outputWarnings(config), ...filterWarnings(file?.written)])
+    warnings.push({ ...placeOf(path), message })
+  const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
+    try {
+      await read()
+    } catch (error) {
+      problems.push({ ...placeOf(path), message: (error as Error).message })
+    }
+  }
+  for (const [at, { tls }] of config.listeners.entries())
+    if (tls)
+      await attempt(['listeners', at, 'tls'], async () => {
+        const contexts = await TlsContexts.open(tls, Date.now())
+        for (const message of contexts.warnings) warnings.push({ ...placeOf(['listeners', at, 'tls']), message })
+      })
+  const { admin, audit, cluster } = config
+  const tokens = [
+    [['admin', 'tokenFile'], admin?.tokenFile] as const,
+    ...(admin?.tokens ?? []).map((token, at) => [['admin', 'tokens', at, 'file'], token.file] as const),
+  ]
+  // The start creates missing tokens.
+  for (const [path, name] of tokens)
+    if (name !== undefined && existsSync(name)) await attempt(path, () => readToken(name))
+  if (cluster?.directory !== undefined)
+    await attempt(['cluster', 'directory'], () => new ClusterDirectory(cluster.directory!))
+  if (audit && audit.inData === undefined)
+    await attempt(['audit', 'file'], () => accessSync(dirname(audit.file), constants.W_OK))
+  return { problems, warnings }
+}
+
+export interface ConvertFlags {
+  readonly output?: string
+  readonly json?: true
+}
+
+/** `godwit config convert`. @throws ConfigError, CliError */
+export async function convert(file: string, { output, json }: ConvertFlags, io: Io): Promise<void> {
+  const { config, lines, leftOut, hints } = new Conversion(file, readWith(file, readTextFile, Exit.config), true)
+  const warnings = [...leftOut, ...hints].map(problemText)
+  const problems = config === undefined ? [] : await problemsOf(config)
+  if (config !== undefined && output !== undefined) create(output, config)
+  if (json) printRecord(io, { config, warnings, lines: lines.map(recordOf), problems })
+  else {
+    report(lines, warnings, io)
+    if (output === undefined) io.stdout.write(config ?? '')
+  }
+  if (config === undefined)
+    throw new CliError(Exit.config, 'no listener can be converted, so no configuration was written')
+  if (problems.length > 0)
+    throw new CliError(
+      Exit.config,
+      ['the configuration was written, but cannot be used yet:', ...firstProblems(problems).map(escapeControls)].join(
+        '\n',
+      ),
+    )
+  if (lines.some(({ result }) => result === 'unsupported')) throw new CliError(Exit.failure, '')
+}
+
+function recordOf({ source, line, option, result, note }: ConfLine): object {
+  return { source, line, option, result, note }
+}
+
+function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io): void {
+  for (const line of lines) note(io, escapeControls(`${line.place}: ${line.option}: ${line.result}: ${line.note}`))
+  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
+  note(io, results.map((name) => `${lines.filter(({ result }) => result === name).length} ${name}`).join(', '))
+}
+
+/** What `config check` would find. */
+async function problemsOf(text: string): Promise<readonly Problem[]> {
+  const config = 'output'
+  const readFile: ReadFile = (path, secret) =>
+    path === config ? text : path === importedUsersFile ? '' : readTextFile(path, secret)
+  try {
+    return (await checkNamedFiles(loadConfig({ flags: { config }, env: {}, readFile }))).problems
+  } catch (error) {
+    if (error instanceof ConfigError) return error.problems
+    throw error
+  }
+}
+
+function create(file: string, text: string): void {
+  try {
+    writeFileSync(file, text, { flag: 'wx', ...(/^ +password: /m.test(text) && { mode: 0o600 }) })
+  } catch (error) {
+    const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(error)
+    throw new CliError(Exit.config, `cannot create ${file}: ${why}`)
+  }
+}

@@ -1,0 +1,92 @@
+import type { ConfigChange, Setting } from '../../../api/configuration.ts'
+import { api } from '../../../api/index.ts'
+import type { Flags } from '../../../config/overrides.ts'
+import { changesOf, needsRestart, settingsOf, settingsWithSecrets, withoutSecret } from '../../../config/settings.ts'
+import { AdminClient, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
+import { CliError, Exit, note, type Io } from '../../support/io.ts'
+import { printJson, printRows, rowsText, type Column, type ShowFlags } from '../../support/output.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import { loadAsStart } from './load.ts'
+
+/** `godwit config show`. @throws ConfigError */
+export function show(flags: Flags & ShowFlags, io: Io): void {
+  const settings = settingsOf(loadAsStart(flags, io.env), { flags, env: io.env })
+  printRows(settings, columns, flags, io)
+}
+
+const columns: readonly Column<Setting>[] = [
+  { head: 'SETTING', plain: ({ key }) => key },
+  { head: 'VALUE', plain: ({ value }) => valueText(value) },
+  'source',
+]
+
+/** A value as in the file; `-` for none. */
+function valueText(value: unknown): string {
+  if (value === undefined) return '-'
+  if (Array.isArray(value)) return value.join(', ')
+  return typeof value === 'string' ? value : JSON.stringify(value)
+}
+
+/**
+ * `godwit config diff`.
+ * @param after undefined: the running node
+ * @throws ConfigError; CliError with exit code 1 when there are differences
+ */
+export async function diff(
+  before: string,
+  after: string | undefined,
+  flags: AdminFlags & ShowFlags,
+  io: Io,
+): Promise<void> {
+  // A node does not send its secrets.
+  const changes =
+    after === undefined
+      ? changesOf(settingsIn(before).map(withoutSecret), await running(flags, io))
+      : changesOf(settingsIn(before), settingsIn(after))
+  if (changes.length === 0) return note(io, 'no differences')
+  const rows = changes.map((change) => ({ ...change, restart: needsRestart(change.key) }))
+  printRows(rows, changeColumns, flags, io)
+  throw new CliError(Exit.failure, '')
+}
+
+function settingsIn(file: string): readonly Setting[] {
+  const flags = { config: file }
+  return settingsWithSecrets(loadAsStart(flags, {}), { flags, env: {} }, false)
+}
+
+async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
+  return (await callAdmin(flags, io, api.config.show, {})).settings
+}
+
+const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [
+  { head: 'SETTING', plain: ({ key }) => key },
+  { head: 'BEFORE', plain: ({ before }) => valueText(before) },
+  { head: 'AFTER', plain: ({ after }) => valueText(after) },
+  { head: 'TAKES EFFECT', plain: ({ restart }) => (restart ? 'at the next start' : 'at a reload') },
+]
+
+/** `godwit config reload`. @throws CliError with exit code 3 when the configuration is invalid */
+export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const { dryRun = false, node } = flags
+  const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((error: unknown) => {
+    if (!(error instanceof AdminRefusal) || error.error !== 'invalid-configuration') throw error
+    throw new CliError(Exit.config, error.message)
+  })
+  if (flags.json) return printJson(io, report)
+  const { changes, restart, disconnected, clients, subscriptions } = report
+  const rows = [
+    ...changes.map((change) => ({ ...change, restart: false })),
+    ...restart.map((change) => ({ ...change, restart: true })),
+  ]
+  if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
+  const would = dryRun ? 'would ' : ''
+  if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
+  note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${plural(disconnected, 'client')}`)
+  if (clients.length > 0)
+    note(io, `  ${clients.map(escapeControls).join(', ')}${clients.length < disconnected ? ' and others' : ''}`)
+  const are = subscriptions === 1 ? 'is' : 'are'
+  note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
+  if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')
+}

@@ -1,0 +1,33 @@
+import { type Config, loadConfig } from '../../../config/config.ts'
+import { type ParsedFile, parseFile } from '../../../config/file.ts'
+import type { Flags } from '../../../config/overrides.ts'
+import { ConfigError, type Problem } from '../../../config/problem.ts'
+import { readText } from '../../../platform/files/read-file.ts'
+import { availableMemory } from '../../../platform/memory.ts'
+import { CliError, Exit, type Io } from '../../support/io.ts'
+import { readTextFile, readTextPieces, readWith } from '../../support/read-file.ts'
+
+/** Loads a configuration as `godwit start` does. @throws ConfigError */
+export function loadAsStart(flags: Flags, env: Io['env']): Config {
+  return loadConfig({ flags, env, readFile: readTextFile, readPieces: readTextPieces, memory: availableMemory() })
+}
+
+export interface ConfigFile extends ParsedFile {
+  readonly text: string
+}
+
+/** Parses a configuration file without reading the files that it names, which may not exist yet. @throws CliError, ConfigError */
+export function readConfigFile(source: string): ConfigFile {
+  const text = readWith(source, readText, Exit.config)
+  const problems: Problem[] = []
+  const file = parseFile(source, text, problems)
+  if (!file) throw new ConfigError(problems)
+  return { ...file, text }
+}
+
+/** @throws CliError for a mosquitto.conf, which godwit never changes */
+export function checkEditable({ source, notes }: ParsedFile): void {
+  if (notes === undefined) return
+  const advice = 'edit its acl_file, or make a YAML file with godwit config convert'
+  throw new CliError(Exit.config, `${source} is a file of Mosquitto, which godwit does not change: ${advice}`)
+}

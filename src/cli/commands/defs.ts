@@ -1,0 +1,67 @@
+import { Command } from 'commander'
+import { otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
+import { ConfigOption } from '../support/config-option.ts'
+import { applyHelp, commandGroup } from '../support/flags.ts'
+import { showFlags, type ShowFlags } from '../support/output.ts'
+import type { Io } from '../support/io.ts'
+
+export interface DefsFlags extends StoreFlags, ShowFlags {
+  readonly prune?: true
+}
+
+/** `godwit defs`: copies definitions between brokers. */
+export function defsCommand(io: Io): Command {
+  return commandGroup('defs', 'export, import and compare definitions: users, rules, bans, tenants, queues and streams')
+    .addCommand(exportCommand(io))
+    .addCommand(importCommand(io))
+    .addCommand(diffCommand(io))
+}
+
+function command(name: string, description: string): Command {
+  return storeFlags(new Command(name))
+    .description(description)
+    .addOption(new ConfigOption('configuration file of the broker', otherBroker))
+}
+
+const exportHelp = `
+Only the queues and streams of the configuration file are exported. Those that were created at run time are not; they
+are part of a backup.`
+
+function exportCommand(io: Io): Command {
+  return command('export', 'write the definitions as JSON, including password hashes')
+    .argument('[file]', 'file to write, or - for stdout', '-')
+    .option('--data <directory>', storeDataHelp)
+    .option('--yes', 'replace an existing file without asking')
+    .addHelpText('after', exportHelp)
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).exportDefinitions(file, flags, io),
+    )
+}
+
+const importHelp = `
+Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
+is changed if a definition is invalid. A running broker gets the changes at once.
+
+The dynamic-security.json of Mosquitto becomes users and permissions. Warnings name what cannot be carried over.`
+
+function importCommand(io: Io): Command {
+  return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
+    .argument('<file>', 'file of godwit defs export, dynamic-security.json of Mosquitto, or - for stdin')
+    .option('--data <directory>', applyHelp)
+    .option('--prune', 'also remove definitions that are not in the file')
+    .option('--dry-run', 'show what would change, and change nothing')
+    .option('--yes', 'do not ask before replacing or removing definitions')
+    .addHelpText('after', importHelp)
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).importDefinitions(file, flags, io),
+    )
+}
+
+function diffCommand(io: Io): Command {
+  return showFlags(command('diff', 'list the changes from the configuration to a file; exit code 1 if there are any'))
+    .option('--data <directory>', storeDataHelp)
+    .argument('<file>', 'file of godwit defs export, or - for stdin')
+    .action(async (file: string, flags: DefsFlags) =>
+      (await import('./defs/actions.ts')).diffDefinitions(file, flags, io),
+    )
+}

@@ -1,0 +1,104 @@
+import { existsSync, statSync } from 'node:fs'
+import { changeOwned } from '../../../platform/files/owned-file.ts'
+import { affectsClients, showPreview, storeCalls } from '../../support/access/store.ts'
+import { applyChanges, definitionsChange, usersChange } from '../../support/admin/apply.ts'
+import { withFileFaults } from '../../support/errors.ts'
+import { type Column, printRows, type ShowFlags } from '../../support/output.ts'
+import { confirm } from '../../support/confirm.ts'
+import type { DefsFlags } from '../defs.ts'
+import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { Progress } from '../../support/progress.ts'
+import { plural } from '../../support/text.ts'
+import { escapeControlsInLines } from '../../support/terminal.ts'
+import { changeUsers } from '../users/file.ts'
+import { type DefinitionChange, detailOf } from './definitions.ts'
+import { type Installation, prepareChanges } from './files.ts'
+import { compare, filesOf, storedBesideFiles } from './sources.ts'
+import { changeStored, readStored } from './stored.ts'
+
+/** `godwit defs export`. */
+export async function exportDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
+  const files = await filesOf(flags, false, io)
+  const stored = files ? await storedBesideFiles(flags, io) : await readStored(await storeCalls(flags, io))
+  const definitions = { ...files?.definitions, ...stored }
+  if (files?.config.values.auth?.mosquitto)
+    note(io, 'the users and rules in the files of auth.mosquitto are not exported')
+  const text = escapeControlsInLines(`${JSON.stringify({ schemaVersion: 1, ...definitions }, undefined, 2)}\n`)
+  if (file === '-') return void io.stdout.write(text)
+  await withFileFaults(`write ${file}`, async () => {
+    const existing = statSync(file, { throwIfNoEntry: false })
+    if (existing && !existing.isFile()) throw usageError(`${file} is not a regular file; - stands for stdout`)
+    if (existing) await confirm(io, `Replace ${file}?`, flags.yes)
+    await changeOwned(file, () => text)
+  })
+  note(io, `wrote ${file}`)
+}
+
+/** `godwit defs diff`. */
+export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
+  const { ofFiles, ofStore } = await compare(file, flags, io)
+  const changes = ofFiles.concat(ofStore)
+  if (changes.length === 0) return note(io, 'no differences')
+  print(changes, flags, io)
+  throw new CliError(Exit.failure, '')
+}
+
+/** `godwit defs import`. */
+export async function importDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
+  const { files, call, ...all } = await compare(file, flags, io)
+  const isWanted = ({ action }: DefinitionChange): boolean => flags.prune === true || action !== 'remove'
+  const [ofFiles, ofStore] = [all.ofFiles.filter(isWanted), all.ofStore.filter(isWanted)]
+  const changes = ofFiles.concat(ofStore)
+  if (changes.length === 0) {
+    if (!flags.dryRun) await createUsersFile(files, io)
+    return note(io, 'nothing to change')
+  }
+  const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
+  const preview = call && (await changeStored(call, ofStore, true, new Progress(io)))
+  const isFelt = preview !== undefined && affectsClients(preview)
+  print(changes, flags, io)
+  if (isFelt) showPreview(preview, io)
+  if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
+  const lost = changes.filter(({ action }) => action !== 'add').length
+  if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
+  else if (isFelt) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
+  if (write) await withFileFaults('import the definitions', write)
+  await createUsersFile(files, io)
+  if (call) await changeStored(call, ofStore, false, new Progress(io))
+  note(io, `made ${plural(changes.length, 'change')}`)
+  if (!files || !write) return
+  const users = ofFiles.filter(({ section }) => section === 'users').map(({ name }) => name!)
+  const sections = ofFiles.map(({ section }) => section).filter((section) => section !== 'users')
+  const parts = [
+    ...(users.length > 0 ? [usersChange(files.usersFile!, users)] : []),
+    ...(sections.length > 0 ? [definitionsChange(files.config, sections)] : []),
+  ]
+  await applyChanges(parts, flags, io)
+}
+
+/** A broker does not start without the users file that it names, also if all clients log in by certificate. */
+async function createUsersFile(files: Installation | undefined, io: Io): Promise<void> {
+  const file = files?.usersFile
+  if (file === undefined || existsSync(file)) return
+  await withFileFaults(`write ${file}`, () => changeUsers(file, () => {}))
+  note(io, `wrote ${file}, without users`)
+}
+
+type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }
+
+function print(changes: readonly DefinitionChange[], flags: ShowFlags, io: Io): void {
+  const rows = changes.map((one) => ({
+    action: one.action,
+    section: one.section,
+    name: one.name,
+    detail: detailOf(one),
+  }))
+  printRows(rows, columns, flags, io)
+}
+
+const columns: readonly Column<ChangeRow>[] = [
+  'action',
+  'section',
+  'name',
+  { head: 'DIFFERENCE', plain: ({ detail }) => detail },
+]

@@ -1,0 +1,67 @@
+import { existsSync } from 'node:fs'
+import type { ApiCall } from '../../../api/index.ts'
+import { namesStore } from '../../support/access/flags.ts'
+import { configOf, findsBroker, located, storeCalls, usesStore } from '../../support/access/store.ts'
+import type { DefsFlags } from '../defs.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { changesBetween, type DefinitionChange, type DefinitionsFile, storedSections } from './definitions.ts'
+import { type Installation, readDefinitions, readInstallation } from './files.ts'
+import { readStored, storedIn } from './stored.ts'
+
+// The definitions of a broker are in its files, and in its store.
+
+/** Undefined: the command uses only the store. */
+export async function filesOf(flags: DefsFlags, usersOptional: boolean, io: Io): Promise<Installation | undefined> {
+  const isStoreOnly = await usesStore(flags, () => configOf(flags, io.env) !== undefined, io.env)
+  return isStoreOnly ? undefined : readInstallation(flags.config, usersOptional, io)
+}
+
+/** What an export of files includes of the store. The files can also be exported without access to the broker. */
+export async function storedBesideFiles(flags: DefsFlags, io: Io): Promise<DefinitionsFile> {
+  const leftOut = (why: string): DefinitionsFile => {
+    note(io, `stored users, rules and bans are not included: ${escapeControls(why)}`)
+    return {}
+  }
+  if (!(await findsBroker(flags, io.env))) {
+    const { data = '' } = await located(flags, io.env)
+    return existsSync(data) ? leftOut(`no broker with an admin listener runs on ${data}`) : {}
+  }
+  try {
+    const stored = await readStored(await storeCalls(flags, io))
+    return Object.values(stored).some((section) => Object.keys(section as object).length > 0) ? stored : {}
+  } catch (error) {
+    if (error instanceof CliError) return leftOut(error.message)
+    throw error
+  }
+}
+
+interface Comparison {
+  readonly files: Installation | undefined
+  readonly ofFiles: readonly DefinitionChange[]
+  /** Undefined: the file has nothing for the store. */
+  readonly call: ApiCall | undefined
+  readonly ofStore: readonly DefinitionChange[]
+}
+
+/** The changes from a broker to an exported file. An export of only files, or of only a store, leaves the other part alone. */
+export async function compare(file: string, flags: DefsFlags, io: Io): Promise<Comparison> {
+  const files = await filesOf(flags, true, io)
+  const given = await readDefinitions(file, files, io)
+  const { storedUsers: _, storedRules: __, bans: ___, ...forFiles } = given
+  const forStore = storedIn(given, !files)
+  const sections = storedSections.filter((section) => forStore[section] !== undefined)
+  const isStoreOnly = sections.length > 0 && Object.keys(forFiles).length === 0
+  const ofFiles = files && !isStoreOnly ? changesBetween(files.definitions, forFiles) : []
+  if (!files && (given.tenants ?? given.queues ?? given.streams) !== undefined)
+    note(io, 'tenants, queues and streams are left out: they need a configuration file')
+  if (sections.length === 0) return { files, ofFiles, call: undefined, ofStore: [] }
+  if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
+    throw new CliError(
+      Exit.failure,
+      `${sections.join(', ')}: these sections need a running broker with an admin listener`,
+    )
+  const call = await storeCalls(flags, io)
+  const current = await readStored(call)
+  return { files, ofFiles, call, ofStore: changesBetween(current, { ...current, ...forStore }) }
+}

@@ -1,0 +1,119 @@
+import { z } from 'zod'
+import { fieldWithStar } from '../../../access/bans/bans.ts'
+import type { Rule } from '../../../access/rules/rules.ts'
+import { ruleId, type StoredUser } from '../../../access/stored-access.ts'
+import { batchLength, sumOfPreviews } from '../../../api/access-changes.ts'
+import type { AccessPreview } from '../../../api/access.ts'
+import { banContract } from '../../../api/bans.ts'
+import { api, type ApiCall, type InputOf } from '../../../api/index.ts'
+import { permissionsSchema } from '../../../config/permissions.ts'
+import type { Problem } from '../../../config/problem.ts'
+import { definedOnly } from '../../../platform/defined-only.ts'
+import type { Progress } from '../../support/progress.ts'
+import { countText } from '../../support/text.ts'
+import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
+
+// The definitions in the store of a running broker.
+
+type ExportedBan = InputOf<typeof api.bans.add>
+
+export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
+  const users = await allOf((page) => call(api.access.exportUsers, page))
+  const rules = await allOf((page) => call(api.access.rules, { ...page, stored: true }))
+  const bans = await allOf((page) => call(api.bans.list, page))
+  return {
+    storedUsers: Object.fromEntries(users.map(({ name, user }) => [name, user])),
+    storedRules: Object.fromEntries(
+      rules.map(({ id, effect, clients, actions, topics }) => [id!, { effect, who: clients, actions, topics }]),
+    ),
+    bans: byTarget(
+      bans
+        .filter(({ automatic }) => !automatic)
+        .map(({ client, user, address, tenant, reason, expiresAt }) => {
+          const literal = fieldWithStar({ client, user }) && true
+          return definedOnly({ client, user, address, tenant, reason, expiresAt, literal })
+        }),
+    ),
+  }
+}
+
+export async function allOf<Item>(
+  read: (page: { limit: number; cursor: string | undefined }) => Promise<{ items: readonly Item[]; next?: string }>,
+): Promise<Item[]> {
+  const all: Item[] = []
+  let cursor: string | undefined
+  do {
+    const page = await read({ limit: batchLength, cursor })
+    all.push(...page.items)
+    cursor = page.next
+  } while (cursor !== undefined)
+  return all
+}
+
+function targetOf({ client, user, address, tenant }: ExportedBan) {
+  return definedOnly({ client, user, address, tenant })
+}
+
+function byTarget(bans: readonly ExportedBan[]): Record<string, ExportedBan> {
+  const nameOf = (ban: ExportedBan): string =>
+    Object.entries(targetOf(ban))
+      .map(([field, value]) => `${field} ${JSON.stringify(value)}`)
+      .join(', ')
+  return Object.fromEntries(bans.map((ban) => [nameOf(ban), ban]))
+}
+
+export function storedProblems(source: string, { storedRules, bans }: DefinitionsFile): Problem[] {
+  const mapOf = (entry: z.ZodType) => z.record(z.string(), entry, 'must be a map').optional()
+  const schema = z.object({ storedRules: mapOf(permissionsSchema.element), bans: mapOf(banContract.add.body) })
+  const issues = schema.safeParse({ storedRules, bans }).error?.issues ?? []
+  return issues.map(({ path, message }) => ({ source, key: path.join('.'), message }))
+}
+
+/**
+ * The stored sections of a checked file, as the broker would list them. Expired bans are left out.
+ * @param takesAll the broker has no files, so `users` and `permissions` are stored too
+ */
+export function storedIn(file: DefinitionsFile, takesAll: boolean): DefinitionsFile {
+  const { users, permissions }: DefinitionsFile = takesAll ? file : {}
+  const { storedUsers, storedRules, bans } = file as Record<string, object | undefined>
+  const rules = [...((permissions ?? []) as unknown[]), ...Object.values<unknown>({ ...storedRules })].map(
+    (rule) => permissionsSchema.element.parse(rule) as Rule,
+  )
+  const isCurrent = ({ expiresAt }: ExportedBan): boolean =>
+    expiresAt === undefined || Date.parse(expiresAt) > Date.now()
+  return definedOnly({
+    storedUsers: (users ?? storedUsers) && { ...(users as object), ...storedUsers },
+    storedRules: (permissions ?? storedRules) && Object.fromEntries(rules.map((rule) => [ruleId(rule), rule])),
+    bans: bans && byTarget(Object.values<ExportedBan>({ ...bans }).filter(isCurrent)),
+  })
+}
+
+/** Makes the changes, or only checks those of users and rules. */
+export async function changeStored(
+  call: ApiCall,
+  changes: readonly DefinitionChange[],
+  dryRun: boolean,
+  progress: Progress,
+): Promise<AccessPreview> {
+  const of = (section: DefinitionChange['section']) => changes.filter((change) => change.section === section)
+  const users = of('storedUsers').map(({ name, after }) => ({ name: name!, user: after as StoredUser | undefined }))
+  const rules = of('storedRules').map(({ name, after }) => ({ id: name!, rule: after as Rule | undefined }))
+  // Between two batches, no denial is missing that either the old or the new rules have.
+  const rank = (rule: Rule | undefined): number => (rule ? Number(rule.effect === 'allow') : 2)
+  rules.sort((a, b) => rank(a.rule) - rank(b.rule))
+  const count = Math.max(users.length, rules.length)
+  let preview = sumOfPreviews([])
+  try {
+    for (let at = 0; at < count; at += batchLength) {
+      const batch = { users: users.slice(at, at + batchLength), rules: rules.slice(at, at + batchLength), dryRun }
+      preview = sumOfPreviews([preview, (await call(api.access.apply, batch)).preview])
+      progress.show(() => `${dryRun ? 'check' : 'import'}: ${countText(at)} of ${countText(count)}`)
+    }
+  } finally {
+    progress.end()
+  }
+  for (const { before, after } of dryRun ? [] : of('bans'))
+    if (after) await call(api.bans.add, after as ExportedBan)
+    else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })
+  return preview
+}

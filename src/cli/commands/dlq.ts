@@ -1,0 +1,185 @@
+import { type Command, Option } from 'commander'
+import { type FullLetter, recipientOf, resend } from '../../admin/stored/resend.ts'
+import type { DeadLetterItem } from '../../api/stored-messages.ts'
+import { api } from '../../api/index.ts'
+import { letterReasons } from '../../api/letter-reasons.ts'
+import { type BulkFlags, bulkFlags, changeSelected, checkSelection } from '../support/admin/bulk.ts'
+import { type AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
+import { clientForItems, listFlags, showList, type ListFlags } from '../support/admin/list.ts'
+import { formatOf, type Column, shortened } from '../support/output.ts'
+import { confirm } from '../support/confirm.ts'
+import { parseMoment, timeRule } from '../support/destinations/position.ts'
+import { commandGroup, duration, integer, repeatedly, topicFilter } from '../support/flags.ts'
+import { CliError, Exit, type Io, note } from '../support/io.ts'
+import { plural } from '../support/text.ts'
+import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
+
+interface LetterFilterFlags {
+  readonly queue?: string
+  readonly stream?: string
+  readonly output?: string
+  readonly tenant?: string
+  readonly since?: string
+  readonly until?: string
+  readonly topic?: string
+  readonly reason?: (typeof letterReasons)[number]
+  readonly client?: string
+  readonly olderThan?: number
+  readonly newerThan?: number
+}
+
+interface LetterFlags extends BulkFlags, LetterFilterFlags {
+  readonly toClient?: string
+}
+
+const letterIds = repeatedly(integer(0, Number.MAX_SAFE_INTEGER))
+
+const columns: readonly Column<DeadLetterItem>[] = [
+  { head: 'TIME', plain: ({ at = '(damaged)' }) => at },
+  'reason',
+  'client',
+  'topic',
+  { head: 'QOS', plain: ({ qos = '' }) => qos, right: true },
+  { head: 'BYTES', plain: ({ bytes = '' }) => bytes, right: true },
+  { head: 'COUNT', plain: ({ count = '' }) => count, right: true },
+  'node',
+  { head: 'ID', plain: ({ id }) => id, right: true },
+]
+
+const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
+
+const listHelp = `
+Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
+
+Examples:
+  godwit dlq ls
+  godwit dlq ls --output readings --since 2h
+  godwit dlq ls --queue jobs --topic 'job/print/#' --reason too-many-attempts --json`
+
+const replayHelp = `
+A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
+into that queue. That of a consumer group is appended to the stream, so all its readers get it again.
+
+Examples:
+  godwit dlq replay 17
+  godwit dlq replay 17 18 19 --to-client lamp-8
+  godwit dlq replay --queue jobs --since 2h --dry-run
+  godwit dlq replay --all --yes`
+
+const removeHelp = `
+Examples:
+  godwit dlq rm 17 18 --yes
+  godwit dlq rm --reason expired --older-than 7d
+  godwit dlq rm --all --yes`
+
+/** `godwit dlq`: messages that did not reach a client. */
+export function dlqCommand(io: Io): Command {
+  return commandGroup('dlq', 'list, replay and remove messages that did not reach a client (dead letters)')
+    .addCommand(
+      listFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first')))
+        .addHelpText('after', listHelp)
+        .action(async (flags: ListFlags & LetterFilterFlags) => {
+          await showList(
+            api.deadLetters.list,
+            filtersOf(flags),
+            flags.output === undefined ? columns : [...columns, detail],
+            flags,
+            io,
+          )
+        }),
+    )
+    .addCommand(
+      adminCommand('show', 'print a dead letter with its payload')
+        .argument('<id...>', 'ids, as `dlq ls` shows them', letterIds)
+        .option('--node <name>', 'node of the messages; required in a cluster')
+        .addHelpText('after', '\nExample:\n  godwit dlq show 17')
+        .action(async (ids: readonly number[], flags: AdminFlags) => {
+          const client = await clientForItems(flags, 'godwit dlq ls', io)
+          for (const id of ids) show(await client.call(api.deadLetters.show, { id, node: flags.node }), io)
+        }),
+    )
+    .addCommand(
+      letterCommand('replay', 'send messages again, to the clients that did not get them')
+        .option('--to-client <client>', 'send them to this client')
+        .addHelpText('after', replayHelp)
+        .action(async (ids: readonly number[], flags: LetterFlags) => {
+          const filters = selectionOf(ids, flags)
+          const request = { ...filters, toClient: flags.toClient }
+          if (ids.length === 0)
+            return changeSelected(api.deadLetters.replayAll, request, ['Replay', 'replayed'], flags, io)
+          const client = await clientForItems(flags, 'godwit dlq ls', io)
+          for (const id of ids) await replay(client, id, flags, io)
+        }),
+    )
+    .addCommand(
+      letterCommand('rm', 'remove dead letters')
+        .addHelpText('after', removeHelp)
+        .action(async (ids: readonly number[], flags: LetterFlags) => {
+          const filters = selectionOf(ids, flags)
+          if (ids.length === 0)
+            return changeSelected(api.deadLetters.deleteAll, filters, ['Remove', 'removed'], flags, io)
+          const client = await clientForItems(flags, 'godwit dlq ls', io)
+          await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
+          for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
+          note(io, `${plural(ids.length, 'message')} removed`)
+        }),
+    )
+}
+
+function letterCommand(name: string, description: string): Command {
+  return bulkFlags(
+    filterFlags(adminCommand(name, description).argument('[id...]', 'ids, as `dlq ls` shows them', letterIds)),
+  )
+}
+
+function filterFlags(command: Command): Command {
+  const moment = (text: string): string => parseMoment(text)
+  return command
+    .option('--queue <name>', 'only messages of this queue')
+    .option('--stream <name>', 'only messages of the consumer groups of this stream')
+    .option('--output <name>', 'only messages of this output or bridge')
+    .option(
+      '-t, --topic <filter>',
+      'only messages that match this topic filter; for those of a tenant, add --tenant',
+      topicFilter,
+    )
+    .addOption(new Option('--reason <reason>', 'only messages with this reason').choices(letterReasons))
+    .option('--client <client>', 'only messages for this client, queue or consumer group, as `dlq ls` shows it')
+    .option('--tenant <name>', 'only messages of this tenant')
+    .option('--since <time>', `only letters from this time on: ${timeRule}`, moment)
+    .option('--until <time>', 'only letters from before this time', moment)
+    .option('--older-than <time>', 'only letters of at least this age, such as 7d', duration())
+    .option('--newer-than <time>', 'only letters of at most this age', duration())
+}
+
+function filtersOf(flags: LetterFilterFlags) {
+  const { queue, stream, output, topic: filter, reason, client, tenant, since, until } = flags
+  const times = { since, until, olderSeconds: flags.olderThan, newerSeconds: flags.newerThan }
+  return { queue, stream, output, filter, reason, client, tenant, ...times }
+}
+
+/** @throws CliError unless the letters are selected in exactly one way */
+function selectionOf(ids: readonly number[], flags: LetterFlags): ReturnType<typeof filtersOf> {
+  const filters = filtersOf(flags)
+  checkSelection(ids.length > 0, filters, flags)
+  return filters
+}
+
+function show({ payload = '', encoding, properties, ...letter }: FullLetter, io: Io): void {
+  const line = ({ head, plain }: ReturnType<typeof formatOf<DeadLetterItem>>): string =>
+    `${head.toLowerCase()}\t${escapeControls(String(plain(letter)))}\n`
+  const fields = columns.map(formatOf).map(line)
+  if (letter.detail !== undefined) fields.push(`detail\t${escapeControls(letter.detail)}\n`)
+  const more = properties ? `properties\t${escapeControls(JSON.stringify(properties))}\n` : ''
+  io.stdout.write(`${fields.join('')}${more}payload (${encoding})\n${escapeControlsInLines(payload)}\n`)
+}
+
+async function replay(client: AdminClient, id: number, { node, toClient }: LetterFlags, io: Io): Promise<void> {
+  const letter = await client.call(api.deadLetters.show, { id, node })
+  const to = recipientOf(letter, toClient)
+  const problem = await resend((route, input) => client.call(route, input), letter, to)
+  if (problem !== undefined)
+    throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${to.name}: ${problem}`))
+  await client.call(api.deadLetters.delete, { id, node })
+  note(io, `message ${id} was sent to ${escapeControls(to.name)}`)
+}

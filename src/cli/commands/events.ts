@@ -1,0 +1,99 @@
+import { type Command, Option } from 'commander'
+import type { EventRecord } from '../../api/events.ts'
+import { api } from '../../api/index.ts'
+import { eventTypes } from '../../monitoring/event-types.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
+import { noAnswer } from '../support/admin/list.ts'
+import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from '../support/output.ts'
+import { decimal, integer } from '../support/flags.ts'
+import { follow, LiveReader } from '../support/follow.ts'
+import type { Io } from '../support/io.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { clockText } from '../support/text.ts'
+
+interface EventFlags extends AdminFlags, ShowFlags {
+  readonly type?: EventRecord['type']
+  readonly client?: string
+  readonly last: number
+  readonly interval: number
+  /** Commander's name for `--no-follow`. */
+  readonly follow: boolean
+}
+
+type ShownEvent = EventRecord & { readonly node: string }
+
+const help = `
+Repetitions of the same refusal or drop within a second are one event with a count.
+
+Examples:
+  godwit events --type refused
+  godwit events --client lamp-7 --json
+  godwit events --no-follow --last 1000 | grep queue-full`
+
+/** `godwit events`: shows recent events, and then new ones. */
+export function eventsCommand(io: Io): Command {
+  return adminCommand('events', 'show connections, refusals, takeovers, dropped messages and reached limits')
+    .addOption(new Option('--type <type>', 'only this type').choices(eventTypes))
+    .option('--client <id>', 'only this client')
+    .option('--node <name>', 'only this node of the cluster')
+    .option('--last <count>', 'begin with this many recent events of each node', integer(1, 1000), 20)
+    .option('--interval <seconds>', 'time between two requests for new events', decimal(0.1, 3600), 1)
+    .option('--no-follow', 'end after the recent events')
+    .option('--json', 'print each event as a line of JSON')
+    .addOption(csvOption())
+    .option('--no-headers', 'print no column names')
+    .addHelpText('after', help)
+    .action((flags: EventFlags) => showEvents(flags, io))
+}
+
+async function showEvents(flags: EventFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const { type, client: id, node } = flags
+  const reader = new LiveReader(io, 'events')
+  let { headers } = flags
+  await follow(io, flags.interval * 1000, async () => {
+    const { after } = reader
+    const limit = after === undefined ? flags.last : 1000
+    const answer = await client.call(api.events.list, { type, client: id, node, after, limit })
+    if (node !== undefined && !flags.follow && answer.unreachable?.includes(node)) throw noAnswer(node)
+    const events = reader.read(answer, (part) => part.events)
+    io.stdout.write(textOf(events, { ...flags, headers }, io))
+    if (events.length > 0 || !isForScreen(flags, io)) headers = false
+    return !flags.follow
+  })
+}
+
+function textOf(events: readonly ShownEvent[], flags: ShowFlags, io: Io): string {
+  if (flags.json) return jsonLines(events)
+  return isForScreen(flags, io)
+    ? events.map((event) => `${escapeControls(sentence(event))}\n`).join('')
+    : rowsText(events, columns, flags, io)
+}
+
+/** `12:03:44 a refused      lamp-7 from 10.0.0.7:4711: PUBLISH to lamp/7: not-authorized (12 times)` */
+function sentence({ at, node, type, client, tenant, remote, by, packet, topic, reason, count }: ShownEvent): string {
+  const who = `${client === '' ? '-' : client}${tenant === undefined ? '' : ` of tenant ${tenant}`}`
+  const details = [
+    by === undefined ? undefined : `now at ${by}`,
+    packet === undefined ? topic : `${packet}${topic === undefined ? '' : ` ${topic}`}`,
+    reason,
+  ].filter((text) => text !== undefined)
+  const from = remote === undefined ? '' : ` from ${remote}`
+  const times = count === 1 ? '' : ` (${count} times)`
+  const time = clockText(at)
+  return `${time} ${node} ${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}`
+}
+
+const columns: readonly Column<ShownEvent>[] = [
+  { head: 'TIME', plain: ({ at }) => at },
+  'node',
+  'type',
+  'client',
+  'tenant',
+  'remote',
+  'by',
+  'packet',
+  'topic',
+  'reason',
+  'count',
+]

@@ -1,0 +1,106 @@
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { Command } from 'commander'
+import { configNamesIn } from '../support/config-option.ts'
+import { withFileFaults } from '../support/errors.ts'
+import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
+import { shellWord } from '../support/terminal.ts'
+import type { PasswordFlags } from './users.ts'
+
+interface InitFlags extends PasswordFlags {
+  readonly user?: string
+}
+
+const configuration = `# Relative paths are relative to this file. "godwit config show FILE" lists all settings.
+
+listeners:
+  # Only programs on this machine can connect here.
+  - url: tcp://127.0.0.1:1883
+  # WebSocket, which the test client of the dashboard needs.
+  - url: ws://127.0.0.1:8083/mqtt
+  # For other machines:
+  # - url: tls://0.0.0.0:8883
+  #   tls: { cert: broker.pem, key: broker.key }
+
+data: godwit-data
+
+# Stored messages are acknowledged when they are synced to disk.
+# durability: fsync
+
+# With a replica they are acknowledged when PostgreSQL has them, too.
+# replica: postgres://godwit@db.example.com/mqtt
+
+# Every client must log in. Add users with "godwit users add".
+auth:
+  users: users.yaml
+
+# Keeps the QoS 1 and 2 messages that could not be delivered: "godwit dlq ls".
+deadLetters: {}
+
+# What no rule allows is denied. '#' does not match topics that begin with $.
+permissions:
+  - effect: allow
+    who: { groups: [admins] }
+    actions: [publish, retain, will, subscribe, receive, shared]
+    topics: ['#', '$queue/#', '$stream/#']
+  - effect: allow
+    who: { groups: [admins] }
+    actions: [subscribe, receive, shared]
+    topics: ['$SYS/#', '$dlq/#', '$events/#']
+  # %u is the user name.
+  - effect: allow
+    who: everybody
+    actions: [publish, retain, will, subscribe, receive]
+    topics: ['devices/%u/#']
+`
+
+const help = `
+With this configuration only this machine can connect, and every client must log in. Users of the group admins may
+use all topics, queues, streams and dead letters; others may use the topics below devices/NAME.
+Existing files are never overwritten.`
+
+/** `godwit init`: a starting configuration. */
+export function initCommand(io: Io): Command {
+  return new Command('init')
+    .description('write a starting configuration: godwit.yaml and users.yaml')
+    .argument('[directory]', 'directory for the files', '.')
+    .option('--user <name>', 'add a first user to the group admins; the password is asked for, or read from stdin')
+    .option('--password-file <file>', 'file that contains the password in one line')
+    .addHelpText('after', help)
+    .action((directory: string, flags: InitFlags) =>
+      withFileFaults(`write to ${directory}`, () => init(directory, flags, io)),
+    )
+}
+
+async function init(directory: string, flags: InitFlags, io: Io): Promise<void> {
+  const { user, passwordFile } = flags
+  if (user === undefined && passwordFile !== undefined) throw usageError('--password-file needs --user')
+  const [config, users] = [join(directory, 'godwit.yaml'), join(directory, 'users.yaml')]
+  const existing = [...configNamesIn(directory).map((name) => join(directory, name)), users].find((file) =>
+    existsSync(file),
+  )
+  if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)
+  const entry = user === undefined ? '' : await firstUser(user, flags, io)
+  mkdirSync(directory, { recursive: true })
+  writeFileSync(users, `users:\n${entry}`, { flag: 'wx', mode: 0o600 })
+  try {
+    writeFileSync(config, configuration, { flag: 'wx', mode: 0o644 })
+  } catch (error) {
+    rmSync(users)
+    throw error
+  }
+  note(io, `wrote ${config} and ${users}. Next:`)
+  const flag = resolve(directory) === resolve() ? '' : ` --config ${shellWord(config)}`
+  if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins${flag}`)
+  note(io, `  ${io.invocation} start${flag}`)
+}
+
+/** @returns the entry for the users file */
+async function firstUser(name: string, flags: PasswordFlags, io: Io): Promise<string> {
+  const { checkName } = await import('./users/file.ts')
+  const { newPassword } = await import('./users/password.ts')
+  const { secretsOf } = await import('./users/actions.ts')
+  const { writeEntry } = await import('../../access/login/users-entries.ts')
+  checkName(name)
+  return writeEntry(name, { ...(await secretsOf(await newPassword(flags, io), false)), groups: ['admins'] }, 2)
+}

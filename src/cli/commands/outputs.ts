@@ -1,0 +1,129 @@
+import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
+import type { OutputSummary } from '../../api/outputs.ts'
+import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
+import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { confirm } from '../support/confirm.ts'
+import { parsePosition, positionRule } from '../support/destinations/position.ts'
+import { commandGroup } from '../support/flags.ts'
+import { type Io, note } from '../support/io.ts'
+import { type Column, numbers, printJson, rowsText, shortened } from '../support/output.ts'
+import { outputCommand } from './outputs/command.ts'
+import { testCommand } from './outputs/test.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { bytesText, durationText, plural } from '../support/text.ts'
+
+const columns: readonly Column<OutputSummary>[] = [
+  'name',
+  'kind',
+  'state',
+  numbers('LAG', ({ lagMessages }) => lagMessages),
+  numbers('BYTES', ({ lagBytes }) => lagBytes, bytesText),
+  numbers('OLDEST', ({ lagSeconds }) => lagSeconds, durationText),
+  numbers('SENT', ({ sent }) => sent),
+  numbers('DEAD LETTERS', ({ deadLetters }) => deadLetters),
+  'node',
+  shortened('LAST ERROR', lastErrorOf),
+]
+
+function lastErrorOf(output: OutputSummary): string | undefined {
+  const { lastError, warning } = output
+  const letters = lettersCommand(output)
+  return lastError === undefined ? warning : letters === undefined ? lastError : `${lastError}; see ${letters}`
+}
+
+function lettersCommand({ name, deadLetters }: OutputSummary): string | undefined {
+  return deadLetters > 0 ? `godwit dlq ls --output ${name}` : undefined
+}
+
+/** A table on a terminal cuts the reasons, so those of degraded outputs follow it. */
+function listOutputs(flags: ListFlags, io: Io): Promise<void> {
+  return showList(api.outputs.list, {}, columns, flags, io, (outputs) => {
+    for (const output of outputs)
+      if (output.state === 'degraded') note(io, escapeControls(`${output.name}: ${lastErrorOf(output)!}`))
+  })
+}
+
+/** `godwit outputs`. */
+export function outputsCommand(io: Io): Command {
+  return commandGroup('outputs', 'show, pause, rewind and test outputs and bridges')
+    .addCommand(
+      listFlags(adminCommand('ls', 'list the outputs and bridges of all nodes, with their lag'))
+        .addHelpText('after', '\nExample:\n  godwit outputs ls')
+        .action((flags: ListFlags) => listOutputs(flags, io)),
+    )
+    .addCommand(showCommand(io))
+    .addCommand(stateCommand('pause', 'stop sending, also after a restart; messages are buffered', io))
+    .addCommand(stateCommand('resume', 'continue after a pause, or try again at once after a failure', io))
+    .addCommand(rewindCommand(io))
+    .addCommand(testCommand(io))
+    .addCommand(removeCommand(io))
+}
+
+function showCommand(io: Io): Command {
+  return outputCommand('show', 'print an output with its destination, lag and last error', 'readings')
+    .option('--json', 'print JSON')
+    .action(async (name: string, flags: AdminFlags) => {
+      const output = await callAdmin(flags, io, api.outputs.show, { name, node: flags.node })
+      if (flags.json) return printJson(io, output)
+      const missingFields = output.missingFields?.map(
+        ({ path, messages }) => `${path} (${plural(messages, 'message')})`,
+      )
+      const shown = { ...output, missingFields: missingFields?.join(', '), listLetters: lettersCommand(output) }
+      const rows = Object.entries(shown).filter(([field, value]) => field !== 'schemaVersion' && value !== undefined)
+      const pairs = [0, 1].map((at) => ({ head: '', plain: (row: unknown[]) => [row[at]].flat().join(' ') }))
+      io.stdout.write(rowsText(rows, pairs, { headers: false }, io))
+    })
+}
+
+function stateCommand(verb: 'pause' | 'resume', description: string, io: Io): Command {
+  return outputCommand(verb, description, 'readings').action(async (name: string, flags: AdminFlags) => {
+    const { lagMessages } = await callAdmin(flags, io, api.outputs[verb], { name, node: flags.node })
+    note(io, `output ${name} was ${verb}d, with a lag of ${plural(lagMessages, 'message')}`)
+  })
+}
+
+function rewindCommand(io: Io): Command {
+  const description = 'continue at another position: send stored messages again, or skip them'
+  return outputCommand('rewind', description, 'readings --to 10m', 'readings --to latest --yes')
+    .requiredOption('--to <position>', positionRule, (text: string) => parsePosition(text))
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (name: string, { to, ...flags }: AdminFlags & { readonly to: string }) => {
+      const client = await AdminClient.of(flags, io.env)
+      const {
+        node,
+        offset: before,
+        lagMessages: unsent,
+      } = await client.call(api.outputs.show, { name, node: flags.node })
+      if (!flags.yes) {
+        const [next] = (await client.call(api.outputs.preview, { name, node, from: to, limit: 1 })).messages
+        const skips = Math.min(unsent, (next?.offset ?? Infinity) - before)
+        const effect =
+          skips > 0
+            ? `This skips ${plural(skips, 'unsent message')}, which the destination never gets.`
+            : 'The destination gets earlier messages a second time.'
+        await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`)
+      }
+      const { offset, lagMessages, skippedUnsent } = await client.call(api.outputs.rewind, { name, node, to })
+      note(io, `output ${name} continues at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
+      if (skippedUnsent)
+        note(
+          io,
+          `warning: skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`,
+        )
+    })
+}
+
+function removeCommand(io: Io): Command {
+  return outputCommand('rm', 'delete the unsent messages of an output that is no longer configured', 'readings --yes')
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (name: string, flags: AdminFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const { node, state, lagMessages } = await client.call(api.outputs.show, { name, node: flags.node })
+      // In any other state the request is refused, with the reason.
+      if (state === 'removed')
+        await confirm(io, `Delete the output ${name} with ${plural(lagMessages, 'unsent message')}?`, flags.yes)
+      const { messages } = await client.call(api.outputs.delete, { name, node })
+      note(io, `output ${name} was deleted with ${plural(messages, 'unsent message')}`)
+    })
+}

@@ -1,0 +1,30 @@
+import { Preview, sampleRecord, streamFilters } from '../../../admin/outputs/preview.ts'
+import { AdminProblem } from '../../../admin/problem.ts'
+import type { OutputPreview, OutputSample } from '../../../api/outputs.ts'
+import { nodeHost } from '../../../platform/host.ts'
+import { loadAsStart } from '../config/load.ts'
+import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
+
+const ignore = (): void => {}
+
+/** `godwit outputs test --config FILE`. @throws CliError, ConfigError */
+export async function previewFromFile(
+  file: string,
+  name: string,
+  sample: OutputSample,
+  io: Io,
+): Promise<OutputPreview> {
+  const { outputs = [], destinations, limits } = loadAsStart({ config: file }, io.env)
+  const output = outputs.find((one) => one.name === name)
+  if (output === undefined) throw new CliError(Exit.notFound, `${file} has no output or bridge named ${name}`)
+  const host = nodeHost({ debug: ignore, info: ignore, warn: ignore, error: ignore })
+  const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
+  const address = `$stream/${output.stream}`
+  const filters = output.stream === undefined ? output.filters : streamFilters(address, destinations?.get(address))
+  try {
+    await preview.addSample(sampleRecord(sample, output.tenant, limits, host.clock.wall()), filters)
+  } catch (error) {
+    throw error instanceof AdminProblem ? usageError(error.message) : error
+  }
+  return preview.read()
+}

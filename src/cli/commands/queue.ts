@@ -1,0 +1,298 @@
+import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
+import type { AcceptOptions } from '../../api/messages.ts'
+import type { Purged, QueueItem, QueuePage, QueueSearch } from '../../api/queue.ts'
+import type { SessionName } from '../../api/sessions.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
+import { confirm } from '../support/confirm.ts'
+import { commandGroup, duration, integer, topicFilter, topicName } from '../support/flags.ts'
+import { note, silenced, usageError, type Io } from '../support/io.ts'
+import { exportMessages } from '../support/messages/export.ts'
+import {
+  importFlags,
+  type ImportFlags,
+  importLines,
+  importMessages,
+  type ImportTarget,
+} from '../support/messages/import.ts'
+import { withTemporaryFile } from '../support/messages/source.ts'
+import { type Column, numbers, printRows, shortened, type ShowFlags, showFlags } from '../support/output.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { ageText, bytesText, plural } from '../support/text.ts'
+
+/** `godwit sessions queue`: shows and changes the messages that wait for a client. */
+export function queueCommand(io: Io): Command {
+  return commandGroup('queue', 'show, export, import, replay and delete the messages that wait for a client')
+    .addHelpText(
+      'after',
+      '\nThis is the queue in the session of one client. For named queues ($queue/NAME), see godwit queues.',
+    )
+    .addCommand(peekCommand(io))
+    .addCommand(exportCommand(io))
+    .addCommand(importCommand(io))
+    .addCommand(replayCommand(io))
+    .addCommand(purgeCommand(io))
+}
+
+/** Flags that name a session and select messages of its queue. */
+interface QueueFlags extends AdminFlags {
+  readonly user?: string
+  readonly topic?: string
+  readonly olderThan?: number
+}
+
+function sessionCommand(name: string, description: string): Command {
+  return adminCommand(name, description)
+    .argument('<client>', 'client id')
+    .option('--tenant <name>', 'tenant of the client')
+    .option('--user <name>', 'user name, if each user has client ids of its own')
+}
+
+function selectionFlags(command: Command): Command {
+  return command
+    .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
+    .option('--older-than <time>', 'only messages that were stored at least so long ago, such as 12h', duration())
+}
+
+function nameOf(id: string, { tenant, user }: QueueFlags): SessionName {
+  return { id, tenant, user }
+}
+
+function searchOf({ topic, olderThan }: QueueFlags): Omit<QueueSearch, 'from'> {
+  return { filter: topic, olderSeconds: olderThan }
+}
+
+/** A page of a queue. @param from `next` of the page before */
+function queuePage(
+  client: AdminClient,
+  name: SessionName,
+  search: Omit<QueueSearch, 'from'>,
+  { from, limit, payload }: { readonly from?: number | undefined; readonly limit: number; readonly payload: boolean },
+): Promise<QueuePage> {
+  return client.call(api.sessionQueue.show, { ...name, ...search, from, limit, payload })
+}
+
+const peekHelp = `
+States: "queued" was not sent yet, "sent" waits for PUBACK or PUBREC, "released" waits for PUBCOMP.
+
+Examples:
+  godwit sessions queue peek sensor-1
+  godwit sessions queue peek sensor-1 --topic 'commands/#' --payload --limit 1000`
+
+interface PeekFlags extends QueueFlags, ShowFlags {
+  readonly limit: number
+  readonly payload?: true
+}
+
+/** `godwit sessions queue peek`. */
+function peekCommand(io: Io): Command {
+  const command = selectionFlags(sessionCommand('peek', 'list queued and in-flight messages, the oldest first'))
+    .option('--limit <count>', 'most messages', integer(1, 1e9), 100)
+    .option('--payload', 'also show the payloads')
+  return showFlags(command)
+    .addHelpText('after', peekHelp)
+    .action((id: string, flags: PeekFlags) => peek(id, flags, io))
+}
+
+async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const { limit, payload = false } = flags
+  const items: QueueItem[] = []
+  let from: number | undefined
+  do {
+    const range = { from, payload, limit: Math.min(limit - items.length, 1000) }
+    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), range)
+    items.push(...page.items)
+    from = page.next
+  } while (from !== undefined && items.length < limit)
+  const shown = payload ? [...columns, payloadColumn] : columns
+  printRows(items, shown, flags, io)
+  if (from !== undefined && io.stderr.isTTY) note(io, 'more messages follow; --limit shows more')
+}
+
+const columns: readonly Column<QueueItem>[] = [
+  numbers('POSITION', ({ position }) => position, String),
+  'state',
+  shortened('TOPIC', ({ topic }) => topic),
+  'qos',
+  numbers('BYTES', ({ bytes }) => bytes, bytesText),
+  numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
+  { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
+]
+
+const payloadColumn: Column<QueueItem> = shortened('PAYLOAD', ({ payload }) => payload)
+
+const exportHelp = `
+The messages stay in the queue. Each one is a line of JSON; a payload that is not text is in base64.
+
+Examples:
+  godwit sessions queue export sensor-1 > sensor-1.ndjson
+  godwit sessions queue export sensor-1 --topic 'commands/#' --output commands.ndjson`
+
+const importHelp = `
+The file has a message in each line, as "godwit sessions queue export", "godwit sub --json" and "mosquitto_sub -F %j" write it.
+It is checked first: if a line is not valid, nothing is imported.
+
+Examples:
+  godwit sessions queue import sensor-1 sensor-1.ndjson
+  godwit sessions queue export sensor-1 --data ./old | godwit sessions queue import sensor-1 - --data ./new`
+
+const replayHelp = `
+The messages come from the queue of the client, where they stay, or from a file.
+
+Examples:
+  godwit sessions queue replay sensor-1 --to-topic replay/sensor-1
+  godwit sessions queue replay sensor-1 --to-client sensor-2
+  godwit sessions queue replay sensor-1 --from sensor-1.ndjson`
+
+/** `godwit sessions queue export`. */
+function exportCommand(io: Io): Command {
+  return selectionFlags(sessionCommand('export', 'write queued and in-flight messages as NDJSON'))
+    .option('-o, --output <file>', 'write to this file (default: stdout)')
+    .addHelpText('after', exportHelp)
+    .action(async (id: string, flags: QueueFlags & { readonly output?: string }) => {
+      const client = await AdminClient.of(flags, io.env)
+      await exportQueue(client, id, flags, { file: flags.output }, io)
+    })
+}
+
+/** `godwit sessions queue import`. */
+function importCommand(io: Io): Command {
+  return importFlags(sessionCommand('import', 'add the messages of a file to a queue'))
+    .argument('<file>', 'file with a message in each line; - for stdin')
+    .addHelpText('after', importHelp)
+    .action(async (id: string, file: string, flags: QueueFlags & ImportFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      await importMessages(file, sessionTarget(client, nameOf(id, flags)), flags, io)
+    })
+}
+
+interface ReplayFlags extends QueueFlags, ImportFlags {
+  readonly from?: string
+  readonly toTopic?: string
+  readonly toClient?: string
+}
+
+/** `godwit sessions queue replay`. */
+function replayCommand(io: Io): Command {
+  const command = selectionFlags(sessionCommand('replay', 'send queued or exported messages again'))
+  return importFlags(command)
+    .option('--from <file>', 'messages of this file, in place of those in the queue; - for stdin')
+    .option('--to-topic <topic>', 'publish them to this topic', topicName)
+    .option('--to-client <client>', 'add them to the queue of this client (default with --from: the named client)')
+    .addHelpText('after', replayHelp)
+    .action((id: string, flags: ReplayFlags) => replay(id, flags, io))
+}
+
+async function replay(id: string, flags: ReplayFlags, io: Io): Promise<void> {
+  const { from, toTopic, toClient, topic, olderThan } = flags
+  if (toTopic !== undefined && toClient !== undefined) throw usageError('give --to-topic or --to-client, not both')
+  if (from !== undefined && (topic ?? olderThan) !== undefined)
+    throw usageError('--topic and --older-than select messages of the queue, not of a file')
+  if ((from ?? toTopic ?? toClient) === undefined)
+    throw usageError('say where to: --to-topic TOPIC or --to-client CLIENT')
+  const client = await AdminClient.of(flags, io.env)
+  const target =
+    toTopic === undefined
+      ? sessionTarget(client, nameOf(toClient ?? id, flags))
+      : topicTarget(client, toTopic, flags.tenant)
+  if (from !== undefined) return importMessages(from, target, flags, io)
+  // A copy, as the destination may be a topic to which the client has subscribed.
+  await withTemporaryFile(`the queue of ${id}`, io, async (file, path) => {
+    await exportQueue(client, id, flags, { file: path, quiet: true }, io)
+    await importLines(file, target, flags, io)
+  })
+}
+
+/** With `quiet` it prints neither the progress nor the number of messages. */
+async function exportQueue(
+  client: AdminClient,
+  id: string,
+  flags: QueueFlags,
+  { file, quiet }: { readonly file: string | undefined; readonly quiet?: true },
+  io: Io,
+): Promise<void> {
+  let missing = 0
+  await exportMessages(file, quiet ? silenced(io) : io, async (from?: number) => {
+    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), { from, limit: 1000, payload: true })
+    // A released QoS 2 message has already reached the client.
+    const due = page.items.filter(({ state }) => state !== 'released')
+    const items = due.filter(({ payload }) => payload !== undefined)
+    missing += due.length - items.length
+    return { ...page, items }
+  })
+  if (missing > 0) note(io, `${plural(missing, 'message')} left out: damaged, or not kept after it was sent`)
+}
+
+function sessionTarget(client: AdminClient, name: SessionName): ImportTarget {
+  return {
+    // The topic belongs to the tenant of the session.
+    convert: ({ tenant: _, ...message }) => message,
+    send: (messages: readonly object[], options: AcceptOptions) =>
+      client.call(api.sessionQueue.add, { ...name, messages, ...options }, Infinity),
+  }
+}
+
+function topicTarget(client: AdminClient, topic: string, tenant: string | undefined): ImportTarget {
+  return {
+    convert: ({ subscriptionIds: _, ...message }) => ({ ...message, topic, retain: false, tenant }),
+    send: (messages: readonly object[], options: AcceptOptions) =>
+      client.call(api.messages.publish, { messages, ...options }, Infinity),
+  }
+}
+
+const purgeHelp = `
+Messages in flight stay, as the client may have received them. --inflight also deletes those of QoS 1, if the client is
+offline. A QoS 2 message that was sent is always completed.
+
+Examples:
+  godwit sessions queue purge sensor-1 --topic 'commands/#' --dry-run
+  godwit sessions queue purge sensor-1 --older-than 7d
+  godwit sessions queue purge sensor-1 --all --yes`
+
+interface PurgeFlags extends QueueFlags {
+  readonly all?: true
+  readonly inflight?: true
+}
+
+/** `godwit sessions queue purge`. */
+function purgeCommand(io: Io): Command {
+  return selectionFlags(sessionCommand('purge', 'delete queued messages'))
+    .option('--all', 'all messages')
+    .option('--inflight', 'also QoS 1 messages that were sent to an offline client')
+    .option('--dry-run', 'only count the messages')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', purgeHelp)
+    .action((id: string, flags: PurgeFlags) => purge(id, flags, io))
+}
+
+async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
+  const isSelected = flags.topic !== undefined || flags.olderThan !== undefined
+  if (isSelected === (flags.all === true))
+    throw usageError('select messages with --topic or --older-than, or give --all')
+  const client = await AdminClient.of(flags, io.env)
+  const run = async (dryRun: boolean): Promise<Purged> => {
+    const request = { ...nameOf(id, flags), ...searchOf(flags), inflight: flags.inflight, dryRun }
+    const total = { purged: 0, inflight: 0 }
+    let from: number | undefined
+    do {
+      const answer = await client.call(api.sessionQueue.purge, { ...request, from })
+      total.purged += answer.purged
+      total.inflight += answer.inflight
+      from = answer.next
+    } while (from !== undefined)
+    return total
+  }
+  const found = flags.yes && !flags.dryRun ? undefined : await run(true)
+  if (flags.dryRun) return report(found!, 'would be', io)
+  if (found && found.purged > 0)
+    await confirm(io, `Delete ${plural(found.purged, 'message')} for ${escapeControls(id)}?`)
+  const purged = found?.purged === 0 ? found : await run(false)
+  report(purged, purged.purged === 1 ? 'was' : 'were', io)
+}
+
+function report({ purged, inflight }: Purged, verb: string, io: Io): void {
+  note(io, `${plural(purged, 'message')} ${verb} deleted`)
+  if (inflight > 0)
+    note(io, `${plural(inflight, 'message')} in flight ${verb === 'would be' ? 'would stay' : 'stayed'}`)
+}

@@ -1,0 +1,38 @@
+import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
+import type { AdminFlags } from '../support/admin/client.ts'
+import { commandGroup } from '../support/flags.ts'
+import type { Io } from '../support/io.ts'
+import { addCommand } from '../support/destinations/add.ts'
+import { removalFlags, destinationCommand } from '../support/destinations/command.ts'
+import { confirmedClient, noteRemoved, removeDestination } from '../support/destinations/remove.ts'
+import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
+
+const help = `
+These queues have a name, and consumers share their messages by subscribing to $queue/NAME.
+For the messages that wait in the session of one client, see godwit sessions queue.`
+
+/** `godwit queues`. */
+export function queuesCommand(io: Io): Command {
+  return commandGroup('queues', 'create, show and delete named queues, whose messages consumers share')
+    .addHelpText('after', help)
+    .addCommand(listCommand('queue', io))
+    .addCommand(showCommand('queue', io))
+    .addCommand(addCommand('queue', io))
+    .addCommand(removeCommand(io))
+    .addCommand(peekCommand('queue', io))
+    .addCommand(purgeCommand(io))
+}
+
+function removeCommand(io: Io): Command {
+  const command = destinationCommand('queue', 'rm', 'delete a queue with its messages', 'jobs --yes')
+  return removalFlags(command).action((name: string, flags: AdminFlags) => removeDestination('queue', name, flags, io))
+}
+
+function purgeCommand(io: Io): Command {
+  const command = destinationCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
+  return removalFlags(command).action(async (name: string, flags: AdminFlags) => {
+    const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
+    noteRemoved(await client.call(api.queues.purge, { name, node: flags.node }), io)
+  })
+}

@@ -1,0 +1,73 @@
+import type { Command } from 'commander'
+import { type AnswerOf, api } from '../../../api/index.ts'
+import type { ReplicaReport } from '../../../api/replica.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../../support/admin/client.ts'
+import { numbers, printJson, rowsText, showFlags, type Column, type ShowFlags } from '../../support/output.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { bytesText } from '../../support/text.ts'
+import { escapeControls } from '../../support/terminal.ts'
+
+type ReplicaResponse = AnswerOf<typeof api.replica.status>
+
+interface ReplicaRow extends Partial<Omit<ReplicaReport, 'state'>> {
+  readonly copy: string
+  readonly state: string
+  readonly standInOn?: string | undefined
+}
+
+const help = `
+States:
+  replicating   acknowledgements wait for the database
+  copying       the database gets older data; acknowledgements come from the local disk
+  unreachable   the database does not answer the node
+  fenced        another process has taken over the copy
+  offline       the database has a copy, but its node does not answer
+  none          the node has no replica`
+
+/** `godwit replica status`. */
+export function statusCommand(io: Io): Command {
+  return showFlags(adminCommand('status', 'show the copy of each node, and how far it is behind'))
+    .addHelpText('after', help)
+    .action(async (flags: AdminFlags & ShowFlags) => {
+      const answer = await (await AdminClient.of(flags, io.env)).call(api.replica.status, {})
+      if (flags.json) return printJson(io, answer)
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
+      if (!answer.nodes.some(({ replica }) => replica))
+        throw new CliError(
+          Exit.notFound,
+          'there is no replica: set replica in the configuration, and restart the broker',
+        )
+      const rows = rowsOf(answer)
+      io.stdout.write(rowsText(rows, columns, flags, io))
+      for (const { copy, lastFault } of rows)
+        if (lastFault) note(io, escapeControls(`last error of ${copy}: ${lastFault}`))
+      for (const { message, advice } of warningsOf(answer)) note(io, escapeControls(`warning: ${message}; ${advice}`))
+    })
+}
+
+/** All nodes use the same database. */
+export function warningsOf({ nodes }: ReplicaResponse): NonNullable<ReplicaReport['warnings']> {
+  return nodes.find(({ replica }) => replica?.warnings)?.replica?.warnings ?? []
+}
+
+function rowsOf({ nodes }: ReplicaResponse): readonly ReplicaRow[] {
+  const rows = new Map<string, ReplicaRow>()
+  const hosts = new Map(
+    nodes.flatMap(({ node, replica }) => replica?.standIns.map((failed) => [failed, node] as const) ?? []),
+  )
+  for (const { node, epoch } of nodes.flatMap(({ replica }) => replica?.copies ?? []))
+    rows.set(node, { copy: node, state: 'offline', epoch })
+  for (const { node, replica = { copy: node, state: 'none' } } of nodes)
+    rows.set(replica.copy, { ...replica, standInOn: hosts.get(node) })
+  return [...rows.keys()].sort().map((name) => rows.get(name)!)
+}
+
+const columns: readonly Column<ReplicaRow>[] = [
+  { head: 'NODE', plain: ({ copy }) => copy },
+  'state',
+  numbers('EPOCH', ({ epoch }) => epoch),
+  numbers('BEHIND', ({ missingBytes }) => missingBytes, bytesText),
+  numbers('COPIED', ({ copiedBytes }) => copiedBytes, bytesText),
+  numbers('ERRORS', ({ faults }) => faults),
+  { head: 'STAND-IN ON', plain: ({ standInOn }) => standInOn ?? '-' },
+]

@@ -1,0 +1,245 @@
+import { isUtf8 } from 'node:buffer'
+import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
+import type { RetainedItem, RetainedSearch } from '../../api/retained.ts'
+import type { QoS } from '../../message/topic.ts'
+import { AdminClient, adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
+import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { confirm } from '../support/confirm.ts'
+import { commandGroup, duration, integer, qos, topicFilter, topicName } from '../support/flags.ts'
+import { wholeInput } from '../support/input.ts'
+import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
+import { exportMessages } from '../support/messages/export.ts'
+import { importFlags, type ImportFlags, importMessages } from '../support/messages/import.ts'
+import { type Column, numbers, printJson, shortened } from '../support/output.ts'
+import { Progress } from '../support/progress.ts'
+import { escapeControls, escapeControlsInLines } from '../support/terminal.ts'
+import { ageText, bytesText, countText, plural } from '../support/text.ts'
+
+/** `godwit retained`: shows and changes retained messages. */
+export function retainedCommand(io: Io): Command {
+  return commandGroup('retained', 'list, set, delete, export and import retained messages')
+    .addCommand(listCommand(io))
+    .addCommand(getCommand(io))
+    .addCommand(setCommand(io))
+    .addCommand(removeCommand(io))
+    .addCommand(exportCommand(io))
+    .addCommand(importCommand(io))
+}
+
+/** Flags that select retained messages. */
+interface SearchFlags {
+  readonly tenant?: string
+  readonly olderThan?: number
+  readonly newerThan?: number
+  readonly largerThan?: number
+  readonly smallerThan?: number
+}
+
+function searchFlags(command: Command): Command {
+  return command
+    .option('--tenant <name>', 'messages of this tenant, with topics as its clients see them')
+    .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration())
+    .option('--newer-than <time>', 'set at most so long ago', duration())
+    .option('--larger-than <bytes>', 'with a larger payload', integer(0, 1e9))
+    .option('--smaller-than <bytes>', 'with a smaller payload', integer(0, 1e9))
+}
+
+/** The search as the admin API takes it. */
+function searchOf(filter: string, flags: SearchFlags): RetainedSearch {
+  const { tenant, olderThan, newerThan, largerThan, smallerThan } = flags
+  return {
+    filter,
+    tenant,
+    olderSeconds: olderThan,
+    newerSeconds: newerThan,
+    bytesAbove: largerThan,
+    bytesBelow: smallerThan,
+  }
+}
+
+const listHelp = `
+Examples:
+  godwit retained ls
+  godwit retained ls 'homeassistant/#' --larger-than 10000
+  godwit retained ls 'lamp/+/state' --older-than 30d --json`
+
+const getHelp = `
+Examples:
+  godwit retained get lamp/1/state
+  godwit retained get firmware/latest > firmware.bin
+  godwit retained get lamp/1/state --json`
+
+/** `godwit retained ls`. */
+function listCommand(io: Io): Command {
+  const command = adminCommand('ls', 'list retained messages by topic, without their payloads')
+  return listFlags(searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#')))
+    .addHelpText('after', listHelp)
+    .action((filter: string, flags: ListFlags & SearchFlags) =>
+      showList(api.retained.list, searchOf(filter, flags), columns, flags, io),
+    )
+}
+
+const columns: readonly Column<RetainedItem>[] = [
+  shortened('TOPIC', ({ topic }) => topic),
+  numbers('BYTES', ({ bytes }) => bytes, bytesText),
+  'qos',
+  numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
+  { head: 'EXPIRES', plain: ({ expiresAt }) => expiresAt ?? '-' },
+  shortened('CLIENT', ({ client }) => client),
+]
+
+/** `godwit retained get`. */
+function getCommand(io: Io): Command {
+  return adminCommand('get', 'print the payload of a retained message')
+    .argument('<topic>', 'topic name')
+    .option('--tenant <name>', 'topic of this tenant')
+    .option('--json', 'print the whole message as JSON')
+    .addHelpText('after', getHelp)
+    .action(async (topic: string, flags: AdminFlags) => {
+      const message = await callAdmin(flags, io, api.retained.get, { topic, tenant: flags.tenant, payload: true })
+      if (flags.json) return printJson(io, message)
+      const payload = Buffer.from(message.payload!, message.encoding)
+      // A pipe gets exactly the payload, which may be binary.
+      io.stdout.write(io.stdout.isTTY ? `${escapeControlsInLines(payload.toString())}\n` : payload)
+    })
+}
+
+const setHelp = `
+The message also reaches the clients that have subscribed to the topic.
+
+Examples:
+  godwit retained set lamp/1/state on
+  godwit retained set lamp/1/state on --expires-in 7d --qos 1
+  cat firmware.bin | godwit retained set firmware/latest`
+
+const removeHelp = `
+Clients that have subscribed to a topic get an empty message, as when a client deletes it.
+
+Examples:
+  godwit retained rm lamp/1/state
+  godwit retained rm 'homeassistant/+/old-bridge/#' --dry-run
+  godwit retained rm '#' --older-than 365d --yes`
+
+interface SetFlags extends AdminFlags {
+  readonly qos: QoS
+  readonly expiresIn?: number
+  readonly contentType?: string
+}
+
+/** `godwit retained set`. */
+function setCommand(io: Io): Command {
+  return adminCommand('set', 'publish a retained message')
+    .argument('<topic>', 'topic name', topicName)
+    .argument('[payload]', 'payload (default: read from stdin)')
+    .option('--tenant <name>', 'topic of this tenant')
+    .option('--qos <qos>', 'QoS: 0, 1 or 2', qos, 0)
+    .option('--expires-in <time>', 'delete it after this time, such as 12h or 30d', duration())
+    .option('--content-type <type>', 'content type, such as application/json')
+    .addHelpText('after', setHelp)
+    .action(async (topic: string, text: string | undefined, flags: SetFlags) => {
+      if (text === undefined && io.stdin.isTTY) throw usageError('give the payload behind the topic, or on stdin')
+      const payload = text === undefined ? await wholeInput(io.stdin) : Buffer.from(text)
+      if (payload.length === 0) throw usageError('an empty payload would delete the message; use godwit retained rm')
+      const client = await AdminClient.of(flags, io.env)
+      const encoding = isUtf8(payload) ? 'utf8' : 'base64'
+      const { tenant, expiresIn, contentType } = flags
+      const properties = { contentType, messageExpiryInterval: expiresIn }
+      await client.call(api.retained.set, {
+        topic,
+        tenant,
+        payload: payload.toString(encoding),
+        encoding,
+        qos: flags.qos,
+        properties,
+      })
+      note(io, `${escapeControls(topic)} was set`)
+    })
+}
+
+/** `godwit retained rm`. */
+function removeCommand(io: Io): Command {
+  const command = adminCommand('rm', 'delete the retained messages that match a topic filter')
+  return searchFlags(command.argument('<filter>', 'topic filter', topicFilter))
+    .option('--dry-run', 'only count the messages')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', removeHelp)
+    .action((filter: string, flags: AdminFlags & SearchFlags) => remove(filter, flags, io))
+}
+
+async function remove(filter: string, flags: AdminFlags & SearchFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const search = searchOf(filter, flags)
+  const { total = 0 } = await client.call(api.retained.list, { ...search, limit: 1 })
+  if (total === 0) throw new CliError(Exit.notFound, `no retained message matches ${escapeControls(filter)}`)
+  if (flags.dryRun) return note(io, `${plural(total, 'retained message')} would be deleted`)
+  await confirm(io, `Delete ${plural(total, 'retained message')}?`, flags.yes)
+  const progress = new Progress(io)
+  let deleted = 0
+  let cursor: string | undefined
+  try {
+    do {
+      const answer = await client.call(api.retained.deleteAll, { ...search, cursor })
+      deleted += answer.deleted
+      cursor = answer.next
+      progress.show(() => `deleted: ${countText(deleted)} of ${countText(total)}`)
+    } while (cursor !== undefined)
+  } finally {
+    progress.end()
+  }
+  note(io, `${plural(deleted, 'retained message')} ${deleted === 1 ? 'was' : 'were'} deleted`)
+}
+
+const exportHelp = `
+Each message is a line of JSON. A payload that is not text is in base64.
+
+Examples:
+  godwit retained export > retained.ndjson
+  godwit retained export 'homeassistant/#' --output homeassistant.ndjson`
+
+const importHelp = `
+The file has a message in each line, as "godwit retained export", "godwit sub --json" and "mosquitto_sub -F %j" write
+it. It is checked first: if a line is not valid, nothing is imported.
+
+Examples:
+  godwit retained import retained.ndjson
+  mosquitto_sub -h old-broker -t '#' --retained-only -W 5 -F %j | godwit retained import -`
+
+/** `godwit retained export`. */
+function exportCommand(io: Io): Command {
+  const command = adminCommand('export', 'write retained messages as NDJSON')
+  return searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#'))
+    .option('-o, --output <file>', 'write to this file (default: stdout)')
+    .addHelpText('after', exportHelp)
+    .action(async (filter: string, flags: AdminFlags & SearchFlags & { readonly output?: string }) => {
+      const client = await AdminClient.of(flags, io.env)
+      const query = { ...searchOf(filter, flags), limit: 1000, payload: true }
+      await exportMessages(flags.output, io, (cursor?: string) => client.call(api.retained.list, { ...query, cursor }))
+    })
+}
+
+/** `godwit retained import`. */
+function importCommand(io: Io): Command {
+  return importFlags(adminCommand('import', 'publish the messages of a file as retained messages'))
+    .argument('<file>', 'file with a message in each line; - for stdin')
+    .option('--tenant <name>', 'import them for this tenant')
+    .addHelpText('after', importHelp)
+    .action(async (file: string, flags: AdminFlags & ImportFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      const target = {
+        convert: ({
+          retain,
+          subscriptionIds: _,
+          ...message
+        }: Readonly<Record<string, unknown>>): object | undefined => {
+          // The output of `sub` also contains messages that are not retained.
+          if (retain === false) return undefined
+          if (message['payload'] === '') throw new Error('payload: it is empty, which would delete the message')
+          return { ...message, retain: true, ...(flags.tenant !== undefined && { tenant: flags.tenant }) }
+        },
+        send: (messages: readonly object[], options: object) =>
+          client.call(api.messages.publish, { messages, ...options }, Infinity),
+      }
+      await importMessages(file, target, flags, io)
+    })
+}

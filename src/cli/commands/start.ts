@@ -1,0 +1,182 @@
+import { hash } from 'node:crypto'
+import { Command } from 'commander'
+import { inSlices } from '../../access/steps.ts'
+import type { Config } from '../../config/config.ts'
+import type { Flags } from '../../config/overrides.ts'
+import { problemText } from '../../config/problem.ts'
+import type { Log } from '../../host.ts'
+import type { RunningNode } from '../../node.ts'
+import type { ConfigurationSource } from '../../node/reloads.ts'
+import { tuneForClients } from '../../platform/broker-runtime.ts'
+import { lazyModule } from '../../platform/descriptors.ts'
+import { clock } from '../../platform/host.ts'
+import { availableMemory } from '../../platform/memory.ts'
+import { growYoungGeneration, useCompilers } from '../../platform/process.ts'
+import { notifyServiceManager } from '../../platform/service-manager.ts'
+import { configFlags } from '../support/config-flags.ts'
+import { CliError, Exit, type Io, type Signal } from '../support/io.ts'
+import { isSameFile, readTextFile, readTextPieces } from '../support/read-file.ts'
+import { startFault } from './start/errors.ts'
+import { type StartInfo, startScreen } from './start/screen.ts'
+import { continueAs } from './start/user.ts'
+import { escapeControls } from '../support/terminal.ts'
+
+type StartFlags = Flags & { readonly importDamaged?: boolean }
+
+/** `godwit start`: runs a node until a signal ends it. */
+export function startCommand(io: Io): Command {
+  return configFlags(new Command('start').description('run a broker'))
+    .option('--import-damaged', 'if mosquitto.db is damaged, import what can be read')
+    .addHelpText('after', startHelp)
+    .action((flags: StartFlags) => start(flags, io))
+}
+
+const startHelp = `
+Without options and variables, it uses ./godwit.yaml if that exists.
+
+Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
+(separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
+GODWIT_OVERFLOW, GODWIT_REPLICA, and for keys like limits.packetBytes GODWIT_LIMITS_PACKET_BYTES.
+
+SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal stops it at once. SIGHUP reads the
+configuration again.`
+
+async function start(flags: StartFlags, io: Io): Promise<void> {
+  // The start may have read the files before they changed, so a SIGHUP during it causes a reload after it.
+  let isReloadDue = false
+  const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
+  const { node, config, log } = await openNode(flags, io).finally(offEarlyReload)
+  const stopTuning = tuneForClients((config.outputs?.length ?? 0) > 0)
+  const stopped = untilSignal(io, log)
+  const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
+  if (isReloadDue) void node.configuration!.reloadBySignal()
+  io.stdout.write(startScreen(startedOf(node, config, io)))
+  await notifyServiceManager(io.env.NOTIFY_SOCKET, 'READY=1', log)
+
+  await Promise.race([stopped.first, node.failed, node.left])
+  await notifyServiceManager(io.env.NOTIFY_SOCKET, 'STOPPING=1', log)
+  const closeFault = await node.drain().catch((error: Error) => error)
+  log.info({}, 'stopped')
+  // Removed last, because SIGHUP without a handler would end the process during the shutdown.
+  offReload()
+  stopTuning()
+  stopped.off()
+  await throwIfFailed(node)
+  if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)
+}
+
+const loadPart = lazyModule(() => import('../../config/part.ts'))
+
+async function openNode(
+  { importDamaged, ...flags }: StartFlags,
+  io: Io,
+): Promise<{ node: RunningNode; config: Config; log: Log }> {
+  // The broker takes 0.1 s to load, so other commands do not load it.
+  const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { openLog }, { startNode }] =
+    await Promise.all([
+      import('../../config/config.ts'),
+      import('../../config/settings.ts'),
+      import('../support/logger.ts'),
+      import('./start/log-destinations.ts'),
+      import('../../node.ts'),
+    ])
+  useCompilers(true)
+  const memory = availableMemory()
+  const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
+  const config = loadConfig(sources)
+  // Before the start, which may fail, and not in the log, which may be a file.
+  for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
+  continueAs(config.user)
+  const destinations = await openLog(config.logTo ?? ['stderr'], io)
+  const log = createLog(config.logLevel, destinations)
+  const logLevels = createLogLevels(log, config.logLevel)
+  const configuration: ConfigurationSource = {
+    read(running) {
+      // Also when the new configuration turns out to be invalid.
+      destinations.reopen()
+      return inSlices(readConfig({ ...sources, running }), clock)
+    },
+    readChange: async (change, running) => {
+      const { readChange } = await loadPart()
+      const digest = (text: string): string => hash('sha256', text)
+      return inSlices(readChange(change, { ...sources, running, isSameFile, digest }), clock)
+    },
+    settings: (loaded, withLines) => settings.settingsWithSecrets(loaded, sources, withLines),
+    restartKeys: (before, after) => settings.restartKeysOf(before, after, sources),
+    applied: (next) => {
+      logLevels.configure(next.logLevel)
+      const known = new Set(notesOf(config))
+      const notes = notesOf(next).filter((line) => !known.has(line))
+      if (notes.length > 0) log.warn({ notes }, 'some options of Mosquitto are not applied')
+    },
+  }
+  const shrinkYoungGeneration = growYoungGeneration()
+  const restored = (): Promise<void> => {
+    // The rest of the start runs once, unless other nodes send their state.
+    if (!config.cluster) useCompilers(false)
+    return shrinkYoungGeneration()
+  }
+  const node = await startNode(config, log, { importsDamaged: importDamaged, restored, configuration, logLevels })
+    .catch((error: unknown) => {
+      throw startFault(error, config, io.invocation)
+    })
+    .finally(() => useCompilers(true))
+  return { node, config, log }
+}
+
+/** What godwit does not do as a mosquitto.conf says. */
+function notesOf({ file }: Config): string[] {
+  return file?.converted?.notes?.map(problemText) ?? []
+}
+
+function startedOf(node: RunningNode, config: Config, { stdout, env, invocation }: Io): StartInfo {
+  // systemd and Docker record the output of a service, and whoever reads the link can log in.
+  const isInteractive = stdout.isTTY === true || env.npm_lifecycle_event === 'start'
+  return {
+    urls: node.listeners.map(({ url }) => url),
+    data: node.data,
+    replica: config.replica && { ...config.replica, durability: config.durability },
+    admin: node.admin,
+    publicUrl: config.admin?.publicUrl,
+    dashboard: isInteractive ? node.dashboardLink() : undefined,
+    cluster: node.cluster,
+    config: config.file?.name,
+    certificate: config.listeners.find(({ tls }) => tls)?.tls?.cert.file,
+    logIns: config.auth !== undefined || config.listenerAuth !== undefined,
+    rules:
+      config.permissions !== undefined ||
+      [config.auth, ...(config.listenerAuth?.values() ?? [])].some((auth) => auth?.acl),
+    invocation,
+  }
+}
+
+/** Called after the shutdown, because the disk may also fail during it. */
+async function throwIfFailed(node: RunningNode): Promise<void> {
+  const failed = await Promise.race([node.failed, Promise.resolve()])
+  if (failed?.name === 'ReplicaError')
+    throw new CliError(Exit.failure, `this broker was replaced: ${escapeControls(failed.message)}. ${afterReplacement}`)
+  if (failed) throw new CliError(Exit.failure, `the disk has failed: ${failed.message}`)
+}
+
+const afterReplacement = 'Start it again, unless another broker with the same node name and replica.schema is running'
+
+/** Two SIGINTs within this time are one Ctrl-C: the terminal and npm both send it. */
+const repeatedSigintMs = 500
+
+// The first signal stops the broker in order, the second one at once.
+function untilSignal(io: Io, log: Log): { readonly first: Promise<void>; off(): void } {
+  let firstSignal: { readonly signal: Signal; readonly atMs: number } | undefined
+  let offs: (() => void)[] = []
+  const first = new Promise<void>((resolve) => {
+    const stop = (signal: Signal): void => {
+      const atMs = performance.now()
+      if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
+      if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
+      firstSignal = { signal, atMs }
+      log.info({ signal }, 'disconnecting the clients; a second signal stops the broker at once')
+      resolve()
+    }
+    offs = [io.onSignal('SIGINT', () => stop('SIGINT')), io.onSignal('SIGTERM', () => stop('SIGTERM'))]
+  })
+  return { first, off: () => offs.forEach((off) => off()) }
+}

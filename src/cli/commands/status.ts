@@ -1,0 +1,111 @@
+import type { Command } from 'commander'
+import { alarmsOf } from '../../api/alarm-kinds.ts'
+import { api } from '../../api/index.ts'
+import type { BrokerStatus } from '../../api/status.ts'
+import { adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
+import { type Column, isForScreen, numbers, printJson, rowsText, showFlags, type ShowFlags } from '../support/output.ts'
+import { type Io, note } from '../support/io.ts'
+import { bytesText, countText, durationText, plural } from '../support/text.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { table, widthOf } from '../support/table.ts'
+
+type Overview = BrokerStatus['nodes'][number]
+
+/** `godwit status`: all nodes on one screen. */
+export function statusCommand(io: Io): Command {
+  return showFlags(adminCommand('status', 'show each node: clients, traffic, where its messages have gone, and alarms'))
+    .addHelpText(
+      'after',
+      `
+Rates are those of the last minute, all other figures count since the start of the node.
+  PUBLISHED = REFUSED + UNMATCHED (without a subscriber) + messages with subscribers
+  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber
+
+Examples:
+  godwit status
+  godwit status --json`,
+    )
+    .action(async (flags: AdminFlags & ShowFlags) => {
+      const answer = await callAdmin(flags, io, api.diagnostics.status, {})
+      if (flags.json) return printJson(io, answer)
+      if (isForScreen(flags, io)) io.stdout.write(screenOf(answer, flags, io))
+      else
+        io.stdout.write(
+          rowsText(answer.nodes, [...general, ...messages, alarms, ...replicaColumn(answer.nodes)], flags, io),
+        )
+      for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
+    })
+}
+
+export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string {
+  const { nodes } = status
+  const drops = nodes.flatMap(({ node, messages: { dropped } }) => {
+    const reasons = Object.entries(dropped).map(([reason, count]) => `${reason} ${countText(count)}`)
+    return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
+  })
+  const letters = nodes.flatMap(({ node, messages: { deadLetters } }) =>
+    deadLetters === undefined ? [] : [`kept as dead letters on ${escapeControls(node)}: ${countText(deadLetters)}\n`],
+  )
+  const parts = [
+    rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io) + nodes.map(enginesLine).join(''),
+    rowsText(nodes, [general[0]!, ...messages], flags, io) +
+      [...drops, ...letters].join('') +
+      nodes.map(outputsLine).join(''),
+    alarmLines(status) || 'no alarms\n',
+  ]
+  // The tables fit already; this wraps the sentences.
+  return parts.join('\n').replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
+}
+
+function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {
+  const engines = listeners.map(({ url, engine }) => `${url} by ${engine}`)
+  if (threads > 0) engines.push(`${threads} I/O ${threads === 1 ? 'thread' : 'threads'}`)
+  return engines.length === 0 ? '' : `${escapeControls(`sockets on ${node}: ${engines.join(', ')}`)}\n`
+}
+
+function outputsLine({ node, outputs }: Overview): string {
+  if (outputs === undefined) return ''
+  const states = Object.entries(outputs.states).map(([state, count]) => `${count} ${state}`)
+  return `${escapeControls(`outputs on ${node}: ${states.join(', ')}; lag ${plural(outputs.lagMessages, 'message')}`)}\n`
+}
+
+function alarmLines(status: BrokerStatus): string {
+  const lines = alarmsOf(status).flatMap(({ node, text, remedy }) => [
+    `alarm on ${node}: ${text}`,
+    ...(remedy === undefined ? [] : [`  what to do: ${remedy}`]),
+  ])
+  return lines.map((line) => `${escapeControls(line)}\n`).join('')
+}
+
+const general: readonly Column<Overview>[] = [
+  'node',
+  'version',
+  numbers('UPTIME', ({ uptimeSeconds }) => Math.floor(uptimeSeconds), durationText),
+  numbers('CLIENTS', ({ clients }) => clients),
+  numbers('SESSIONS', ({ sessions }) => sessions),
+  numbers('SUBSCRIPTIONS', ({ subscriptions }) => subscriptions),
+  numbers('RETAINED', ({ retainedMessages }) => retainedMessages),
+  numbers('IN/S', ({ rates }) => Math.round(rates.messagesIn)),
+  numbers('OUT/S', ({ rates }) => Math.round(rates.messagesOut)),
+  numbers('BYTES IN/S', ({ rates }) => Math.round(rates.bytesIn), bytesText),
+  numbers('BYTES OUT/S', ({ rates }) => Math.round(rates.bytesOut), bytesText),
+]
+
+const messages: readonly Column<Overview>[] = [
+  numbers('PUBLISHED', ({ messages: { published } }) => published),
+  numbers('REFUSED', ({ messages: { refused } }) => refused),
+  numbers('UNMATCHED', ({ messages: { unmatched } }) => unmatched),
+  numbers('COPIES', ({ messages: { copies } }) => copies),
+  numbers('DELIVERED', ({ messages: { delivered } }) => delivered),
+  numbers('QUEUED', ({ messages: { queued } }) => queued),
+  numbers('DROPPED', ({ messages: { dropped } }) => Object.values(dropped).reduce((sum, count) => sum + count, 0)),
+]
+
+const alarms: Column<Overview> = {
+  head: 'ALARMS',
+  plain: (node) => [...new Set(node.alarms.map(({ alarm }) => alarm))].join(','),
+}
+
+function replicaColumn(nodes: readonly Overview[]): readonly Column<Overview>[] {
+  return nodes.some(({ replica }) => replica) ? [{ head: 'REPLICA', plain: ({ replica }) => replica ?? 'none' }] : []
+}

@@ -1,0 +1,139 @@
+import type { Command } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
+import { api, type ApiRoute } from '../../api/index.ts'
+import type { GroupSummary } from '../../api/destinations.ts'
+import { parseDuration } from '../../api/units.ts'
+import { AdminClient, callAdmin, type AdminFlags } from '../support/admin/client.ts'
+import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { commandGroup, integer } from '../support/flags.ts'
+import { type Column, numbers } from '../support/output.ts'
+import { CliError, Exit, type Io, note } from '../support/io.ts'
+import { addCommand } from '../support/destinations/add.ts'
+import { partFlag, removalFlags, destinationCommand } from '../support/destinations/command.ts'
+import { parsePosition, positionRule } from '../support/destinations/position.ts'
+import { confirmedClient, noteRemoved, removeDestination } from '../support/destinations/remove.ts'
+import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
+import { plural } from '../support/text.ts'
+import { escapeControls } from '../support/terminal.ts'
+
+const groupColumns: readonly Column<GroupSummary>[] = [
+  'group',
+  numbers('OFFSET', ({ offset }) => offset, String),
+  numbers('LAG', ({ lag }) => lag),
+  numbers('INFLIGHT', ({ inFlight }) => inFlight),
+  numbers('MEMBERS', ({ consumers }) => consumers),
+]
+
+// Commander passes the previous value as a second argument.
+const position = (text: string): string => parsePosition(text)
+
+/** `godwit streams`. */
+export function streamsCommand(io: Io): Command {
+  return commandGroup('streams', 'create, show, replay and delete streams, and move their consumer groups')
+    .addCommand(listCommand('stream', io))
+    .addCommand(showCommand('stream', io))
+    .addCommand(addCommand('stream', io))
+    .addCommand(removeCommand(io))
+    .addCommand(
+      peekCommand('stream', io)
+        .option('--from <position>', positionRule, position)
+        .addOption(
+          new Option('--last <count>', 'only the last so many messages').argParser(integer(1, 1e9)).conflicts('from'),
+        ),
+    )
+    .addCommand(trimCommand(io))
+    .addCommand(offsetsCommand(io))
+    .addCommand(resetCommand(io))
+    .addCommand(rewindCommand(io))
+    .addCommand(replayCommand(io))
+}
+
+function removeCommand(io: Io): Command {
+  const description = 'delete a stream with its messages, or one of its consumer groups'
+  return removalFlags(destinationCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
+    .option('--group <name>', 'delete only this consumer group')
+    .action(async (name: string, { group, ...flags }: AdminFlags & { readonly group?: string }) => {
+      if (group === undefined) return removeDestination('stream', name, flags, io)
+      const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
+      await client.call(api.streams.deleteGroup, { name, node: flags.node, group })
+      note(io, `group ${escapeControls(group)} was deleted`)
+    })
+}
+
+function trimCommand(io: Io): Command {
+  const examples = ['history --before 7d', 'history --before latest --yes']
+  return removalFlags(destinationCommand('stream', 'trim', 'delete the messages before a position', ...examples))
+    .requiredOption('--before <position>', positionRule, position)
+    .action(async (name: string, { before, ...flags }: AdminFlags & { readonly before: string }) => {
+      const question = `Delete the messages of the stream ${name} before ${before}?`
+      const client = await confirmedClient('stream', name, question, flags, io)
+      noteRemoved(await client.call(api.streams.trim, { name, node: flags.node, before }), io)
+    })
+}
+
+function offsetsCommand(io: Io): Command {
+  const command = destinationCommand(
+    'stream',
+    'offsets',
+    'list the consumer groups with offset, lag and members',
+    'history',
+  )
+  return listFlags(command).action((name: string, flags: ListFlags) =>
+    showList(api.streams.groups, { name }, groupColumns, flags, io),
+  )
+}
+
+function resetCommand(io: Io): Command {
+  const description = 'set the offset of a consumer group, or create the group'
+  return partFlag(destinationCommand('stream', 'reset', description, 'history billing --to earliest'))
+    .argument('<group>', 'consumer group')
+    .requiredOption('--to <position>', positionRule, position)
+    .action((name: string, group: string, flags: AdminFlags & { readonly to: string }) =>
+      moveGroup(api.streams.resetGroup, { name, group, to: flags.to }, flags, io),
+    )
+}
+
+function rewindCommand(io: Io): Command {
+  const examples = ['history billing --by 10m', 'history billing --by 500']
+  return partFlag(destinationCommand('stream', 'rewind', 'move a consumer group back from its offset', ...examples))
+    .argument('<group>', 'consumer group')
+    .requiredOption('--by <distance>', 'a number of messages, or a time like 10m', distance)
+    .action((name: string, group: string, flags: AdminFlags & { readonly by: ReturnType<typeof distance> }) =>
+      moveGroup(api.streams.rewindGroup, { name, group, ...flags.by }, flags, io),
+    )
+}
+
+function distance(text: string): { messages: number } | { seconds: number } {
+  if (/^[1-9][0-9]{0,14}$/.test(text)) return { messages: Number(text) }
+  const seconds = parseDuration(text)
+  if (seconds >= 1) return { seconds }
+  throw new InvalidArgumentError('It is a number of messages, or a time like 90s, 10m, 1h or 7d.')
+}
+
+async function moveGroup<Input extends object>(
+  route: ApiRoute<Input, GroupSummary>,
+  input: NoInfer<Input>,
+  flags: AdminFlags,
+  io: Io,
+): Promise<void> {
+  const { group, offset, lag } = await callAdmin(flags, io, route, { ...input, node: flags.node })
+  note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${plural(lag, 'message')}`)
+}
+
+function replayCommand(io: Io): Command {
+  const description = 'send a client the messages again that match its subscriptions'
+  return destinationCommand('stream', 'replay', description, 'history lamp-7 --since 14:00')
+    .argument('<client>', 'client id')
+    .requiredOption('--since <position>', positionRule, position)
+    .option('--user <name>', 'user name, if each user has client ids of its own')
+    .action(
+      async (name: string, id: string, flags: AdminFlags & { readonly since: string; readonly user?: string }) => {
+        const client = await AdminClient.of(flags, io.env)
+        const request = { name, node: flags.node, client: id, user: flags.user, since: flags.since }
+        const { messages, problem } = await client.call(api.streams.replay, request, Infinity)
+        note(io, `${plural(messages, 'message was', 'messages were')} replayed to ${escapeControls(id)}`)
+        if (problem !== undefined)
+          throw new CliError(Exit.failure, `the replay is not complete: ${escapeControls(problem)}`)
+      },
+    )
+}

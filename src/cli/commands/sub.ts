@@ -1,0 +1,156 @@
+import { Option, type Command } from 'commander'
+import { ClientCommand } from '../support/client/command.ts'
+import { subscribeTo, withConnection } from '../support/client/connection.ts'
+import { clientFlags, type ClientFlags } from '../support/client/flags.ts'
+import { Inbox, type InboxFlags } from '../support/client/inbox.ts'
+import type { ClientLink } from '../support/client/link.ts'
+import {
+  formatHelp,
+  outputFlags,
+  printerFor,
+  watchPrinter,
+  type OutputFlags,
+  type Printer,
+} from '../support/client/output.ts'
+import { askingForMarkers, AwaitedMarkers } from '../support/client/retained-end.ts'
+import { negotiatingSettings, quietly, type ClientSettings } from '../support/client/settings.ts'
+import { consumes, subscriptionsOf } from '../support/client/subscriptions.ts'
+import { decimal, integer, qos, repeatedly, topicFilter } from '../support/flags.ts'
+import { usageError, type Io } from '../support/io.ts'
+
+interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
+  readonly topic?: readonly string[]
+  readonly unsubscribe?: readonly string[]
+  readonly wait?: number
+  readonly retainAsPublished?: true
+  readonly retainHandling?: keyof typeof retainHandling
+  readonly maxInflight?: number
+  readonly watch?: true
+  readonly messageRate?: true
+  readonly exitAfterSubscribe?: true
+}
+
+/** The values of MQTT 5.0, 3.8.3.1. */
+const retainHandling = { always: 0, new: 1, never: 2 } as const
+
+/** `godwit sub`: shows the messages of any broker, with mosquitto_sub's flags. */
+export function subCommand(io: Io): Command {
+  const filters = repeatedly(topicFilter)
+  const command = new ClientCommand('sub')
+    .description('show messages, with the options of mosquitto_sub')
+    .usage('-t FILTER [options]')
+    .optionsGroup('Messages:')
+    .option('-t, --topic <filter>', 'topic filter to subscribe to; may be repeated', filters)
+    .option('-T, --filter-out <filter>', 'topic filter of messages to leave out; may be repeated', filters)
+    .option(
+      '-U, --unsubscribe <filter>',
+      'topic filter to unsubscribe from, in a session kept with -c; may be repeated',
+      filters,
+    )
+    .option('-q, --qos <qos>', 'QoS: 0, 1 or 2 (default: 0; queues and consumer groups: 1)', qos)
+    .option('-R, --no-stale', 'do not show retained messages')
+    .option('--retained-only', 'show only retained messages; end at the marker, or else at any other one')
+    .option('--remove-retained', 'delete each retained message that arrives from the broker')
+    .option('--retain-as-published', 'show the retain flag as the publisher set it (mqttv5)')
+    .addOption(
+      new Option('--retain-handling <when>', 'get retained messages (mqttv5)').choices(Object.keys(retainHandling)),
+    )
+    .option(
+      '-M, --max-inflight <count>',
+      'unacknowledged messages that the broker may send (mqttv5)',
+      integer(1, 65_535),
+    )
+    .option('--random-filter <percent>', 'show only this percentage of the messages, chosen at random', decimal(0, 100))
+  outputFlags(command)
+    .option('-w, --watch', 'on a terminal, keep the last message of each topic on a line of its own')
+    .addOption(
+      new Option('--message-rate', 'print the number of messages of each second in place of the messages').conflicts([
+        'format',
+        'json',
+        'verbose',
+        'watch',
+      ]),
+    )
+    .optionsGroup('End:')
+    .option('-C, --count <count>', 'end after this number of messages', integer(1, 4_294_967_295))
+    .option('-W, --wait <seconds>', 'end after this time, with exit code 27', decimal(0.001, 2_000_000))
+    .option('-E, --exit-after-subscribe', 'end as soon as the broker has answered')
+  return clientFlags(command)
+    .addHelpText('after', `${formatHelp}\n${examples}`)
+    .action((flags: SubFlags) => quietly(flags, io, (ownIo) => subscribe(flags, ownIo)))
+}
+
+const examples = `
+Examples:
+  godwit sub -t 'lamp/#' -v --watch
+  godwit sub -t 'lamp/#' -F %J --pretty
+  godwit sub --unix /run/mosquitto.sock -t 'lamp/#' --message-rate`
+
+async function subscribe(flags: SubFlags, io: Io): Promise<void> {
+  const settings = negotiatingSettings(flags, io.env, {
+    name: 'sub',
+    properties: ['connect', 'subscribe', 'unsubscribe', 'will', 'disconnect'],
+    receiveMaximum: flags.maxInflight,
+    needsVersion5:
+      (flags.retainAsPublished && '--retain-as-published') ?? (flags.retainHandling && '--retain-handling'),
+  })
+  const { endpoint } = settings.route
+  const filters = [...new Set([...(flags.topic ?? []), ...(endpoint.topic === undefined ? [] : [endpoint.topic])])]
+  if (filters.length === 0 && !flags.unsubscribe) throw usageError('name a topic filter: -t FILTER')
+
+  let count = 0
+  const counted: Printer = () => {
+    count++
+    return ''
+  }
+  const printer = flags.messageRate ? counted : printerFor(flags, io)
+  const inbox = new Inbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io.stdout)
+  const { receive, closed } = inbox
+  await withConnection(
+    flags.retainedOnly ? askingForMarkers(settings) : settings,
+    io,
+    { receive, reconnect: true, waitSeconds: flags.wait, closed },
+    async (link, ended) => {
+      if (flags.messageRate) {
+        const print = (): void => {
+          io.stdout.write(`${count}\n`)
+          count = 0
+        }
+        const timer = setInterval(print, 1000)
+        ended.addEventListener('abort', () => clearInterval(timer))
+      }
+      const markers = flags.retainedOnly && AwaitedMarkers.of(link.client)
+      // A message that is acknowledged unseen would be lost for a kept session or a queue.
+      if (markers) inbox.end = { markers, skipsLive: !flags.disableCleanSession && !filters.some(consumes) }
+      const subscribed = changeSubscriptions(link, settings, filters, flags, inbox, io)
+      await Promise.race([inbox.full, subscribed.then((waits) => (waits ? inbox.full : undefined))])
+      await Promise.allSettled(inbox.clearing)
+    },
+  )
+}
+
+/** Subscribes and unsubscribes. @returns whether to wait for messages */
+async function changeSubscriptions(
+  { client }: ClientLink,
+  { properties }: ClientSettings,
+  filters: readonly string[],
+  flags: SubFlags,
+  { end }: Inbox,
+  io: Io,
+): Promise<boolean> {
+  const { unsubscribe } = properties
+  const subscribe = end ? end.markers.request(properties.subscribe) : properties.subscribe
+  if (filters.length > 0) {
+    const options = {
+      // A topic that changes before its turn arrives only as a live message, which then needs its retain flag.
+      ...((flags.retainAsPublished ?? end?.skipsLive) && { rap: true }),
+      ...(flags.retainHandling && { rh: retainHandling[flags.retainHandling] }),
+      ...(subscribe && { properties: subscribe }),
+    }
+    await subscribeTo(client, subscriptionsOf(filters, flags, io), options, io)
+  }
+  if (flags.unsubscribe) {
+    await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})
+  }
+  return filters.length > 0 && !flags.exitAfterSubscribe
+}

@@ -1,0 +1,79 @@
+import type { Command } from 'commander'
+import { api } from '../../api/index.ts'
+import type { Recipient, SubscriptionSummary } from '../../api/subscriptions.ts'
+import { adminCommand } from '../support/admin/client.ts'
+import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
+import { commandGroup } from '../support/flags.ts'
+import { type Column, shortened } from '../support/output.ts'
+import type { Io } from '../support/io.ts'
+import { optionsText } from './sessions.ts'
+
+const listHelp = `
+Examples:
+  godwit subs ls --client 'sensor-*'
+  godwit subs ls --filter plant/1/ --json
+  godwit subs ls --group workers`
+
+const matchHelp = `
+Each member of a shared group has a line. NEXT is the one that gets the next message that is published on its node. A node
+without a member gives the message to another node.
+
+Examples:
+  godwit subs match plant/1/temperature
+  godwit subs match plant/1/temperature --tenant north`
+
+interface SubsFlags extends ListFlags {
+  readonly filter?: string
+  readonly client?: string
+  readonly group?: string
+}
+
+/** `godwit subs`: shows subscriptions. */
+export function subsCommand(io: Io): Command {
+  return commandGroup('subs', 'list subscriptions, and find those that match a topic, on all nodes of a cluster')
+    .addCommand(listCommand(io))
+    .addCommand(matchCommand(io))
+}
+
+function listCommand(io: Io): Command {
+  const command = adminCommand('ls', 'list subscriptions by client')
+    .option('--filter <text>', 'begin of the topic filter')
+    .option('--client <pattern>', "client id; * stands for any characters: 'sensor-*'")
+    .option('--group <name>', 'only this shared group')
+    .option('--tenant <name>', 'tenant of the clients')
+  return listFlags(command)
+    .addHelpText('after', listHelp)
+    .action((flags: SubsFlags) => {
+      const { filter, client, group, tenant } = flags
+      return showList(api.subscriptions.list, { filter, client, group, tenant }, subscriptionColumns, flags, io)
+    })
+}
+
+function matchCommand(io: Io): Command {
+  const command = adminCommand('match', 'show which sessions a message on a topic is for')
+    .argument('<topic>', 'topic name')
+    .option('--tenant <name>', 'tenant of the topic')
+  return listFlags(command)
+    .addHelpText('after', matchHelp)
+    .action((topic: string, flags: SubsFlags) =>
+      showList(api.subscriptions.match, { topic, tenant: flags.tenant }, recipientColumns, flags, io),
+    )
+}
+
+const subscriptionColumns: readonly Column<SubscriptionSummary>[] = [
+  shortened('CLIENT', ({ client }) => client),
+  'filter',
+  { head: 'OPTIONS', plain: optionsText },
+  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+  'node',
+]
+
+const recipientColumns: readonly Column<Recipient>[] = [
+  shortened('CLIENT', ({ client }) => client),
+  'state',
+  'qos',
+  { head: 'ALLOWED', plain: ({ allowed }) => (allowed ? 'yes' : 'no') },
+  { head: 'NEXT', plain: ({ next }) => (next === undefined ? '-' : next ? 'yes' : 'no') },
+  'node',
+  { head: 'FILTERS', plain: ({ filters }) => filters.join(' ') },
+]

@@ -1,0 +1,243 @@
+import { Command, Option } from 'commander'
+import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
+import { adminCommand } from '../support/admin/client.ts'
+import type { ListFlags } from '../support/admin/list.ts'
+import { ConfigOption } from '../support/config-option.ts'
+import { applyHelp, commandGroup, integer, repeated } from '../support/flags.ts'
+import { CliError, Exit, type Io, note, usageError } from '../support/io.ts'
+import { type ShowFlags, showFlags } from '../support/output.ts'
+import { escapeControls } from '../support/terminal.ts'
+
+/** `godwit users`: manages the users in the users file or the store of a broker. */
+export function usersCommand(io: Io): Command {
+  return commandGroup('users', 'manage users, in the users file or in the store of a running broker')
+    .addCommand(addCommand(io))
+    .addCommand(passwdCommand(io))
+    .addCommand(editCommand(io))
+    .addCommand(removeCommand(io))
+    .addCommand(listCommand(io))
+    .addCommand(importCommand(io))
+    .addCommand(groupsCommand(io))
+}
+
+/** Flags that select the users file or the store. */
+export interface FileFlags extends StoreFlags {
+  readonly file?: string
+}
+
+export interface ListUsersFlags extends FileFlags, Pick<ListFlags, keyof ShowFlags | 'limit'> {
+  readonly search?: string
+  readonly group?: string
+}
+
+export interface EditUserFlags extends Omit<StoreFlags, 'tenant'> {
+  readonly tenant?: string | false
+  readonly group?: readonly string[] | false
+}
+
+export interface PasswordFlags {
+  readonly passwordFile?: string
+}
+
+export interface AddUserFlags extends FileFlags, PasswordFlags {
+  readonly group?: readonly string[]
+  readonly scram?: true
+  readonly generate?: true
+}
+
+export interface ImportUsersFlags extends FileFlags {
+  readonly replace?: true
+  readonly scram?: true
+  /** The new file for generated passwords. */
+  readonly generate?: string
+}
+
+function command(name: string, description: string): Command {
+  return storeFlags(new Command(name))
+    .description(description)
+    .option('--file <file>', 'users file (default: GODWIT_USERS_FILE)')
+    .addOption(new ConfigOption('configuration file of the broker', otherUsersFile))
+}
+
+function changingCommand(name: string, description: string): Command {
+  return command(name, description).option('--data <directory>', applyHelp)
+}
+
+async function otherUsersFile(flags: FileFlags, env: Io['env']): Promise<string | undefined> {
+  if (namesStore(flags)) return otherBroker(flags, env)
+  const file = flags.file ?? env['GODWIT_USERS_FILE']
+  if (!file || (await import('./users/file.ts')).isLocalUsersFile(file)) return undefined
+  return flags.file === undefined ? 'GODWIT_USERS_FILE' : '--file'
+}
+
+// argon2 and YAML are slow to load, so only the actions load them.
+async function actionsFor(flags: FileFlags, io: Io) {
+  return (await isStored(flags, io)) ? stored() : import('./users/actions.ts')
+}
+
+async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
+  const [{ usesStore }, { hasUsersFile }] = await Promise.all([
+    import('../support/access/store.ts'),
+    import('./users/file.ts'),
+  ])
+  return usesStore(flags, () => hasUsersFile(flags, env), env)
+}
+
+const stored = () => import('./users/stored.ts')
+
+const generateOption = (): Option =>
+  new Option('--generate', 'generate the password, and print it once').conflicts('passwordFile')
+const scramHelp = 'also let the user log in by SCRAM-SHA-256; stored users always can if auth.scram is set'
+const previewHelp = 'change nothing; for stored users, show which clients would be affected'
+const yesHelp = 'do not ask for confirmation'
+
+const passwordHelp = `
+The command asks for the password on a terminal, or reads one line from stdin. A password is never an argument,
+because other users could see it in the list of processes. A running broker gets the change at once.`
+
+function addCommand(io: Io): Command {
+  return changingCommand('add', 'add a user; creates a named users file if it does not exist')
+    .argument('<name>', 'user name')
+    .option('--password-file <file>', 'file that contains the password in one line')
+    .option('--tenant <name>', 'tenant of the user')
+    .option('--group <name>', 'group of the user; may be repeated', repeated)
+    .addOption(generateOption())
+    .option('--scram', scramHelp)
+    .addHelpText('after', passwordHelp)
+    .action((name: string, flags: AddUserFlags) => addUser(name, flags, io))
+}
+
+async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  if (await isStored(flags, io)) return (await stored()).add(name, flags, io)
+  await (await import('./users/actions.ts')).add(name, flags, io)
+  // Only a warning, because scripts may add users before they configure the tenant.
+  for (const { message } of (await import('./users/file.ts')).tenantProblems([[name, flags]], flags, io))
+    note(io, `warning: ${escapeControls(message)}`)
+}
+
+function passwdCommand(io: Io): Command {
+  return changingCommand('passwd', 'change the password of a user')
+    .option('--yes', 'do not ask before clients of a stored user are disconnected')
+    .argument('<name>', 'user name')
+    .option('--password-file <file>', 'file that contains the password in one line')
+    .addOption(generateOption())
+    .option('--scram', scramHelp)
+    .addHelpText('after', passwordHelp)
+    .action((name: string, flags: AddUserFlags) => changeUser('passwd', name, flags, io))
+}
+
+/** A command for stored users only. */
+function storeCommand(name: string, description: string, ...examples: string[]): Command {
+  return adminCommand(name, description).addHelpText('after', ['\nExamples:', ...examples].join('\n  '))
+}
+
+function confirmed(command: Command): Command {
+  return command.option('--dry-run', previewHelp).option('--yes', yesHelp)
+}
+
+function editCommand(io: Io): Command {
+  const description = 'change the groups or the tenant of a stored user'
+  return confirmed(storeCommand('edit', description, 'godwit users edit lamp-7 --group lamps --group north'))
+    .argument('<name>', 'user name')
+    .option('--group <name>', 'replaces its groups; may be repeated', (name, before?: readonly string[] | false) =>
+      repeated(name, before || []),
+    )
+    .option('--no-group', 'remove it from all groups')
+    .option('--tenant <name>', 'its new tenant')
+    .option('--no-tenant', 'remove it from its tenant')
+    .action(async (name: string, flags: EditUserFlags) => (await stored()).edit(name, { ...flags, stored: true }, io))
+}
+
+function groupsCommand(io: Io): Command {
+  const list = showFlags(storeCommand('ls', 'list the groups that have users', 'godwit users groups ls'))
+    .option('--search <text>', 'only groups with this text in their name')
+    .option('--limit <count>', 'most lines', integer(1, 1e9))
+    .action(async (flags: ListFlags) => (await stored()).listGroups(flags, io))
+  const add = confirmed(storeCommand('add', 'add stored users to a group', 'godwit users groups add lamps lamp-7'))
+    .argument('<group>', 'group name')
+    .argument('<users...>', 'user names')
+    .action(async (name: string, users: string[], flags: FileFlags) =>
+      (await stored()).addMembers(name, users, flags, io),
+    )
+  const remove = confirmed(
+    storeCommand('rm', 'remove stored users from a group', 'godwit users groups rm lamps lamp-7'),
+  )
+    .argument('<group>', 'group name')
+    .argument('[users...]', 'user names (default: all)')
+    .action(async (name: string, users: string[], flags: FileFlags) =>
+      (await stored()).removeMembers(name, users, flags, io),
+    )
+  return commandGroup('groups', 'manage the groups of a running broker')
+    .addCommand(list)
+    .addCommand(add)
+    .addCommand(remove)
+}
+
+function removeCommand(io: Io): Command {
+  return changingCommand('rm', 'remove a user')
+    .argument('<name>', 'user name')
+    .option('--dry-run', previewHelp)
+    .option('--yes', yesHelp)
+    .action((name: string, flags: FileFlags) => changeUser('remove', name, flags, io))
+}
+
+function listCommand(io: Io): Command {
+  return showFlags(command('ls', 'list the users; with --stored all that the broker has'))
+    .option('--data <directory>', storeDataHelp)
+    .option('--search <text>', 'only users with this text in their name')
+    .option('--group <name>', 'only members of this group')
+    .option('--limit <count>', 'most lines (default: all, but 100 with --stored on a terminal)', integer(1, 1e9))
+    .action((flags: ListUsersFlags) => listUsers(flags, io))
+}
+
+async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
+  const { list, storedNames } = await stored()
+  if (await isStored(flags, io)) return list(flags, io)
+  ;(await import('./users/actions.ts')).list(flags, io)
+  if ((await storedNames(flags, io)).length > 0) note(io, 'the broker also has stored users: --stored lists them too')
+}
+
+async function changeUser(action: 'passwd' | 'remove', name: string, flags: FileFlags, io: Io): Promise<void> {
+  const store = await stored()
+  if (await isStored(flags, io)) return store[action](name, flags, io)
+  try {
+    await (await import('./users/actions.ts'))[action](name, flags, io)
+  } finally {
+    if ((await store.storedNames({ ...flags, search: name }, io)).includes(name))
+      note(io, `the stored user ${escapeControls(name)} is unchanged: add --stored`)
+  }
+}
+
+const importHelp = `
+A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
+are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line cannot be read,
+or when a user exists already and --replace is not given.`
+
+function importCommand(io: Io): Command {
+  return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')
+    .argument('<file>', 'CSV file, or password_file of Mosquitto')
+    .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
+    .option('--scram', `CSV: ${scramHelp}`)
+    .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
+    .option('--dry-run', 'show what would be imported, and change nothing')
+    .option('--yes', 'do not ask before clients of stored users are disconnected')
+    .addHelpText('after', importHelp)
+    .action((path: string, flags: ImportUsersFlags) => importUsers(path, flags, io))
+}
+
+async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+  const file = (await import('./users/import.ts')).readImport(path, io)
+  if (file.format === 'csv') {
+    const { fileTarget, storeTarget } = await import('./users/import-targets.ts')
+    const target = (await isStored(flags, io)) ? storeTarget : fileTarget
+    return (await import('./users/import-csv.ts')).importCsv(file, (names) => target(names, flags, io), flags, io)
+  }
+  if (flags.generate !== undefined || flags.scram)
+    throw usageError(`--generate and --scram need a CSV file with a header such as name,password; ${path} has none`)
+  if (file.format === 'json')
+    throw new CliError(
+      Exit.config,
+      `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import, which also takes a dynamic-security.json with its rules`,
+    )
+  return (await actionsFor(flags, io)).importUsers(file, flags, io)
+}

@@ -1,0 +1,143 @@
+import { generatePassword } from '../../../access/login/generated-password.ts'
+import { type LineError, parseMosquittoPasswords } from '../../../access/login/mosquitto-passwords.ts'
+import { hashGeneratedPassword, hashPassword } from '../../../access/login/password-hash.ts'
+import { makeVerifier } from '../../../access/login/scram.ts'
+import { userSummary, type UserSummary } from '../../../access/login/user-summary.ts'
+import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
+import { random } from '../../../platform/host.ts'
+import { digests } from '../../../platform/passwords/digests.ts'
+import { blockingHasher } from '../../../platform/passwords/password-work.ts'
+import { applyChanges, usersChange } from '../../support/admin/apply.ts'
+import { confirm } from '../../support/confirm.ts'
+import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
+import { type Column, printRecord, rowsText } from '../../support/output.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
+import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
+import { type ImportedFile, reportLines } from './import.ts'
+import { newPassword, showGenerated } from './password.ts'
+
+/** `godwit users ls`. */
+export function list(flags: ListUsersFlags, io: Io): void {
+  const { search = '', group, limit } = flags
+  const users = [...readUsers(fileOf(flags, io))]
+    .map(userSummary)
+    .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+    .filter(({ groups }) => group === undefined || groups.includes(group))
+    .slice(0, limit)
+  if (flags.json) return printRecord(io, { users })
+  io.stdout.write(rowsText(users, columns, flags, io))
+}
+
+export const columns: readonly Column<UserSummary>[] = [
+  { head: 'USER', plain: ({ name }) => name },
+  { head: 'PASSWORD', plain: ({ password, disabled }) => (disabled ? 'disabled' : (password ?? '-')) },
+  { head: 'SCRAM', plain: ({ scram }) => scram, shown: ({ scram }) => (scram ? 'yes' : 'no') },
+  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+  { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },
+]
+
+/** `godwit users add NAME`. */
+export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  const { tenant, group: groups } = flags
+  checkName(name)
+  if (tenant !== undefined && !isTenantName(tenant))
+    throw usageError(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
+  groups?.forEach((group) => checkName(group, 'group'))
+  // Checked before the user types a password, and again when the file is written.
+  if (readUsers(file, true).has(name)) throw userExists(name, file)
+  const generated = flags.generate && generatePassword(random)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false, flags.generate)
+  await changeUsers(file, (users) => {
+    if (users.users.has(name)) throw userExists(name, file)
+    users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
+  })
+  note(io, `${escapeControls(name)} was added`)
+  showGenerated(generated, io)
+  await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+/** `godwit users passwd NAME`. */
+export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  const user = readUsers(file).get(name)
+  if (!user) throw userMissing(name, file)
+  // An existing SCRAM verifier belongs to the old password, so it is replaced, too.
+  const scram = flags.scram ?? user.scram !== undefined
+  const generated = flags.generate && generatePassword(random)
+  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram, flags.generate)
+  await changeUsers(file, (users) => {
+    if (!users.users.has(name)) throw userMissing(name, file)
+    users.set(name, { scram: null, ...secrets })
+  })
+  note(io, `the password of ${escapeControls(name)} was changed`)
+  showGenerated(generated, io)
+  await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+/** `godwit users rm NAME`. */
+export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  if (!readUsers(file).has(name)) throw userMissing(name, file)
+  if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
+  await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
+  await changeUsers(file, (users) => {
+    if (!users.users.has(name)) throw userMissing(name, file)
+    users.remove(name)
+  })
+  note(io, `${escapeControls(name)} was removed`)
+  await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+export async function secretsOf(
+  password: string,
+  scram: boolean,
+  isGenerated = false,
+): Promise<{ password: string; scram?: string }> {
+  const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(blockingHasher, random, Buffer.from(password))
+  if (!scram) return { password: hash }
+  const verifier = await makeVerifier(blockingHasher, digests, random, password)
+  if (verifier === undefined) throw usageError('the password contains a character that SCRAM does not allow')
+  return { password: hash, scram: verifier }
+}
+
+function userExists(name: string, file: string): CliError {
+  return new CliError(
+    Exit.refused,
+    `${escapeControls(name)} is already in ${file}: change the password with godwit users passwd`,
+  )
+}
+
+/** `godwit users import PASSWORD_FILE`. Imports all users or none. */
+export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  const found = passwordFileUsers(from, io)
+  const check = (existing: { has(name: string): boolean }): void => {
+    const duplicates = [...found.keys()].filter((name) => existing.has(name))
+    if (duplicates.length === 0 || flags.replace) return
+    const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
+    throw new CliError(
+      Exit.refused,
+      `${plural(duplicates.length, 'user')} of ${from.path} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
+    )
+  }
+  check(readUsers(file, true))
+  if (flags.dryRun) return note(io, `would import ${plural(found.size, 'user')} into ${file}`)
+  await changeUsers(file, (users) => {
+    check(users.users)
+    for (const [name, { password }] of found) users.set(name, { password: password.text, scram: null })
+  })
+  note(io, `${plural(found.size, 'user')} imported into ${file}`)
+  await applyChanges([usersChange(file, [...found.keys()])], flags, io)
+}
+
+/** @throws CliError */
+export function passwordFileUsers({ path, text }: ImportedFile, io: Io) {
+  const faults: LineError[] = []
+  const warnings: LineError[] = []
+  const users = parseMosquittoPasswords(text, faults, warnings)
+  reportLines(path, faults, warnings, io)
+  return users
+}

@@ -1,0 +1,251 @@
+import { CsvError, type Info, parse } from 'csv-parse/sync'
+import { isName } from '../../../access/identity.ts'
+import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
+import { parseHash } from '../../../access/login/password-hash.ts'
+import { didYouMean } from '../../../config/suggest.ts'
+import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
+import { maxPasswordBytes } from './password.ts'
+
+// A list of users as a spreadsheet saves it. No message quotes a password, or a line that may contain one.
+
+/** Empty cells are undefined. */
+export interface CsvUser {
+  readonly line: number
+  readonly name: string
+  /** As clients send it, or its hash. */
+  readonly password: string | undefined
+  readonly tenant: string | undefined
+  readonly groups: readonly string[] | undefined
+}
+
+export interface CsvUsers {
+  readonly users: readonly CsvUser[]
+  readonly faults: readonly LineError[]
+  readonly warnings: readonly LineError[]
+}
+
+interface CsvCell {
+  readonly text: string
+  readonly isQuoted: boolean
+}
+
+interface CsvRow {
+  /** A row with a line break in a cell has more lines. */
+  readonly line: number
+  readonly cells: readonly CsvCell[]
+}
+
+interface CsvHeader extends CsvRow {
+  readonly delimiter: string
+}
+
+/** The first of these groups that a header has names the users. */
+const nameHeadings = [
+  ['username', 'user', 'userid', 'login'],
+  ['name', 'device', 'deviceid', 'devicename', 'clientid', 'id'],
+  ['serial', 'serialnumber', 'imei', 'deveui', 'mac'],
+]
+const otherHeadings = {
+  password: ['password', 'passwords', 'passwd', 'pass', 'pwd', 'pw', 'secret', 'passwordhash'],
+  tenant: ['tenant'],
+  groups: ['groups', 'group'],
+}
+const knownHeadings = new Set([...nameHeadings, ...Object.values(otherHeadings)].flat())
+
+/** Positions in a row; -1 for a column that is missing. */
+type CsvColumns = Record<'name' | keyof typeof otherHeadings, number>
+
+const delimiters = [',', ';', '\t', '|']
+const separatorLine = /^"?sep=(.)"?[,;\t]*$/im
+const markdownFences = /^```\w*$/gm
+const unclosedQuote = 'a quote is not closed at the end of its cell; write a quote within a cell as ""'
+/** With such a column, the passwords are hashes. */
+const hashHeading =
+  /(^|[^a-z]|password)salt\b|hash.?(alg|type|method)|(pass|pw|secret).*(hash|sha-?\d|md5|crypt|digest)/i
+/** Formats of crypt, LDAP, Django, PostgreSQL and plugins of Mosquitto. */
+const foreignHash =
+  /^(\$(1|apr1|g?y|scrypt|pbkdf2[\w-]*)\$.*\$|\{(s?sha\d*|s?md5|crypt)\}.{13}|(pbkdf2\w*|scram-sha-\d+)[$:].*\$)/i
+/** A title may come before the header. */
+const maxHeaderLine = 20
+
+export function hasCsvHeader(text: string): boolean {
+  return headerOf(text) !== undefined
+}
+
+/** @param text with LF as the line end */
+export function parseCsvUsers(text: string): CsvUsers {
+  const faults: LineError[] = []
+  const warnings: LineError[] = []
+  const header = headerOf(text)
+  if (!header) {
+    const message = 'no column is named "name" or "username": add a first line such as name,password,tenant,groups'
+    return { users: [], faults: [{ line: 1, message }], warnings }
+  }
+  const columns = columnsOf(header, faults, warnings)
+  if (faults.length > 0) return { users: [], faults, warnings }
+  // Who types a space after each comma does so in the header, too.
+  const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
+  const unread: LineError[] = []
+  const rows = rowsOf(text, header.delimiter, isPadded, unread)
+  faults.push(...unread.filter(({ line }) => line >= header.line))
+  const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
+  const users = new Map<string, CsvUser>()
+  for (const row of rows) {
+    const { line, cells } = row
+    if (line < header.line) warnings.push({ line, message: 'this line is before the header, and is ignored' })
+    // Files that were joined have the header several times.
+    if (line <= header.line || cells.every((cell, at) => headingOf(cell) === headingOf(header.cells[at]))) continue
+    if (cells.some((cell, at) => at !== columns.groups && containsRow(cell, header)))
+      warnings.push({ line, message: 'a cell in quotes includes a line that looks like a user, which is not imported' })
+    const user = userOf(row, header, columns, hasHashes)
+    if (typeof user === 'string') faults.push({ line, message: user })
+    else if (!users.has(user.name)) users.set(user.name, user)
+    else faults.push({ line, message: `"${user.name}" is also on line ${users.get(user.name)!.line}` })
+  }
+  if (users.size + faults.length === 0) faults.push({ line: header.line, message: 'no user follows the header' })
+  warnings.push(...roundedNames([...users.values()]))
+  return { users: [...users.values()], faults: faults.sort((a, b) => a.line - b.line), warnings }
+}
+
+function containsRow({ text }: CsvCell, { delimiter, cells }: CsvHeader): boolean {
+  const [, ...further] = text.split('\n')
+  return cells.length > 1 && further.some((line) => line.split(delimiter).length === cells.length)
+}
+
+/** The first row with the most known headings, for any delimiter. */
+function headerOf(text: string): CsvHeader | undefined {
+  const start = text.split('\n', maxHeaderLine).join('\n')
+  const named = separatorLine.exec(start)?.[1]
+  const known = ({ cells }: CsvRow): number => cells.filter((cell) => knownHeadings.has(headingOf(cell))).length
+  return (named === undefined ? delimiters : [named])
+    .flatMap((delimiter) => rowsOf(start, delimiter, false, []).map((row) => ({ ...row, delimiter })))
+    .filter((row) => placesOf(row, nameHeadings.flat()).length > 0)
+    .sort((a, b) => known(b) - known(a) || a.line - b.line)[0]
+}
+
+/** The rows that are not empty, up to the first error of syntax. Each ends with its last value. */
+function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineError[]): CsvRow[] {
+  const rows: CsvRow[] = []
+  const content = text.replace(separatorLine, '').replace(markdownFences, '')
+  const written = content.split('\n')
+  let line = 1
+  const add = (record: unknown, { lines }: Pick<Info, 'lines'>): null => {
+    const cells = record as CsvCell[]
+    const source = written.slice(line - 1, lines).join('\n')
+    // `relax_quotes` is for quotes in a cell without them. It also accepts a cell that continues after its closing quote.
+    const isBroken = cells.some(({ text, isQuoted }) => isQuoted && !source.includes(`"${text.replaceAll('"', '""')}"`))
+    while (cells.at(-1)?.text.trim() === '') cells.pop()
+    if (isBroken) faults.push({ line, message: unclosedQuote })
+    else if (cells.length > 0) rows.push({ line, cells })
+    line = lines + 1
+    return null
+  }
+  try {
+    parse(content, {
+      ...{ delimiter, trim, record_delimiter: '\n', relax_column_count: true, relax_quotes: true },
+      cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
+      on_record: add,
+    })
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error
+    faults.push({ line, message: unclosedQuote })
+  }
+  return rows
+}
+
+/** `MQTT User-Name (required)` is `username`. */
+function headingOf(cell: CsvCell | undefined): string {
+  return (cell?.text ?? '')
+    .toLowerCase()
+    .replace(/\(.*\)|[^\p{L}\p{N}]/gu, '')
+    .replace(/^mqtt/, '')
+}
+
+function placesOf({ cells }: CsvRow, headings: readonly string[]): number[] {
+  return cells.flatMap((cell, at) => (headings.includes(headingOf(cell)) ? [at] : []))
+}
+
+function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): CsvColumns {
+  const { line, cells } = header
+  const listed = (places: readonly number[]): string => places.map((at) => `"${cells[at]!.text.trim()}"`).join(', ')
+  const only = (column: string, places: readonly number[]): number => {
+    if (places.length > 1)
+      faults.push({ line, message: `each of ${listed(places)} could be the ${column}: name only one "${column}"` })
+    return places[0] ?? -1
+  }
+  const names = nameHeadings.map((headings) => placesOf(header, headings)).find(({ length }) => length > 0)!
+  const columns = { name: only('username', names), password: -1, tenant: -1, groups: -1 }
+  for (const column of ['password', 'tenant', 'groups'] as const) {
+    columns[column] = only(column, placesOf(header, otherHeadings[column]))
+    // If it were ignored, users would get other passwords or rights than the file says.
+    const similar = cells.findIndex(
+      (cell) => headingOf(cell).includes(column) || didYouMean(headingOf(cell), [column]) !== '',
+    )
+    if (columns[column] < 0 && similar >= 0)
+      faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })
+  }
+  const ignored = [...cells.keys()].filter((at) => !Object.values(columns).includes(at) && headingOf(cells[at]) !== '')
+  if (ignored.length > 0)
+    warnings.push({ line, message: `users are named by ${listed([columns.name])}; ignored: ${listed(ignored)}` })
+  return columns
+}
+
+function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns, hasHashes: boolean): CsvUser | string {
+  if (cells.length > header.cells.length)
+    return `has more cells than the header: put a value that contains ${JSON.stringify(header.delimiter)} in quotes`
+  // The whole line, with its password, would become the name.
+  if (cells.length === 1 && header.cells.length > 1 && !cells[0]!.isQuoted && /[,;\t]/.test(cells[0]!.text))
+    return `does not separate its cells by ${JSON.stringify(header.delimiter)}, as the header does`
+  const [name, tenant, groupList] = [columns.name, columns.tenant, columns.groups].map((at) => nameIn(cells[at]))
+  const groups = groupList?.split(/[,;|\n]/).flatMap((group) => group.trim() || [])
+  if (name === undefined) return 'the name is empty'
+  if (/^".*"$/.test(name) && !cells[columns.name]!.isQuoted) return 'the name has a space before its quote: remove it'
+  for (const [what, text] of [['name', name], ...(groups ?? []).map((group) => ['group', group])] as const) {
+    if (!isName(text)) return `the ${what} must have 1 to 256 characters, and no control characters`
+    const damage = damageOf(text)
+    if (damage !== undefined) return `the ${what} "${text}" ${damage}`
+  }
+  if (tenant !== undefined && !isTenantName(tenant)) return `the tenant of "${name}" must be ${tenantNameRule}`
+  const cell = cells[columns.password]
+  const password = cell?.text.trim() ? withoutTextFormula(cell.text) : undefined
+  const fault = password === undefined ? undefined : passwordFault(password, cell!.isQuoted)
+  if (fault !== undefined) return `the password of "${name}" ${fault}`
+  if (password !== undefined && (hasHashes || foreignHash.test(password)) && typeof parseHash(password) === 'string')
+    return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt`
+  return { line, name, password, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
+}
+
+/** Without invisible characters around it, and without the apostrophe that `csvLine` puts before a formula. */
+function nameIn(cell: CsvCell | undefined): string | undefined {
+  const text = (cell?.text ?? '').replace(/\u200b/g, '').trim()
+  return withoutTextFormula(text).replace(/^'(?=[=+\-@＝＋－＠])/, '') || undefined
+}
+
+/** Programs export `="007"`, so that a spreadsheet keeps the zeros. */
+function withoutTextFormula(text: string): string {
+  return /^="([^"]*)"$/.exec(text)?.[1] ?? text
+}
+
+function passwordFault(password: string, isQuoted: boolean): string | undefined {
+  if (password.includes('\n')) return 'must be one line'
+  if (Buffer.byteLength(password) > maxPasswordBytes) return `has more than ${maxPasswordBytes} bytes`
+  if (!isQuoted && password !== password.trim()) return 'begins or ends with a space: remove it, or use quotes'
+  const hash = /^\$(argon2\w+|2[aby]|[567])\$.*\$/.test(password) ? parseHash(password) : undefined
+  return typeof hash === 'string' ? hash : damageOf(password)
+}
+
+/** What a spreadsheet or an editor has made of a value, so that it cannot be restored. */
+function damageOf(text: string): string | undefined {
+  const remedy = 'format the column as text, and enter the values again'
+  if (/^-?\d+([.,]\d+)?e[+-]\d{2,3}$/i.test(text)) return `is a number that a spreadsheet has rounded: ${remedy}`
+  if (/^(#(N\/A|NAME\?|(REF|VALUE|NUM|NULL|DIV\/0)!|#{2,})|Err:\d{3})$/.test(text))
+    return `is an error value of a spreadsheet: ${remedy}`
+  return text.includes('\ufffd') ? 'has a character that was lost in a conversion: enter it again' : undefined
+}
+
+/** Spreadsheets keep 15 digits of a number, and fill the others with zeros. True ids may end so too. */
+function roundedNames(users: readonly CsvUser[]): LineError[] {
+  const long = users.filter(({ name }) => /^[1-9]\d{15,}$/.test(name))
+  if (!long.every(({ name }) => /^\d{15}0+$/.test(name))) return []
+  return long.map(({ line, name }) => ({ line, message: `a spreadsheet may have rounded "${name}" to 15 digits` }))
+}

@@ -1,0 +1,198 @@
+import { lstatSync, rmSync, writeFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
+import { dirname } from 'node:path'
+import { generatePassword } from '../../../access/login/generated-password.ts'
+import { hashGeneratedPassword, hashPassword, parseHash } from '../../../access/login/password-hash.ts'
+import { makeVerifier } from '../../../access/login/scram.ts'
+import type { StoredUser } from '../../../access/stored-access.ts'
+import { faultText } from '../../../config/files.ts'
+import { definedOnly } from '../../../platform/defined-only.ts'
+import { sync } from '../../../platform/files/file-system.ts'
+import { random } from '../../../platform/host.ts'
+import { digests } from '../../../platform/passwords/digests.ts'
+import { blockingHasher, parallelHasher } from '../../../platform/passwords/password-work.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { Progress } from '../../support/progress.ts'
+import { csvLine } from '../../support/table.ts'
+import { countText, plural } from '../../support/text.ts'
+import type { ImportUsersFlags } from '../users.ts'
+import { type CsvUser, parseCsvUsers } from './csv.ts'
+import { type ImportedFile, reportLines } from './import.ts'
+
+//   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored
+
+export type UsersByName = ReadonlyMap<string, StoredUser>
+
+/** The users file, or the store of a broker. */
+export interface UsersTarget {
+  /** For messages. */
+  readonly name: string
+  /** All new passwords get a SCRAM verifier. */
+  readonly hasScram: boolean
+  /** Those that have a name of the import. */
+  readonly users: UsersByName
+  /** Tries the change, and asks if it affects clients. @throws CliError */
+  check(users: UsersByName): Promise<void>
+  /** @throws CliError, also if one of these users is no longer as in `users` */
+  store(users: UsersByName): Promise<void>
+  /** Makes stored users take effect. */
+  apply(names: readonly string[]): Promise<void>
+}
+
+interface PlannedUser {
+  readonly row: CsvUser
+  readonly old: StoredUser | undefined
+  readonly password: string
+  readonly keepsPassword: boolean
+}
+
+/** `godwit users import` for a CSV file. Nothing is changed unless all rows can be imported. */
+export async function importCsv(
+  { path, text }: ImportedFile,
+  open: (names: ReadonlySet<string>) => UsersTarget | Promise<UsersTarget>,
+  flags: ImportUsersFlags,
+  io: Io,
+): Promise<void> {
+  const { generate, dryRun } = flags
+  const { users: rows, faults, warnings } = parseCsvUsers(text)
+  if (faults.length > 0) reportLines(path, faults, warnings, io)
+  const target = await open(new Set(rows.map(({ name }) => name)))
+  const withoutPassword = rows
+    .filter(({ name, password }) => (password ?? generate) === undefined && !hasSecret(target.users.get(name)))
+    .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
+  reportLines(path, withoutPassword, warnings, io)
+
+  const regenerates = flags.replace === true && generate !== undefined
+  const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target, regenerates))).filter(isChange)
+  if (!flags.replace) refuseExisting(planned, path, target)
+  const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
+  if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
+  // The check needs only some new hash, and real ones can take minutes.
+  const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
+  await target.check(new Map(planned.map((user) => entryOf(user, placeholder))))
+
+  if (!dryRun && planned.length > 0) {
+    const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target))
+    const users = new Map(await inParallel(planned, 'hash', io, hashed))
+    // First, so that no user is stored whose password nobody knows.
+    if (generated.length > 0) writePasswords(generate!, generated)
+    await target.store(users).catch((error: Error) => {
+      if (generated.length > 0) note(io, `${generate} has the generated passwords; import that file to store them`)
+      throw error
+    })
+  }
+  const count = plural(planned.length, 'user')
+  note(io, dryRun ? `would import ${count} into ${target.name}` : `${count} imported into ${target.name}`)
+  if (planned.length < rows.length)
+    note(io, `${plural(rows.length - planned.length, 'user')} already in ${target.name} with the same password`)
+  if (generated.length > 0)
+    note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
+  else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
+  if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
+}
+
+function hasSecret(user: StoredUser | undefined): boolean {
+  return (user?.password ?? user?.scram) !== undefined
+}
+
+/** @param regenerates an empty cell replaces the password of an existing user */
+async function plan(row: CsvUser, { users }: UsersTarget, regenerates: boolean): Promise<PlannedUser> {
+  const old = users.get(row.name)
+  const keepsPassword =
+    row.password === undefined ? !regenerates && hasSecret(old) : await isPasswordOf(row.password, old?.password)
+  return { row, old, password: row.password ?? passwordForCell(), keepsPassword }
+}
+
+async function isPasswordOf(password: string, stored = ''): Promise<boolean> {
+  const hash = parseHash(stored)
+  if (typeof hash === 'string') return false
+  if (password === stored) return true
+  return Buffer.compare(await parallelHasher.hash(hash.work(Buffer.from(password))), hash.expected) === 0
+}
+
+/** A spreadsheet would take digits, also with one `e` among them, for a number. */
+function passwordForCell(): string {
+  const password = generatePassword(random)
+  return /[a-df]/.test(password) ? password : passwordForCell()
+}
+
+function isChange({ row: { tenant, groups }, old, keepsPassword }: PlannedUser): boolean {
+  const listed = (names: readonly string[] = []): string => JSON.stringify([...names].sort())
+  return (
+    !keepsPassword || (tenant ?? old?.tenant) !== old?.tenant || listed(groups ?? old?.groups) !== listed(old?.groups)
+  )
+}
+
+function refuseExisting(planned: readonly PlannedUser[], path: string, target: UsersTarget): void {
+  const existing = planned.filter(({ old }) => old).map(({ row }) => `${row.name} (line ${row.line})`)
+  if (existing.length === 0) return
+  const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
+  const message = `${plural(existing.length, 'user')} of ${path} in ${target.name} already: ${names}`
+  const advice =
+    '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
+  throw new CliError(Exit.refused, `${message}; ${advice}`)
+}
+
+/** An empty cell leaves the tenant or the groups of an existing user as they are. */
+function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser): [string, StoredUser] {
+  const { password, scram } = keepsPassword ? old! : secrets
+  const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
+  return [row.name, definedOnly({ password, scram, tenant, groups })]
+}
+
+async function secretsOf(user: PlannedUser, { hasScram }: UsersTarget): Promise<StoredUser> {
+  const { row, old, password, keepsPassword } = user
+  if (keepsPassword) return {}
+  if (typeof parseHash(password) !== 'string') return { password }
+  const hashOf = row.password === undefined ? hashGeneratedPassword : hashPassword
+  const hash = await hashOf(parallelHasher, random, Buffer.from(password))
+  if (!hasScram && old?.scram === undefined) return { password: hash }
+  const scram = await makeVerifier(parallelHasher, digests, random, password)
+  if (scram !== undefined) return { password: hash, scram }
+  throw new CliError(Exit.config, `line ${row.line}: the password contains a character that SCRAM does not allow`)
+}
+
+/** `map` with one call at a time for each processor, and a display of the progress. */
+async function inParallel<Item, Result>(
+  items: readonly Item[],
+  step: string,
+  io: Io,
+  work: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const progress = new Progress(io)
+  const results: Result[] = []
+  let next = 0
+  const run = async (): Promise<void> => {
+    for (let at = next++; at < items.length; at = next++) {
+      results[at] = await work(items[at]!)
+      progress.show(() => `${step}: ${countText(at)} of ${countText(items.length)}`)
+    }
+  }
+  await Promise.all(Array.from({ length: availableParallelism() }, run)).finally(() => {
+    next = items.length
+    progress.end()
+  })
+  return results
+}
+
+/** The file can be imported itself. */
+function writePasswords(file: string, users: readonly PlannedUser[]): void {
+  const columns = (['tenant', 'groups'] as const).filter((column) => users.some(({ row }) => row[column]))
+  const rows = users.map(({ row, password }) => [row.name, password, ...columns.map((key) => String(row[key] ?? ''))])
+  const text = [['name', 'password', ...columns], ...rows].map(csvLine).join('')
+  // Excel needs the mark to read UTF-8. Many scripts do not expect it, so ASCII gets none.
+  const mark = Buffer.byteLength(text) > text.length ? '\ufeff' : ''
+  try {
+    writeFileSync(file, mark + text, { flag: 'wx', mode: 0o600, flush: true })
+    sync(dirname(file))
+  } catch (error) {
+    const { code, syscall } = error as NodeJS.ErrnoException
+    if (code === 'EEXIST') throw fileExists(file)
+    if (syscall !== 'open') rmSync(file, { force: true })
+    throw new CliError(Exit.config, `nothing was imported, as ${file} cannot be written: ${faultText(error)}`)
+  }
+}
+
+function fileExists(file: string): CliError {
+  return new CliError(Exit.config, `${file} exists already, and is never overwritten: name a new file for --generate`)
+}

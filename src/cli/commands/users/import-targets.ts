@@ -1,0 +1,89 @@
+import { resolve } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { verifierText } from '../../../access/login/scram.ts'
+import type { StoredUser } from '../../../access/stored-access.ts'
+import type { FileUser } from '../../../access/login/users-file.ts'
+import { api } from '../../../api/index.ts'
+import { ConfigError } from '../../../config/problem.ts'
+import { definedOnly } from '../../../platform/defined-only.ts'
+import { affectsClients, showPreview, storeCalls } from '../../support/access/store.ts'
+import { applyChanges, usersChange } from '../../support/admin/apply.ts'
+import { confirm } from '../../support/confirm.ts'
+import { allOf, changeStored } from '../defs/stored.ts'
+import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
+import { Progress } from '../../support/progress.ts'
+import { plural } from '../../support/text.ts'
+import type { ImportUsersFlags } from '../users.ts'
+import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
+import type { UsersTarget, UsersByName } from './import-csv.ts'
+
+export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): UsersTarget {
+  const file = fileOf(flags, io)
+  if (flags.generate !== undefined && resolve(flags.generate) === resolve(file))
+    throw usageError('--generate names the users file: name a new file for the passwords')
+  const named = (users: ReadonlyMap<string, FileUser>): UsersByName =>
+    new Map([...users].filter(([name]) => names.has(name)).map(([name, user]) => [name, withTexts(user)]))
+  const before = named(readUsers(file, true))
+  return {
+    ...{ name: file, hasScram: flags.scram === true, users: before },
+    check(users) {
+      const problems = tenantProblems(users, flags, io)
+      return problems.length > 0 ? Promise.reject(new ConfigError(problems)) : Promise.resolve()
+    },
+    store: (users) =>
+      changeUsers(file, (text) => {
+        checkUnchanged(users, before, named(text.users))
+        for (const [name, user] of users) text.set(name, { ...user, scram: user.scram ?? null })
+      }),
+    apply: (changed) => applyChanges([usersChange(file, changed)], flags, io),
+  }
+}
+
+function withTexts({ password, scram, tenant, groups }: FileUser): StoredUser {
+  return definedOnly({ password: password?.text, scram: scram && verifierText(scram), tenant, groups })
+}
+
+export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
+  const call = await storeCalls(flags, io)
+  const read = async (): Promise<UsersByName> => {
+    const all = await allOf((page) => call(api.access.exportUsers, page))
+    return new Map(all.filter(({ name }) => names.has(name)).map(({ name, user }) => [name, definedOnly(user)]))
+  }
+  const change = (users: UsersByName, dryRun: boolean) => {
+    const changes = [...users].map(
+      ([name, after]) => ({ action: 'add', section: 'storedUsers', name, before: undefined, after }) as const,
+    )
+    return changeStored(call, changes, dryRun, new Progress(io))
+  }
+  let hasScram = flags.scram === true
+  // The users of files come first in this list.
+  const listed = await allOf(async (page) => {
+    const answer = await call(api.access.users, page)
+    hasScram ||= answer.scram === true
+    return answer.items.at(-1)?.readOnly ? answer : { items: answer.items }
+  })
+  const inFile = listed.find(({ name, readOnly }) => readOnly && names.has(name))
+  if (inFile) throw new CliError(Exit.refused, `the user "${inFile.name}" is in a file: change it there`)
+  const before = await read()
+  return {
+    ...{ name: 'the store', hasScram, users: before },
+    async check(users) {
+      const preview = await change(users, true)
+      if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
+      if (!flags.dryRun && affectsClients(preview))
+        await confirm(io, `Import ${plural(users.size, 'user')}?`, flags.yes)
+    },
+    async store(users) {
+      checkUnchanged(users, before, await read())
+      await change(users, false)
+    },
+    apply: async () => {},
+  }
+}
+
+/** Hashing can take minutes, in which someone else may add or change a user. */
+function checkUnchanged(users: UsersByName, before: UsersByName, now: UsersByName): void {
+  for (const name of users.keys())
+    if (!isDeepStrictEqual(before.get(name), now.get(name)))
+      throw new CliError(Exit.refused, `nothing was imported, as the user "${name}" was changed meanwhile`)
+}

@@ -1,0 +1,39 @@
+import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
+import { guessedText } from '../../../config/files.ts'
+import { firstProblems } from '../../../config/problem.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { readTextPieces, readWith } from '../../support/read-file.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import { hasCsvHeader } from './csv.ts'
+
+/** The file of `godwit users import`. It is read once, because it may be a pipe. */
+export interface ImportedFile {
+  readonly path: string
+  readonly text: string
+  readonly format: 'csv' | 'json' | 'mosquitto'
+}
+
+/** @throws CliError */
+export function readImport(path: string, io: Io): ImportedFile {
+  if (/\.(xls[xmb]?|ods|numbers)$/i.test(path))
+    throw new CliError(Exit.config, `${path} is a workbook: save its sheet as CSV, and import that file`)
+  let guesses = 0
+  const text = readWith(path, () => [...readTextPieces(path, false, () => guesses++)].join(''), Exit.config)
+  if (guesses > 0) note(io, `${path} ${guessedText}`)
+  return { path, text, format: formatOf(path, text) }
+}
+
+function formatOf(path: string, text: string): ImportedFile['format'] {
+  if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text)) return 'json'
+  if (/:[ \t]*\$(6|7|argon2id)\$/.test(text)) return 'mosquitto'
+  return /\.[ct]sv$/i.test(path) || hasCsvHeader(text) ? 'csv' : 'mosquitto'
+}
+
+/** Prints the faults of a file, or else its warnings. @throws CliError if it has faults */
+export function reportLines(source: string, faults: readonly LineError[], warnings: readonly LineError[], io: Io) {
+  const problems = (faults.length > 0 ? faults : warnings).map((problem) => ({ source, ...problem }))
+  for (const line of firstProblems(problems)) note(io, escapeControls(line))
+  const lines = new Set(faults.map(({ line }) => line)).size
+  if (lines > 0) throw new CliError(Exit.config, `nothing was imported, as ${plural(lines, 'line')} cannot be used`)
+}

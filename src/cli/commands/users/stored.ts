@@ -1,0 +1,137 @@
+import { importPasswordFile } from '../../../api/access-changes.ts'
+import { api, type InputOf } from '../../../api/index.ts'
+import { affectsClients, located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
+import { AdminClient } from '../../support/admin/client.ts'
+import { type ListFlags, showList } from '../../support/admin/list.ts'
+import { defaultsFrom } from '../config/location.ts'
+import { confirm } from '../../support/confirm.ts'
+import { type Io, note, usageError } from '../../support/io.ts'
+import { numbers } from '../../support/output.ts'
+import { Progress } from '../../support/progress.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
+import { columns, passwordFileUsers } from './actions.ts'
+import { owningConfig } from './file.ts'
+import type { ImportedFile } from './import.ts'
+import { newPassword, showGenerated } from './password.ts'
+
+// The commands of `godwit users` for the store of a running broker.
+
+export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
+  const { search, group } = flags
+  const source = {
+    head: 'SOURCE',
+    plain: (row: { readOnly: boolean }) => (row.readOnly ? 'file, read-only' : 'stored'),
+  }
+  await showList(api.access.users, { search, group }, [...columns, source], await located(flags, io.env), io)
+}
+
+const hintMs = 2000
+
+/** The first stored users of the broker that has the users file. They are for a hint, so a failure gives none. */
+export async function storedNames(
+  flags: FileFlags & Pick<ListUsersFlags, 'search' | 'group'>,
+  io: Io,
+): Promise<string[]> {
+  const { search, group } = flags
+  try {
+    const config = owningConfig(flags, io)
+    if (!config) return []
+    const client = await AdminClient.of({ ...defaultsFrom(config.source, flags, io.env), ...flags }, io.env)
+    const { items } = await client.call(api.access.users, { search, group, stored: true, limit: 1000 }, hintMs)
+    return items.filter(({ readOnly }) => !readOnly).map(({ name }) => name)
+  } catch {
+    return []
+  }
+}
+
+export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  const call = await storeCalls(flags, io)
+  const password = flags.generate ? undefined : await newPassword(flags, io)
+  const added = await call(api.access.addUser, { name, password, tenant: flags.tenant, groups: flags.group })
+  note(io, `${escapeControls(name)} was added to the store`)
+  showGenerated(added.password, io)
+}
+
+export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+  const secret = flags.generate ? { generatePassword: true } : { password: await newPassword(flags, io) }
+  await update({ name, ...secret }, `the password of ${name}`, flags, io)
+}
+
+export async function edit(name: string, flags: EditUserFlags, io: Io): Promise<void> {
+  const tenant = flags.tenant === false ? null : flags.tenant
+  const groups = flags.group === false ? [] : flags.group
+  if (tenant === undefined && groups === undefined) throw usageError('name the change: --group or --tenant')
+  await update({ name, tenant, groups }, name, flags as FileFlags, io)
+}
+
+async function update(fields: InputOf<typeof api.access.updateUser>, what: string, flags: FileFlags, io: Io) {
+  const call = await storeCalls(flags, io)
+  const change = (dryRun: boolean) => call(api.access.updateUser, { ...fields, dryRun })
+  const done = await previewed(change, { question: `Change ${what}?`, asks: 'if-affected' }, flags, io)
+  if (done) note(io, `${escapeControls(what)} was changed`)
+  showGenerated(done?.password, io)
+}
+
+export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const call = await storeCalls(flags, io)
+  const change = (dryRun: boolean) => call(api.access.deleteUser, { name, dryRun })
+  if (
+    await previewed(
+      change,
+      { question: `Remove ${name} with its sessions and pending messages?`, asks: 'always' },
+      flags,
+      io,
+    )
+  )
+    note(io, `${escapeControls(name)} was removed`)
+}
+
+export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
+  const call = await storeCalls(flags, io)
+  const { replace, dryRun } = flags
+  const progress = new Progress(io)
+  const { size } = passwordFileUsers(from, io)
+  const { changed, preview } = await importPasswordFile(call, from.text, {
+    ...{ replace, dryRun },
+    progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
+    async confirm({ changed, preview }) {
+      progress.end()
+      if (!affectsClients(preview)) return
+      showPreview(preview, io)
+      await confirm(io, `Import ${plural(changed, 'user')}?`, flags.yes)
+    },
+  }).finally(() => progress.end())
+  if (dryRun) showPreview(preview, io)
+  const users = plural(changed, 'user')
+  note(io, dryRun ? `would import ${users} into the store` : `${users} imported into the store`)
+  const existing = size - changed
+  if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
+}
+
+export function listGroups(flags: ListFlags & { readonly search?: string }, io: Io): Promise<void> {
+  const counts = [
+    numbers('USERS', (row: { users: number; readOnlyUsers: number }) => row.users),
+    numbers('IN FILES', (row: { users: number; readOnlyUsers: number }) => row.readOnlyUsers),
+  ]
+  return showList(api.access.groups, { search: flags.search }, ['name', ...counts], flags, io)
+}
+
+export async function addMembers(name: string, add: string[], flags: FileFlags, io: Io): Promise<void> {
+  const call = await storeCalls({ ...flags, stored: true }, io)
+  const change = (dryRun: boolean) => call(api.access.updateGroup, { name, add, dryRun })
+  const done = await previewed(change, { question: `Add them to ${name}?`, asks: 'if-affected' }, flags, io)
+  if (done) note(io, `${plural(done.changed, 'user')} added to ${escapeControls(name)}`)
+}
+
+/** @param remove empty: all stored users */
+export async function removeMembers(name: string, remove: string[], flags: FileFlags, io: Io): Promise<void> {
+  const call = await storeCalls({ ...flags, stored: true }, io)
+  const isAll = remove.length === 0
+  const change = (dryRun: boolean) =>
+    isAll ? call(api.access.deleteGroup, { name, dryRun }) : call(api.access.updateGroup, { name, remove, dryRun })
+  const question = `Remove ${isAll ? 'all stored users' : plural(remove.length, 'user')} from ${name}?`
+  const done = await previewed(change, { question, asks: 'always' }, flags, io)
+  if (done) note(io, `${plural(done.changed, 'user')} removed from ${escapeControls(name)}`)
+}

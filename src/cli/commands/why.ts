@@ -1,0 +1,118 @@
+import type { Command } from 'commander'
+import type { Explanation } from '../../admin/methods.ts'
+import { api } from '../../api/index.ts'
+import { type Verdict, verdictOf } from '../../api/verdict.ts'
+import type { QoS } from '../../message/topic.ts'
+import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../support/admin/client.ts'
+import { integer, qos, topicName } from '../support/flags.ts'
+import { CliError, Exit, type Io, usageError } from '../support/io.ts'
+import { sampleFlags, type SampleFlags, sampleOf } from './outputs/sample.ts'
+import { explainOutputs } from './outputs/why.ts'
+import { jsonLine } from '../support/output.ts'
+import { clockText } from '../support/text.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { table, widthOf } from '../support/table.ts'
+
+interface WhyFlags extends AdminFlags, SampleFlags {
+  readonly outputs?: string
+  readonly qos: QoS
+  readonly retain?: true
+  readonly size: number
+  readonly from?: string
+}
+
+type NodeExplanation = Pick<Explanation, 'checks' | 'recent'> & { readonly node?: string | undefined }
+
+const help = `
+The checks are those of a real delivery, in the same order. The last line is the answer:
+  yes: at once        the client gets the message now
+  queued: …           it gets the message later, and what it waits for
+  no: …               it does not get the message, and what to change
+Nothing is published. The exit code is 0 for every answer, and 4 if the client or the publisher has no session.
+
+With --outputs, it prints such an answer for each output and bridge instead. Only then do the payload, the properties
+and the user count.
+
+Examples:
+  godwit why lamp-7 plant/hall-2/light
+  godwit why lamp-7 plant/hall-2/light --from switch-3 --qos 0 --size 20000
+  godwit why --outputs plant/7/telemetry --payload '{"temp":21.5}'`
+
+/** `godwit why`: explains whether a client gets the messages on a topic. */
+export function whyCommand(io: Io): Command {
+  const command = adminCommand('why', 'explain whether a client or an output gets the messages on a topic')
+    .argument('[client]', 'client id of the subscriber')
+    .argument('[topic]', 'topic of the message, as clients write it', topicName)
+    .option('--qos <level>', 'QoS of the message', qos, 1)
+    .option('--retain', 'the message has the retain flag')
+    .option('--size <bytes>', 'size of its payload', integer(0, 268_435_455), 0)
+    .option('--from <client>', 'client id of the publisher, to check what it may publish')
+    .option('--tenant <name>', 'tenant of the clients')
+    .option('--outputs <topic>', 'explain which outputs and bridges take a message on this topic', topicName)
+  return sampleFlags(command)
+    .option('--json', 'print JSON')
+    .addHelpText('after', help)
+    .action(async (client: string | undefined, topic: string | undefined, flags: WhyFlags) => {
+      const { from, tenant, retain = false, size, outputs } = flags
+      if (outputs !== undefined && client === undefined)
+        return explainOutputs(
+          { ...sampleOf(flags), topic: outputs, tenant, qos: flags.qos, retain, client: from },
+          flags,
+          io,
+        )
+      if (outputs !== undefined || client === undefined || topic === undefined)
+        throw usageError('give a client and a topic, or --outputs with a topic')
+      const message = { topic, tenant, qos: flags.qos, retain, size, from }
+      const admin = await AdminClient.of(flags, io.env)
+      const publisher =
+        from === undefined
+          ? undefined
+          : await explanationOf(admin.call(api.diagnostics.whyPublisher, { ...message, from }), from)
+      const subscriber = await explanationOf(admin.call(api.diagnostics.why, { client, ...message }), client)
+      const checks = [...(publisher?.checks ?? []), ...subscriber.checks]
+      const { node, recent } = subscriber
+      const verdict = verdictOf(checks)
+      const answer = { schemaVersion: 1, client, ...message, node, ...verdict, checks, recent }
+      io.stdout.write(flags.json ? jsonLine(answer) : textOf({ node, checks, recent }, verdict, io))
+      if (node === undefined || (publisher && publisher.node === undefined)) throw new CliError(Exit.notFound, '')
+    })
+}
+
+/** A missing session is reported as a failed check, not as an error. */
+async function explanationOf(
+  request: Promise<Omit<NodeExplanation, 'recent'> & Partial<NodeExplanation>>,
+  client: string,
+): Promise<NodeExplanation> {
+  try {
+    const { recent = [], ...answer } = await request
+    return { ...answer, recent }
+  } catch (error) {
+    if (!(error instanceof AdminRefusal) || error.error !== 'no-such-session') throw error
+    const missing = `no node has a session of ${client}`
+    const change = `connect it; "godwit events --client ${client}" shows refused attempts`
+    return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }
+  }
+}
+
+function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Verdict, { stdout }: Io): string {
+  if (!stdout.isTTY) {
+    const rows = [
+      ...checks.map(({ check, result, found: what, change = '' }) => [check, result, what, change]),
+      ...recent.map(({ state, text: what, at = '' }) => ['recent', state, what, at]),
+      ['answer', answer, text, node ?? ''],
+    ]
+    return rows.map((row) => `${row.map(escapeControls).join('\t')}\n`).join('')
+  }
+  const rows = checks.map(({ check, result, found: what }) => [
+    check,
+    result === 'ok' ? '' : result,
+    escapeControls(what),
+  ])
+  const earlier = recent.map(({ state, text: what, at }) => {
+    return ['', at === undefined ? '' : clockText(at), state, escapeControls(what)]
+  })
+  const where = node === undefined ? '' : `on node ${escapeControls(node)}\n`
+  const past =
+    earlier.length === 0 ? '' : `\nrecent messages on this topic:\n${table(earlier, { width: widthOf(stdout) })}`
+  return `${where}${table(rows, { width: widthOf(stdout) })}${past}\n${escapeControls(text)}\n`
+}

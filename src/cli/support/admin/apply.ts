@@ -1,0 +1,77 @@
+import { hash } from 'node:crypto'
+import { resolve } from 'node:path'
+import { definitionSections, type FileChange, sectionsText } from '../../../api/configuration.ts'
+import { api } from '../../../api/index.ts'
+import type { ParsedFile } from '../../../config/file.ts'
+import { ConfigError } from '../../../config/problem.ts'
+import { readAdminUrl } from '../../../platform/files/admin-files.ts'
+import { localFiles } from '../config-option.ts'
+import { defaultsFrom } from '../../commands/config/location.ts'
+import { dataDirectory } from '../flags.ts'
+import { CliError, note, type Io } from '../io.ts'
+import { escapeControls } from '../terminal.ts'
+import { plural } from '../text.ts'
+import { AdminClient, type AdminFlags } from './client.ts'
+
+interface ApplyFlags {
+  readonly config?: string
+  readonly data?: string
+}
+
+/** With more names the request and its audit line would be too long, so the node reads all users. */
+const maxNames = 1000
+
+export function usersChange(file: string, names: readonly string[]): FileChange {
+  return { part: 'users', file: resolve(file), ...(names.length <= maxNames && { names: [...names] }) }
+}
+
+/** @param file as it was before the change */
+export function definitionsChange({ source, written }: ParsedFile, changed: readonly string[]): FileChange {
+  // A node has one table for queues and streams.
+  const both = changed.includes('queues') || changed.includes('streams') ? ['queues', 'streams'] : []
+  const sections = definitionSections.filter((section) => [...changed, ...both].includes(section))
+  return {
+    part: 'definitions',
+    file: resolve(source),
+    sections,
+    before: hash('sha256', sectionsText(written, sections)),
+  }
+}
+
+/** Applies saved changes in the broker that uses these files, and says whether that was possible. A failure is only a warning. */
+export async function applyChanges(changes: readonly FileChange[], flags: ApplyFlags, io: Io): Promise<void> {
+  const advice = `${io.invocation} config reload, or SIGHUP`
+  try {
+    const node = nodeOf(flags, io.env)
+    if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
+      return note(
+        io,
+        `not applied yet: no broker with an admin listener runs on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
+      )
+    const client = await AdminClient.of(node, io.env)
+    const { disconnected, subscriptions, inCluster, warnings } = await client.call(
+      api.config.apply,
+      { changes: [...changes] },
+      60_000,
+    )
+    const effects = [
+      'applied to the running broker',
+      ...(disconnected > 0 ? [`${plural(disconnected, 'client')} disconnected`] : []),
+      ...(subscriptions > 0 ? [`${plural(subscriptions, 'subscription')} no longer allowed`] : []),
+      ...(inCluster ? ['the other nodes of its cluster are unchanged'] : []),
+    ]
+    note(io, effects.join('; '))
+    for (const warning of warnings ?? []) note(io, `warning: in the running broker, ${escapeControls(warning)}`)
+  } catch (error) {
+    if (!(error instanceof CliError || error instanceof ConfigError || 'code' in Object(error))) throw error
+    note(io, `warning: saved, but not applied: ${escapeControls((error as Error).message)}`)
+    note(io, `a broker that uses the file reads all of it after ${advice}`)
+  }
+}
+
+/** Never the node of a context, which may be on another machine. A node with other files refuses the change. */
+function nodeOf(flags: ApplyFlags, env: Io['env']): AdminFlags & { readonly data: string } {
+  const config = flags.config ?? (env['GODWIT_CONFIG'] || localFiles()[0])
+  const found = config === undefined ? undefined : defaultsFrom(config, flags, env)
+  return { ...found, data: flags.data ?? found?.data ?? dataDirectory(undefined, env) }
+}

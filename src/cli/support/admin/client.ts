@@ -1,0 +1,184 @@
+import { type IncomingMessage, request } from 'node:http'
+import { Command } from 'commander'
+import { type ApiRoute, httpRequestOf } from '../../../api/index.ts'
+import { withoutBrackets } from '../../../config/host-port.ts'
+import { parseJson } from '../../../platform/attempt.ts'
+import { readAdminUrl, readToken, tokenFileOf } from '../../../platform/files/admin-files.ts'
+import { readWhole } from '../../../platform/read-whole.ts'
+import { anyOf, locatingOption } from '../config-option.ts'
+import { adminAddress, readContexts, withContext } from '../../commands/context/file.ts'
+import { dataFault, userFault } from '../errors.ts'
+import { dataDirectory, dataHelp, type CommonFlags } from '../flags.ts'
+import { CliError, Exit, type Io } from '../io.ts'
+import { escapeControls } from '../terminal.ts'
+
+/** Also the flags that select the admin listener. */
+export interface AdminFlags extends CommonFlags {
+  readonly data?: string
+  readonly admin?: string
+  readonly tokenFile?: string
+  readonly context?: string
+  readonly config?: string | undefined
+}
+
+/** A command that uses the admin API of a node. @param hasOwnC it gives `-c` another meaning */
+export function adminCommand(name: string, description: string, hasOwnC = false): Command {
+  const config = locatingOption(otherNode).conflicts('context')
+  return new Command(name)
+    .description(description)
+    .addOption(hasOwnC ? config.withoutShort() : config)
+    .option('--data <directory>', dataHelp)
+    .option('--admin <host:port>', 'admin listener of the node, if its data directory is not on this machine')
+    .option(
+      '--token-file <file>',
+      'file with the admin token (default: GODWIT_ADMIN_TOKEN_FILE, or else admin-token in the data directory)',
+    )
+    .option('--context <name>', 'node as named by godwit context add (default: GODWIT_CONTEXT)')
+}
+
+export function otherNode(flags: Readonly<Record<string, unknown>>, env: Io['env']): string | undefined {
+  const given = anyOf('--data', '--admin', '--context', 'GODWIT_DATA', 'GODWIT_CONTEXT')(flags, env)
+  return given ?? (readContexts(env).current === undefined ? undefined : 'a current context')
+}
+
+/** A request that the node refused. */
+export class AdminRefusal extends CliError {
+  constructor(
+    exit: Exit,
+    readonly error: string,
+    message: string,
+  ) {
+    super(exit, message)
+  }
+}
+
+/** Default time limit for an answer. */
+const timeoutMs = 15_000
+
+/** Enough for the status of a cluster with a thousand nodes. */
+const maxAnswerBytes = 16 * 1024 * 1024
+
+/** Client of a node's admin API. */
+export class AdminClient {
+  readonly #url: URL
+  readonly #token: string
+
+  private constructor(url: URL, token: string) {
+    this.#url = url
+    this.#token = token
+  }
+
+  /** @throws CliError when the node or its token cannot be found */
+  static async of(given: AdminFlags, env: Io['env']): Promise<AdminClient> {
+    const flags = withContext(given, env)
+    const data = dataDirectory(flags.data, env)
+    const tokenFile = flags.tokenFile ?? (env['GODWIT_ADMIN_TOKEN_FILE'] || tokenFileOf(data))
+    const hasConfig = Boolean(flags.config ?? env['GODWIT_CONFIG'])
+    const url =
+      flags.admin === undefined
+        ? await urlOfDataDirectory(data, hasConfig)
+        : new URL(`http://${adminAddress(flags.admin)}`)
+    try {
+      return new AdminClient(url, readToken(tokenFile))
+    } catch (error) {
+      throw userFault(error) ?? error
+    }
+  }
+
+  get origin(): string {
+    return this.#url.origin
+  }
+
+  /** @param limitMs time limit; Infinity for none @throws AdminRefusal */
+  async call<Input extends object, Answer>(
+    route: ApiRoute<Input, Answer>,
+    input: NoInfer<Input>,
+    limitMs = timeoutMs,
+  ): Promise<Answer> {
+    const { status, text } = await this.#send(route, input, limitMs)
+    return this.#parse(status, text)
+  }
+
+  /** Gets an answer that is not JSON. */
+  async text<Input extends object>(route: ApiRoute<Input, string>, input: NoInfer<Input>): Promise<string> {
+    const { status, text } = await this.#send(route, input, timeoutMs)
+    return status === 200 ? text : this.#parse(status, text)
+  }
+
+  /** @throws AdminRefusal */
+  #parse<T>(status: number, text: string): T {
+    const value = parseJson(text)
+    if (value === undefined)
+      throw new CliError(Exit.failure, `the server at ${this.#url.origin} is not an admin listener of godwit`)
+    const answer = Object(value) as { readonly error?: unknown; readonly reason?: unknown }
+    if (status === 200) return answer as T
+    const { error, reason } = answer
+    const code = typeof error === 'string' ? error : String(status)
+    const why = typeof reason === 'string' ? reason : `it answered ${status}`
+    throw new AdminRefusal(exitOf(status), code, escapeControls(why))
+  }
+
+  async #send(route: ApiRoute, input: object, limitMs: number): Promise<{ status: number; text: string }> {
+    const { target: path, body } = httpRequestOf(route, input)
+    const { host, hostname, port, origin } = this.#url
+    const json = body && JSON.stringify(body)
+    const headers = {
+      host,
+      authorization: `Bearer ${this.#token}`,
+      ...(json !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(json) }),
+    }
+    const signal = Number.isFinite(limitMs) ? AbortSignal.timeout(limitMs) : undefined
+    const options = { host: withoutBrackets(hostname), port, method: route.method, path, headers, agent: false, signal }
+    try {
+      const response = await new Promise<IncomingMessage>((resolve, reject) =>
+        request(options, resolve).on('error', reject).end(json),
+      )
+      const bytes = await readWhole(response, maxAnswerBytes, () => new Error('its answer is too long'))
+      return { status: response.statusCode ?? 0, text: bytes.toString() }
+    } catch (error) {
+      if (signal?.aborted) throw new CliError(Exit.timeout, `no answer from ${origin} in time`)
+      throw new CliError(Exit.failure, failureText(origin, error as Error))
+    }
+  }
+}
+
+/** A single request to the node that the flags select. */
+export async function callAdmin<Input extends object, Answer>(
+  flags: AdminFlags,
+  io: Io,
+  route: ApiRoute<Input, Answer>,
+  input: NoInfer<Input>,
+  limitMs?: number,
+): Promise<Answer> {
+  return (await AdminClient.of(flags, io.env)).call(route, input, limitMs)
+}
+
+function failureText(origin: string, { code, message }: Error & { code?: string }): string {
+  if (code === 'ECONNREFUSED') return `nothing answers at ${origin}: is the node running?`
+  if (code === 'ECONNRESET') return `${origin} closed the connection without an answer: the node may have ended`
+  return `${origin}: ${message}`
+}
+
+async function urlOfDataDirectory(data: string, hasConfig: boolean): Promise<URL> {
+  const text = await readAdminUrl(data).catch((error: unknown) => {
+    throw dataFault(data, error) ?? error
+  })
+  const url = text?.startsWith('http://') && URL.canParse(text) ? new URL(text) : undefined
+  const advice = hasConfig
+    ? 'if it was started with --data or GODWIT_DATA, name that directory with --data, or as data in the configuration'
+    : 'name its configuration with --config, its directory with --data, or its address with --admin'
+  if (!url)
+    throw new CliError(
+      Exit.failure,
+      `no node with an admin listener runs on ${data}: ${advice}; one that was started with --admin off has none`,
+    )
+  // A listener on all addresses also accepts connections on loopback.
+  if (url.hostname === '0.0.0.0') url.hostname = '127.0.0.1'
+  if (url.hostname === '[::]') url.hostname = '[::1]'
+  return url
+}
+
+function exitOf(status: number): Exit {
+  if (status === 404) return Exit.notFound
+  return status >= 500 ? Exit.failure : Exit.refused
+}

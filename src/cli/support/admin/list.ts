@@ -1,0 +1,97 @@
+import type { Command } from 'commander'
+import { api, type ApiRoute } from '../../../api/index.ts'
+import type { ListPage } from '../../../api/pages.ts'
+import { integer } from '../flags.ts'
+import { CliError, Exit, note, usageError, whenClosed, type Io } from '../io.ts'
+import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from '../output.ts'
+import { escapeControls } from '../terminal.ts'
+import { countText } from '../text.ts'
+import { AdminClient, type AdminFlags } from './client.ts'
+
+/** Flags of commands that show a list. */
+export interface ListFlags extends AdminFlags, ShowFlags {
+  readonly limit?: number
+}
+
+/** Most items that the API returns at once. */
+const pageItems = 1000
+const shownOnTerminal = 100
+
+export function listFlags(command: Command): Command {
+  return command
+    .option('--limit <count>', `most lines (default: ${shownOnTerminal} on a terminal, else all)`, integer(1, 1e9))
+    .option('--node <name>', 'only this node of the cluster')
+    .option('--json', 'print each item as a line of JSON')
+    .addOption(csvOption())
+    .option('--no-headers', 'print no column names')
+}
+
+/**
+ * Prints a list of the admin API page by page, so that the first lines appear at once.
+ * @param query filters and order; undefined values are left out
+ * @param afterTable gets the rows of a table for the screen
+ */
+export async function showList<Input extends object, Row extends object>(
+  route: ApiRoute<Input, Omit<ListPage<Row>, 'total'> & { readonly total?: number }>,
+  query: NoInfer<Input>,
+  columns: readonly Column<NoInfer<Row>>[],
+  flags: ListFlags,
+  io: Io,
+  afterTable?: (rows: readonly NoInfer<Row>[]) => void,
+): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const isTable = isForScreen(flags, io)
+  // The columns of a table depend on all of its rows.
+  const tableRows: Row[] = []
+  const limit = flags.limit ?? (isTable ? shownOnTerminal : Infinity)
+  const closed = whenClosed(io.stdout)
+  const missing = new Set<string>()
+  let shown = 0
+  let cursor: string | undefined
+  let total = 0
+  let isPartial = false
+  do {
+    const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
+    const page = await client.call(route, pageQuery)
+    if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
+    const headers = flags.headers && shown === 0 && (page.items.length > 0 || page.next === undefined)
+    const lines = (): string =>
+      flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
+    if (isTable) tableRows.push(...page.items)
+    else if (!io.stdout.write(lines()) && (await Promise.race([closed, drained(io)]))) return
+    for (const node of page.unreachable ?? []) missing.add(node)
+    shown += page.items.length
+    total = Math.max(total, page.total ?? 0)
+    if (cursor === undefined) isPartial = page.isPartial === true
+    cursor = page.next
+  } while (cursor !== undefined && shown < limit)
+  if (isTable) io.stdout.write(rowsText(tableRows, columns, flags, io))
+  if (isPartial && cursor !== undefined && io.stdout.isTTY)
+    note(io, `the first ${countText(shown)}; --limit shows more`)
+  else if (shown < total && cursor !== undefined && io.stdout.isTTY)
+    note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
+  for (const node of missing) note(io, `node ${node} did not answer: its items are missing`)
+  afterTable?.(tableRows)
+}
+
+/** The only node that was asked did not answer. */
+export function noAnswer(node: string): CliError {
+  return new CliError(Exit.failure, `node ${escapeControls(node)} did not answer`)
+}
+
+function drained({ stdout }: Io): Promise<void> {
+  return new Promise((resolve) => stdout.once('drain', resolve))
+}
+
+/**
+ * A client for items whose ids belong to one node.
+ * @param list command that shows the ids and their nodes
+ * @throws CliError when the cluster has several nodes and none is named
+ */
+export async function clientForItems(flags: AdminFlags, list: string, io: Io): Promise<AdminClient> {
+  const client = await AdminClient.of(flags, io.env)
+  const { nodes } = await client.call(api.cluster.status, {})
+  if (flags.node === undefined && nodes.length > 1)
+    throw usageError(`give --node, as each node has its own ids: ${list} shows both`)
+  return client
+}

@@ -1,0 +1,139 @@
+import { readdirSync, writeFileSync } from 'node:fs'
+import * as tls from 'node:tls'
+import { InvalidArgumentError, type Command } from 'commander'
+import { flagName } from '../../../api/units.ts'
+import { faultText } from '../../../config/files.ts'
+import { definedOnly } from '../../../platform/defined-only.ts'
+import { isEncrypted } from '../../../platform/tls/contexts.ts'
+import { tlsErrorText } from '../../../platform/tls/error-text.ts'
+import { CertificateFiles, systemAuthorities, trustingContext } from '../../../platform/tls/trust.ts'
+import { CliError, Exit, usageError, type Io } from '../io.ts'
+import { readFile, readWith } from '../read-file.ts'
+
+/** The values of `tlsFlags`, by commander's names. */
+export interface TlsFlags {
+  readonly cafile?: string
+  readonly capath?: string
+  readonly tlsUseOsCerts?: true
+  readonly cert?: string
+  readonly key?: string
+  readonly insecure?: true
+  readonly tlsVersion?: tls.SecureVersion
+  readonly ciphers?: string
+  readonly tlsAlpn?: string
+  readonly tlsKeylog?: string
+  /** False after --no-tls. */
+  readonly tls: boolean
+}
+
+export function tlsFlags(command: Command): Command {
+  return command
+    .optionsGroup('TLS:')
+    .option('--cafile <file>', 'certificates of trusted authorities (PEM); turns TLS on')
+    .option('--capath <folder>', 'folder with certificates of trusted authorities (PEM); turns TLS on')
+    .option('--tls-use-os-certs', 'trust the authorities that this system trusts; turns TLS on')
+    .option('--cert <file>', 'client certificate (PEM); turns TLS on')
+    .option('--key <file>', 'private key of the client certificate (PEM)')
+    .option('--insecure', 'do not check that the certificate is for this host')
+    .option('--tls-version <version>', 'oldest TLS version to accept: tlsv1.3, tlsv1.2 or tlsv1.1', tlsVersion)
+    .option('--ciphers <list>', 'ciphers to offer, as OpenSSL writes them')
+    .option('--tls-alpn <protocol>', 'protocol to ask for, of a port with several (ALPN)')
+    .option('--tls-keylog <file>', 'add the session keys to this file, with which Wireshark decrypts the traffic')
+    .option('--no-tls', 'do not use TLS, also with port 8883 or a URL with mqtts')
+}
+
+/** Whether the flags ask for TLS without a URL that does. */
+export function wantsTls({ cafile, capath, cert, tlsUseOsCerts }: TlsFlags): boolean {
+  return (cafile ?? capath ?? cert ?? tlsUseOsCerts) !== undefined
+}
+
+/** The first flag that only makes sense with TLS. */
+export function tlsFlagOf(flags: TlsFlags): string | undefined {
+  const given = names.find((name) => flags[name] !== undefined)
+  return given && `--${flagName(given)}`
+}
+const names = [
+  ...(['cafile', 'capath', 'tlsUseOsCerts', 'cert', 'key', 'insecure'] as const),
+  ...(['tlsVersion', 'ciphers', 'tlsAlpn', 'tlsKeylog'] as const),
+]
+
+/** Reads the files that the flags name. @throws CliError when they cannot be used */
+export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptions {
+  const { cafile, capath, tlsUseOsCerts, cert, key, insecure, ciphers, tlsAlpn, tlsKeylog } = flags
+  if ((cert === undefined) !== (key === undefined)) throw usageError('--cert and --key go together')
+  if (ciphers !== undefined) checkCiphers(ciphers)
+  if (tlsKeylog !== undefined) checkWritable(tlsKeylog)
+  const authorities = [
+    ...(cafile === undefined ? [] : [readFile(cafile)]),
+    ...(capath === undefined ? [] : certificatesIn(capath)),
+    ...(tlsUseOsCerts ? systemCertificates(env) : []),
+  ]
+  const options = {
+    ...(authorities.length > 0 && { ca: authorities }),
+    ...(cert !== undefined && { cert: readFile(cert) }),
+    ...(key !== undefined && { key: readKey(key) }),
+    // As in Mosquitto, newer versions stay possible.
+    ...definedOnly({ minVersion: flags.tlsVersion, ciphers }),
+  }
+  let secureContext: tls.SecureContext
+  try {
+    secureContext = options.ca ? tls.createSecureContext(options) : trustingContext(options, env)
+  } catch (error) {
+    throw new CliError(Exit.failure, `--cafile, --cert or --key cannot be used: ${tlsErrorText(error as Error)}`)
+  }
+  return {
+    secureContext,
+    ...(tlsAlpn !== undefined && { ALPNProtocols: [tlsAlpn] }),
+    // The chain is still checked, as in mosquitto_pub 2.0.
+    ...(insecure && { checkServerIdentity: () => undefined }),
+  }
+}
+
+function tlsVersion(text: string): tls.SecureVersion {
+  const version = versions.get(text.toLowerCase())
+  if (!version) throw new InvalidArgumentError('It is tlsv1.3, tlsv1.2 or tlsv1.1.')
+  return version
+}
+const versions = new Map<string, tls.SecureVersion>([
+  ['tlsv1.3', 'TLSv1.3'],
+  ['tlsv1.2', 'TLSv1.2'],
+  ['tlsv1.1', 'TLSv1.1'],
+])
+
+function checkCiphers(ciphers: string): void {
+  try {
+    tls.createSecureContext({ ciphers })
+  } catch (error) {
+    throw usageError(`--ciphers ${ciphers}: ${tlsErrorText(error as Error)}`)
+  }
+}
+
+function checkWritable(file: string): void {
+  try {
+    // Only the owner may read the file, because its keys decrypt the traffic.
+    writeFileSync(file, '', { flag: 'a', mode: 0o600 })
+  } catch (error) {
+    throw new CliError(Exit.failure, `cannot write ${file}: ${faultText(error)}`)
+  }
+}
+
+function readKey(file: string): string {
+  const pem = readFile(file)
+  if (isEncrypted({ file, pem }))
+    throw new CliError(Exit.failure, `${file} is encrypted: --key needs a key without a passphrase`)
+  return pem
+}
+
+function certificatesIn(folder: string): readonly string[] {
+  readWith(folder, (path) => readdirSync(path))
+  const found = new CertificateFiles().inFolder(folder)
+  if (found.length === 0) throw new CliError(Exit.failure, `there are no certificates in PEM format in ${folder}`)
+  return found
+}
+
+function systemCertificates(env: Io['env']): readonly string[] {
+  const found = systemAuthorities(env)
+  if (found.length === 0)
+    throw new CliError(Exit.failure, 'cannot find the certificates of this system: name them with --cafile or --capath')
+  return found
+}

@@ -1,0 +1,49 @@
+import { Command } from 'commander'
+import { logLevels } from '../../api/log-level.ts'
+import { anyOf, ConfigOption, localFiles } from './config-option.ts'
+import { repeated } from './flags.ts'
+import type { Io } from './io.ts'
+
+/** The flags that override the configuration. `start` uses them, and commands that show what it would do. */
+export function configFlags(command: Command): Command {
+  return command
+    .option(
+      '--listen <url>',
+      'address for clients: tcp://, tls://, ws:// or wss://host:port; may be repeated; replaces the addresses of configured listeners',
+      repeated,
+    )
+    .option('--data <directory>', 'directory for everything that must survive a restart')
+    .option(
+      '--durability <class>',
+      'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
+    )
+    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', overriding))
+    .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
+    .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')
+    .option('--cluster-listen <host:port>', 'address for links of other nodes')
+    .option(
+      '--cluster-advertise <host:port>',
+      'address at which other nodes reach this one (default: --cluster-listen)',
+    )
+    .option('--join <host:port>', 'address of another node of the cluster; may be repeated', repeated)
+    .option('--join-token <token>', 'token from godwit cluster token, for a machine without the cluster directory')
+    .option('--admin <host:port>', 'address of the admin listener, or off')
+    .option('--log-level <level>', `least severe messages to log: ${logLevels.join(', ')}`)
+    .option('--allow-public', 'let other machines connect although clients need no log-in')
+}
+
+/**
+ * A command line with settings of its own does not get those of a file that it does not name. But other addresses alone must not
+ * open a broker that has log-ins there.
+ */
+async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
+  const [local] = localFiles()
+  if (local !== undefined && !env['GODWIT_CONFIG'] && anyOf('--listen', 'GODWIT_LISTEN')(flags, env)) {
+    const { restrictsAccess } = await import('../commands/config/local-file.ts')
+    if (restrictsAccess(local, (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)))
+      return undefined
+  }
+  const { variables } = await import('../../config/overrides.ts')
+  const options = configFlags(new Command()).options.map(({ long }) => long!)
+  return anyOf(...options, ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'))(flags, env)
+}

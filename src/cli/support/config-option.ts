@@ -1,0 +1,102 @@
+import { existsSync, readdirSync } from 'node:fs'
+import { basename, resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { attempt } from '../../platform/attempt.ts'
+import { type Io, note } from './io.ts'
+
+const usualName = 'godwit.yaml'
+
+/** Names of the files that count as godwit.yaml. Commands that are given no other configuration use the first. */
+export function configNamesIn(directory: string): string[] {
+  // A directory may allow reading its files, but not listing them.
+  const names = attempt(() => readdirSync(directory)) ?? [usualName, 'godwit.yml']
+  return names
+    .filter((name) => /^godwit\.ya?ml$/i.test(name) && existsSync(resolve(directory, name)))
+    .sort()
+    .reverse()
+    .sort((a, b) => Number(b === usualName) - Number(a === usualName))
+}
+
+/** The configuration files in the working directory, in the same order. */
+export function localFiles(): string[] {
+  return configNamesIn('.').map((name) => `./${name}`)
+}
+
+type GivenOptions = Readonly<Record<string, unknown>>
+
+/** @returns the option or variable that is given in place of a configuration file, if there is one */
+type Alternative = (flags: GivenOptions, env: Io['env']) => string | undefined | Promise<string | undefined>
+
+/** `-c` of all commands that work with the configuration of a broker. */
+export class ConfigOption extends Option {
+  readonly alternative: Alternative
+  /** The file only supplies defaults for `--data`, `--token-file`, `--admin` and `--cluster`. */
+  readonly locates: boolean
+
+  constructor(description: string, alternative: Alternative = () => undefined, locates = false) {
+    super('-c, --config <file>', `${description} (default: GODWIT_CONFIG, or else ./${usualName})`)
+    this.alternative = alternative
+    this.locates = locates
+  }
+
+  /** For a command in which `-c` has another meaning. */
+  withoutShort(): this {
+    this.flags = '--config <file>'
+    delete this.short
+    return this
+  }
+}
+
+/** `-c` of a command that needs only a directory or the admin listener of a node. */
+export function locatingOption(alternative: Alternative = anyOf('--data', 'GODWIT_DATA')): ConfigOption {
+  return new ConfigOption('configuration file of the node', alternative, true)
+}
+
+/** @param names of long options and of variables */
+export function anyOf(...names: readonly string[]): (flags: GivenOptions, env: Io['env']) => string | undefined {
+  return (flags, env) =>
+    names.find((name) => (name.startsWith('--') ? flags[new Option(name).attributeName()] !== undefined : env[name]))
+}
+
+/** Chooses the configuration file before the action of a command, and sets the options that follow from it. */
+export async function chooseConfig(command: Command, io: Io): Promise<void> {
+  const option = command.options.find((one) => one instanceof ConfigOption)
+  if (!option) return
+  const flags = command.opts<GivenOptions & { readonly config?: string; readonly data?: string }>()
+  // `config check FILE`, `store ls DIRECTORY`
+  const argument = command.registeredArguments.findIndex((one) => !one.required && one.description.includes('--config'))
+  if (command.args[argument] !== undefined) return
+  const inVariable = io.env['GODWIT_CONFIG'] || undefined
+  const [localFile, ...others] = localFiles()
+  const hasLocal = localFile !== undefined
+  if (flags.config === undefined && inVariable === undefined && !hasLocal) return
+
+  const alternative = flags.config === undefined ? await option.alternative(flags, io.env) : undefined
+  const named = flags.config ?? inVariable
+  const usesLocal = named === undefined ? alternative === undefined : hasLocal && resolve(named) === resolve(localFile)
+  const isSameNode = hasLocal && option.locates && (await isLocalData(localFile, flags.data, io.env))
+  if (hasLocal && !usesLocal && !isSameNode) {
+    const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
+    const advice = named === undefined ? `; to use it, add --config ${basename(localFile)}` : ''
+    note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
+  }
+  if (alternative !== undefined) return
+  if (named === undefined) {
+    note(io, `using ${localFile}`)
+    for (const other of others) note(io, `warning: ${other} is not used, because ${localFile} exists`)
+  }
+
+  if (option.locates) {
+    const { defaultsFrom } = await import('../commands/config/location.ts')
+    for (const [key, value] of Object.entries(defaultsFrom(named ?? localFile!, flags, io.env)))
+      if (flags[key] === undefined && command.options.some((one) => one.attributeName() === key))
+        command.setOptionValueWithSource(key, value, 'config')
+  } else if (named === undefined) command.setOptionValueWithSource('config', localFile, 'default')
+}
+
+/** With the data directory of the local file, a command reaches the same node without the file. */
+async function isLocalData(localFile: string, data: string | undefined, env: Io['env']): Promise<boolean> {
+  if (data === undefined) return false
+  const { defaultsFrom } = await import('../commands/config/location.ts')
+  return attempt(() => resolve(defaultsFrom(localFile, {}, env).data)) === resolve(data)
+}

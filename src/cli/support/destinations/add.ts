@@ -1,0 +1,77 @@
+import { type Command, Option } from 'commander'
+import { z } from 'zod'
+import { api } from '../../../api/index.ts'
+import { definitionSchemas, settingShapes, type DestinationKind } from '../../../api/destination-settings.ts'
+import { flagName } from '../../../api/units.ts'
+import { joinedFilterWarning } from '../../../config/joined-filters.ts'
+import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
+import { note, usageError, type Io } from '../io.ts'
+import { escapeControls } from '../terminal.ts'
+import { destinationCommand } from './command.ts'
+
+type AddDestinationFlags = AdminFlags & Readonly<Record<string, unknown>> & { readonly unset?: readonly string[] }
+
+const examples = {
+  queue: ["jobs --filter 'job/#' --ack-seconds 120", 'jobs --max-bytes 2G --unset max-messages'],
+  stream: ["history --filter 'log/#' --max-age 7d", 'history --node b'],
+}
+
+const placeholders: Readonly<Record<string, string>> = {
+  maxBytes: 'size',
+  maxAge: 'time',
+  node: 'name',
+  overflow: 'policy',
+}
+
+/** `godwit queues add` and `godwit streams add`, with a flag for each setting. */
+export function addCommand(kind: DestinationKind, io: Io): Command {
+  const command = destinationCommand(kind, 'add', `create a ${kind}, or change the given settings`, ...examples[kind])
+  const shape: Readonly<Record<string, z.ZodType>> = settingShapes[kind]
+  for (const [key, field] of Object.entries(shape))
+    for (const option of optionsOf(key, field)) command.addOption(option)
+  const unset = new Option('--unset <setting...>', 'return settings to their defaults')
+  return command
+    .addOption(unset.choices(Object.keys(shape).map(flagName)))
+    .action((name: string, flags: AddDestinationFlags) => add(kind, name, flags, io))
+}
+
+async function add(kind: DestinationKind, name: string, flags: AddDestinationFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const routes = api[`${kind}s`]
+  const before = await client.call(routes.show, { name }).catch((error: unknown) => {
+    if (error instanceof AdminRefusal && error.error === `no-such-${kind}`) return undefined
+    throw error
+  })
+  const kept = (key: string): unknown => (flags.unset?.includes(flagName(key)) ? undefined : before?.settings[key])
+  const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
+  const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
+  if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
+  const warning = typeof flags.filter === 'string' ? joinedFilterWarning(flags.filter, false) : undefined
+  if (warning !== undefined) note(io, `warning: --filter: ${warning}`)
+  const { node, state } = await client.call(routes.set, { ...settings, name })
+  if (state === 'pending')
+    return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
+  note(
+    io,
+    `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name.split('@')[0]!}`,
+  )
+  if (before && before.node !== node)
+    note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
+  else if (typeof settings.node === 'string' && settings.node !== node)
+    note(io, `it moves with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
+}
+
+/** Without defaults for commander, because a flag that is left out keeps the current value. */
+function optionsOf(key: string, field: z.ZodType): readonly Option[] {
+  const { type, description = '', default: preset, enum: choices } = z.toJSONSchema(field, { io: 'input' })
+  const name = flagName(key)
+  const sentence = description
+    .replaceAll('`', '')
+    .replace(/^./, (first) => first.toLowerCase())
+    .replace(/\.$/, '')
+  const text = preset === undefined ? sentence : `${sentence} (default: ${JSON.stringify(preset)})`
+  if (type === 'boolean') return [new Option(`--${name}`, text), new Option(`--no-${name}`, `turns --${name} off`)]
+  if (type === 'integer') return [new Option(`--${name} <number>`, text).argParser((given) => Number(given || NaN))]
+  const option = new Option(`--${name} <${placeholders[key] ?? name}>`, text)
+  return [choices ? option.choices(choices.map(String)) : option]
+}

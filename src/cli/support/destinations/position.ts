@@ -1,0 +1,45 @@
+import { InvalidArgumentError } from 'commander'
+import { parseDuration } from '../../../api/units.ts'
+import { parseStart } from '../../../destinations/stream/start.ts'
+import { isInYearRange, parseTime } from '../../../platform/parse-time.ts'
+import type { TimeZone } from '../../../platform/time-zone.ts'
+
+export const positionRule =
+  'earliest, latest, an offset, an age like 10m, a Unix time, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+
+const localZone: TimeZone = { offsetMs: (unixMs) => Math.round(-60_000 * new Date(unixMs).getTimezoneOffset()) }
+
+/** Converts a position in a stream to the form that the admin API takes. */
+export function parsePosition(text: string, now: Date = new Date()): string {
+  const time = recentTime(text, now)
+  const start = parseStart(time === undefined ? text : (time.toJSON() ?? ''), localZone)
+  if (start === undefined) throw new InvalidArgumentError(`It is ${positionRule}.`)
+  return typeof start === 'object' && 'atMs' in start ? new Date(start.atMs).toISOString() : text
+}
+
+export const timeRule =
+  'an age like 10m, a Unix time, a local time like 14:00 or "2030-01-31 14:00", or ISO 8601 with a zone'
+
+/** Converts a time to the form that the admin API takes. */
+export function parseMoment(text: string, now: Date = new Date()): string {
+  const ms = recentTime(text, now)?.getTime() ?? parseTime(text, localZone)?.ms
+  // A small number is more likely an age without its unit than a time in 1970.
+  if (ms === undefined || !(ms >= 1e11) || !isInYearRange(ms)) throw new InvalidArgumentError(`It is ${timeRule}.`)
+  return new Date(ms).toISOString()
+}
+
+/** An age, or a time of day. */
+function recentTime(text: string, now: Date): Date | undefined {
+  const ageSeconds = parseDuration(text.trim())
+  return ageSeconds >= 0 ? new Date(now.getTime() - ageSeconds * 1000) : timeOfDay(text.trim(), now)
+}
+
+/** A time that is still to come today means yesterday. */
+function timeOfDay(text: string, now: Date): Date | undefined {
+  const [, hours, minutes, seconds = 0] = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text) ?? []
+  if (hours === undefined) return undefined
+  const date = new Date(now)
+  date.setHours(Number(hours), Number(minutes), Number(seconds), 0)
+  if (date > now) date.setDate(date.getDate() - 1)
+  return date
+}

@@ -1,0 +1,166 @@
+import type { Command } from 'commander'
+import type { Accepted, AcceptOptions, RefusedMessage } from '../../../api/messages.ts'
+import { CliError, Exit, type Io, note } from '../io.ts'
+import { countText, plural } from '../text.ts'
+import { escapeControls } from '../terminal.ts'
+import { Progress } from '../progress.ts'
+import { parseRecord } from './record.ts'
+import { type LineFile, withLines } from './source.ts'
+
+export interface ImportFlags {
+  readonly skipInvalid?: true
+  readonly dryRun?: true
+}
+
+type ParsedRecord = ReturnType<typeof parseRecord>
+
+export interface ImportTarget {
+  /** The message to send; undefined: it is left out. @throws Error */
+  readonly convert: (fields: ParsedRecord) => object | undefined
+  readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
+}
+
+interface ImportError {
+  readonly line: number
+  readonly message: string
+}
+
+interface ImportBatch {
+  readonly messages: object[]
+  /** The line number of each message. */
+  readonly lines: number[]
+  readonly faults: ImportError[]
+  skipped: number
+}
+
+/** A request has at most so many messages, and about so many characters. */
+const batchMessages = 500
+const batchCharacters = 1024 * 1024
+
+export function importFlags(command: Command): Command {
+  return command
+    .option('--skip-invalid', 'import the valid lines also when others are not valid')
+    .option('--dry-run', 'only check the file')
+}
+
+/**
+ * Imports the messages of a file. It is checked completely before the first message is sent.
+ * @param from `-`: stdin
+ * @throws CliError when a line is not valid, or the broker has no room for all messages
+ */
+export function importMessages(from: string, target: ImportTarget, flags: ImportFlags, io: Io): Promise<void> {
+  return withLines(from, io, (file) => importLines(file, target, flags, io))
+}
+
+/** As `importMessages`, for an open file. */
+export async function importLines(file: LineFile, target: ImportTarget, flags: ImportFlags, io: Io): Promise<void> {
+  const progress = new Progress(io)
+  try {
+    if (!flags.skipInvalid || flags.dryRun) {
+      const checked = await send(file, target, { dryRun: true, skipInvalid: true }, progress)
+      if (checked.faults.length > 0 && !flags.skipInvalid) throw invalid(file, checked.faults, checked.faultCount)
+      if (flags.dryRun) return report(file, checked, 'would be imported', progress, io)
+    }
+    const sent = await send(file, target, { dryRun: false, skipInvalid: true }, progress)
+    report(file, sent, sent.accepted === 1 ? 'was imported' : 'were imported', progress, io)
+    if (sent.stopped) throw stopped(file, sent.stopped)
+  } finally {
+    progress.end()
+  }
+}
+
+interface ImportTotals {
+  accepted: number
+  expired: number
+  skipped: number
+  /** The first `maxFaults` of `faultCount`. */
+  readonly faults: ImportError[]
+  faultCount: number
+  stopped: ImportError | undefined
+}
+
+/** Invalid lines that are listed. A file may have millions. */
+const maxFaults = 20
+
+async function send(
+  file: LineFile,
+  target: ImportTarget,
+  options: AcceptOptions,
+  progress: Progress,
+): Promise<ImportTotals> {
+  const totals: ImportTotals = { accepted: 0, expired: 0, skipped: 0, faults: [], faultCount: 0, stopped: undefined }
+  for (const { messages, lines, faults, skipped } of batches(file, target)) {
+    const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
+    const { accepted, expired, refused, stopped } = answer
+    const faultOf = ({ index, reason }: RefusedMessage): ImportError => ({ line: lines[index]!, message: reason })
+    const all = [...faults, ...refused.map(faultOf)].sort((a, b) => a.line - b.line)
+    totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
+    totals.expired += expired
+    totals.skipped += skipped
+    totals.faults.push(...all.slice(0, maxFaults - totals.faults.length))
+    totals.faultCount += all.length
+    progress.show(() => `${options.dryRun ? 'checked' : 'imported'}: ${countText(totals.accepted)}`)
+    if (stopped === undefined) continue
+    totals.stopped = faultOf(stopped)
+    break
+  }
+  return totals
+}
+
+const emptyAnswer: Accepted = { accepted: 0, expired: 0, refused: [] }
+
+function* batches(file: LineFile, { convert }: ImportTarget): Generator<ImportBatch, void, void> {
+  const empty = (): ImportBatch => ({ messages: [], lines: [], faults: [], skipped: 0 })
+  let batch = empty()
+  let characters = 0
+  for (const { number, text } of file.lines()) {
+    // A long line gets a request of its own.
+    if (batch.messages.length > 0 && characters + text.length > batchCharacters) {
+      yield batch
+      batch = empty()
+      characters = 0
+    }
+    try {
+      const message = convert(parseRecord(text))
+      if (message === undefined) batch.skipped++
+      else {
+        batch.messages.push(message)
+        batch.lines.push(number)
+        characters += text.length
+      }
+    } catch (error) {
+      batch.faults.push({ line: number, message: (error as Error).message })
+    }
+    if (batch.messages.length + batch.faults.length < batchMessages) continue
+    yield batch
+    batch = empty()
+    characters = 0
+  }
+  yield batch
+}
+
+function report(file: LineFile, totals: ImportTotals, done: string, progress: Progress, io: Io): void {
+  const { accepted, expired, skipped, faults, faultCount } = totals
+  progress.end()
+  if (faultCount > 0) {
+    for (const line of problems(file, faults, faultCount)) note(io, line)
+    note(io, `${plural(faultCount, 'line')} left out`)
+  }
+  if (expired > 0) note(io, `${plural(expired, 'expired message')} left out`)
+  if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag left out`)
+  note(io, `${plural(accepted, 'message')} ${done}`)
+}
+
+function invalid(file: LineFile, faults: readonly ImportError[], count: number): CliError {
+  const text = problems(file, faults, count).join('\n')
+  return new CliError(Exit.failure, `nothing was imported, as ${plural(count, 'line')} cannot be used:\n${text}`)
+}
+
+function problems(file: LineFile, faults: readonly ImportError[], count: number): readonly string[] {
+  const lines = faults.map(({ line, message }) => escapeControls(`${file.place(line)}: ${message}`))
+  return count > faults.length ? [...lines, `and ${countText(count - faults.length)} more`] : lines
+}
+
+function stopped(file: LineFile, { line, message }: ImportError): CliError {
+  return new CliError(Exit.refused, `stopped before ${file.place(line)}: ${escapeControls(message)}`)
+}

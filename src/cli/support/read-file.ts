@@ -1,0 +1,38 @@
+import { realpathSync } from 'node:fs'
+import { faultText, type ReadFile, type ReadPieces } from '../../config/files.ts'
+import { readPieces, readText } from '../../platform/files/read-file.ts'
+import { readOwned, readOwnedPieces } from '../../platform/files/owned-file.ts'
+import { CliError, Exit } from './io.ts'
+
+/** Reads files that a configuration names. */
+export const readTextFile: ReadFile = (path, secret) => (secret ? readOwned(path) : readText(path))
+
+export const readTextPieces: ReadPieces = (path, secret, guessed) =>
+  secret ? readOwnedPieces(path, guessed) : readPieces(path, guessed)
+
+/** Reads a text file. @throws CliError that names it */
+export function readFile(path: string): string {
+  return readWith(path, readText)
+}
+
+/** @throws CliError that names the file */
+export function readWith<T>(path: string, read: (path: string) => T, exit?: Exit): T {
+  try {
+    return read(path)
+  } catch (error) {
+    throw readError(path, error, exit)
+  }
+}
+
+/** Whether two paths lead to the same existing file. */
+export function isSameFile(a: string, b: string): boolean {
+  try {
+    return realpathSync.native(a) === realpathSync.native(b)
+  } catch {
+    return false
+  }
+}
+
+export function readError(name: string, error: unknown, exit: Exit = Exit.failure): CliError {
+  return new CliError(exit, `cannot read ${name}: ${faultText(error)}`)
+}

@@ -1,0 +1,31 @@
+import { ask, type HookResult } from '../access/hooks.ts'
+import type { TimingWheel } from '../sessions/wheel.ts'
+import { type Client, holdWhileConnected } from './client.ts'
+
+/** Calls the hooks of the host program, with a time limit. */
+export class HookRunner {
+  readonly #wheel: TimingWheel
+  readonly #now: () => number
+  readonly #limits: { readonly hookSeconds: number }
+
+  constructor(wheel: TimingWheel, now: () => number, limits: { readonly hookSeconds: number }) {
+    this.#wheel = wheel
+    this.#now = now
+    this.#limits = limits
+  }
+
+  /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
+  run<T>(client: Client, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
+    holdWhileConnected<HookResult<T>>(client, (answer) => void ask(hook, this.#delay, answer), then)
+  }
+
+  /** Calls a hook that no client waits for: for the will of a client that has disconnected. */
+  runDetached<T>(hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
+    ask(hook, this.#delay, then)
+  }
+
+  readonly #delay = (run: () => void): (() => void) => {
+    const timer = this.#wheel.at(this.#now() + this.#limits.hookSeconds * 1000, run)
+    return () => timer.discard()
+  }
+}

@@ -1,0 +1,222 @@
+import type { Message } from '../message/message.ts'
+import type { Reason } from '../message/reason.ts'
+import type { ParsedFilter, Topic } from '../message/topic.ts'
+import type { OpenChannel } from './channel.ts'
+import type { Holding } from './holdings.ts'
+import type { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import type { RetainedStore } from '../retain/retained.ts'
+import type { Match } from '../routing/delivery.ts'
+import type { SubscriptionTree } from '../routing/tree.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { Durability, Lsn, RecoveredSession } from '../store/port.ts'
+import type { Client } from '../clients/client.ts'
+
+export interface RemoteAckListener {
+  /** All nodes have confirmed. */
+  over(wait: RemoteAckCounter): void
+}
+
+/** Counts the confirmations of other nodes that an acknowledgement to a client still waits for. */
+export class RemoteAckCounter {
+  #pending = 0
+  /** Of messages that this node stores because another node could not: the acknowledgement waits for them, too. */
+  lsn: Lsn = 0
+  /** Called once, when nothing is pending any more. */
+  waiter: RemoteAckListener | undefined = undefined
+
+  get over(): boolean {
+    return this.#pending === 0
+  }
+
+  /** One more confirmation is needed. */
+  hold(): void {
+    this.#pending++
+  }
+
+  /** A node has confirmed. */
+  release(): void {
+    if (--this.#pending === 0) this.waiter?.over(this)
+  }
+}
+
+/** How a message was forwarded to other nodes. The object is reused: read it at once. */
+export interface Forwarded {
+  /** Nodes with a matching subscription. */
+  nodes: number
+  /** The message was added to a stored queue to another node: the store's record has begun and must be completed. */
+  recorded: boolean
+  /** What the acknowledgement waits for besides the store of this node. */
+  wait: RemoteAckCounter | undefined
+}
+
+/**
+ * Who publishes a message again if this node crashes.
+ *
+ *   publisher   a client that has no acknowledgement. That waits until the other nodes have the message
+ *   nobody      so this node stores the message until the other nodes have it
+ *   record      its origin, unless this node has recorded it: a message with an id, of a transaction, or one that was delayed. It is
+ *               stored here, too, and sent when the record is durable. Otherwise the other nodes could get it twice
+ */
+export type RepeatedBy = 'publisher' | 'nobody' | 'record'
+
+/** A message that another node has forwarded. */
+export interface ForwardedMessage {
+  readonly message: Message
+  readonly durability: Durability
+  /** It is for subscriptions that are not shared. */
+  readonly plain: boolean
+  /** Shared subscriptions (`$share/group/filter`) whose message goes to a member on this node, or the key of one queue or stream. */
+  readonly groups: readonly string[]
+  /** For one of the two copies of a QoS 0 message: whether it is that for outputs and streams, or that for all others. */
+  readonly awaited?: boolean | undefined
+  /** Called if a queue or stream gets the message, before its record is completed. */
+  readonly enters: () => void
+}
+
+export interface ConfiguredDestination {
+  readonly key: string
+  /** Another part takes the new messages. */
+  readonly isRetired: boolean
+  takes(topic: Topic): boolean
+}
+
+/** Keeps messages for queues and streams that no node has. Each is named by its `destinationKey`. */
+export interface DestinationBacklog {
+  /** The node that takes the new messages of a destination. */
+  nodeOf(key: string): string | undefined
+  /** The configured destinations of a node, with a test for the topics that each gets. */
+  configuredOn(node: string): readonly ConfiguredDestination[]
+  /** Keeps a message that waited for a node that was removed. @returns the lsn of its record */
+  keep(key: string, message: Message): Lsn
+  /** The same for a message that the node of the destination has not accepted. */
+  keepReturned(key: string, message: Message): Lsn
+  /** The messages that are queued for a node were also kept for a destination that it has lost. */
+  keptInsteadOf(node: string, key: string): void
+}
+
+/** What the cluster needs from the broker. */
+export interface BrokerSide {
+  readonly sessions: Sessions
+  readonly stored: StoredSessions
+  readonly tree: SubscriptionTree<LocalSubscriber>
+  readonly retained: RetainedStore
+  readonly backlog: DestinationBacklog
+  /** `resume` starts those of these subscriptions of a connected client that read a queue or stream. */
+  readonly consuming: { resume(client: Client, filters: Iterable<string>): void }
+  /** Users are verified, so a session belongs to its user. */
+  readonly requiresLogIn: boolean
+  /** The durability of messages that come through no listener. */
+  durabilityOf(topic: Topic): Durability
+  /**
+   * Delivers to sessions of this node.
+   * @param unserved called for each shared subscription that has no member here
+   * @returns the lsn of its record; 0: nothing had to be stored
+   */
+  deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn
+  /** Delivers to a member of a shared subscription on this node. @returns as `deliverForwarded`; undefined: there is no member */
+  deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined
+}
+
+/** An authenticated client that needs its session. */
+export interface SessionRequest {
+  readonly clientId: string
+  readonly clean: boolean
+  /** Increases with each CONNECT. */
+  readonly connectNumber: number
+  /** Undefined: every client with this id may have the session. Otherwise only this user. */
+  readonly claimant?: { readonly user: string | undefined; readonly account?: string | undefined } | undefined
+}
+
+/** The session is here, or a new one can begin with this epoch; or why the client is refused. */
+export type SessionDecision =
+  | { readonly epoch: number }
+  | { readonly refused: Reason; readonly why: string; readonly serverReference?: string | undefined }
+
+/** State of a feature that a drain must move to other nodes. */
+export interface Drainable {
+  /** Things that are still here. The drain is done at 0, and a falling number is progress. */
+  left(): number
+  /** Called at each tick of a drain. @param targets the reachable nodes that are not drained; may be empty */
+  handOver(targets: readonly string[]): void
+  /** What is left, for the operator. */
+  describe(): string[]
+  /** What is given up if the node is removed without a drain, unless `Inventory` counts it by itself. Called once a second. */
+  holdings?(): Holding[]
+}
+
+/** What the broker needs from the cluster. `cluster/alone.ts` implements it for a node without a cluster. */
+export interface Cluster {
+  /** The node has no cluster, so the other members need not be called. */
+  readonly alone: boolean
+  /** Random, and the same on all nodes. Empty without a cluster. */
+  readonly id: string
+  /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
+  readonly ready: boolean
+  /** Calls `then` when `ready` becomes true, or at once. */
+  whenReady(then: () => void): void
+  /** A drain has begun, so this node must not take over anything from others. It stays true until a restart. */
+  readonly draining: boolean
+  /** Whether a node belongs to the cluster, reachable or not. False after it has left or was evicted. */
+  isMember(node: string): boolean
+  /** Whether another node is being drained. That includes the stand-in of a failed node. */
+  isDraining(node: string): boolean
+  /** Why another node may be running the outputs of this one. Call it regularly while there are any, which renews the leases. */
+  replacementRisk(): string | undefined
+  /** Whether a node that was evicted a moment ago may still be running its outputs. */
+  awaitsEvicted(): boolean
+  onDrain(state: Drainable): void
+  setBroker(broker: BrokerSide): void
+  /** Call it before `restore`. */
+  readonly channel: OpenChannel
+  /** Restores the cluster's state. @param sessions all internal sessions, of which it takes its own queues */
+  restore(sessions: readonly RecoveredSession[]): void
+
+  /** A subscription was added or removed. */
+  subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void
+  /**
+   * Brings the session of a client here if another node has it. `then` is always called, at once or later.
+   */
+  locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void
+  /** A session has begun on this node, or was restored. */
+  sessionBegan(session: Session): void
+  sessionEnded(session: Session): void
+  /** A client has sent a PUBLISH with QoS 2. Releases the packet id if the session holds it for another message. */
+  receivedQos2(session: Session, packetId: number, message: Message, dup: boolean): void
+  releasedQos2(session: Session, packetId: number): void
+
+  /** `session.persistent` has changed. */
+  persistenceChanged(session: Session): void
+  /** CONNACK for a new persistent session waits until the other nodes know its owner; undefined: it need not wait. */
+  sessionBarrier(): RemoteAckCounter | undefined
+  /** SUBACK waits until the other nodes know the subscription; undefined: it need not wait. */
+  subscribeBarrier(): RemoteAckCounter | undefined
+
+  /**
+   * Called before a retained message is set or, by an empty payload, cleared. Sets `message.stamp` if the message was published here.
+   * False: do not change the topic, because a newer change is known. If there is no room for the message, its stamp is removed.
+   */
+  acceptsRetained(message: Message): boolean
+
+  /** Gives a message that is published here an id that is unique in the cluster. */
+  assignSerial(message: Message): void
+  /** Why a message cannot be queued for another node; undefined: it can. Called before the message is delivered to any session. */
+  refusal(message: Message, durability: Durability, local: Match<LocalSubscriber>): string | undefined
+  /**
+   * Forwards a message that was published here to the nodes with matching subscriptions.
+   * @param local the matching subscriptions of this node
+   */
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
+  /** For a node that is not reachable, and is not known to have all these filters: whether no messages of a topic are stored for it. */
+  missedBy(node: string, filters: readonly string[]): ((topic: Topic) => boolean) | undefined
+  /** Whether another node has members of this shared subscription (`$share/group/filter`). */
+  sharesWith(group: string): boolean
+  /** Whether a reachable node has members of this shared subscription that are not known to be full. */
+  hasRoomIn(group: string, durability: Durability): boolean
+  /**
+   * Moves a message of a shared subscription to another node. False: no other node has a member.
+   * @param group may be a `destinationKey`: only that queue or stream gets the message. False: its node is not reachable
+   */
+  redeliver(message: Message, durability: Durability, group: string): boolean
+}

@@ -1,0 +1,117 @@
+import type { Stamp } from '../message/stamp.ts'
+import { attempt } from '../platform/attempt.ts'
+import type { CollectionEntry, EndNote, Incarnation, MergeRules } from './collection-entry.ts'
+import { joinEntries, noEntry, withoutValue, withValue } from './collection-entry.ts'
+
+// An entry as one text: a stamp of milliseconds (10 digits of base 36) and a counter (4 digits), then
+//
+//   {"password":HISTORY\n,"password":"…","groups":[…]}      the value that applies, as JSON
+//   ~:HISTORY\n                                              after a deletion
+//
+// Earlier releases write no history, and keep the greater of two texts. They do not see the history, because `JSON.parse` keeps
+// the last of two equal keys.
+
+const msDigits = 10
+const stampDigits = msDigits + 4
+const deleted = '~'
+/** Follows the stamp in the id of an incarnation that an earlier release has created after a deletion. */
+const earlierMark = '!'
+const rowStart = /^[0-9a-z]{14}[{~]/
+
+/** Empty lists at the end are left out. The first incarnation has no value here. */
+type History = readonly [
+  incarnations: readonly (readonly [string, Incarnation['stamps']?, Incarnation['removals']?, object?])[],
+  ended?: readonly string[],
+  notes?: readonly EndNote[],
+]
+
+export function hasValue(row: string | undefined): row is string {
+  return row !== undefined && row[stampDigits] !== deleted
+}
+
+export function valueOfRow(row: string | undefined): object | undefined {
+  return hasValue(row) ? (JSON.parse(row.slice(stampDigits)) as object) : undefined
+}
+
+export function stampOf(row: string): Stamp {
+  return { ms: parseInt(row.slice(0, msDigits), 36), count: parseInt(row.slice(msDigits, stampDigits), 36), node: '' }
+}
+
+export function stampText({ ms, count }: Stamp): string {
+  return ms.toString(36).padStart(msDigits, '0') + count.toString(36).padStart(stampDigits - msDigits, '0')
+}
+
+/** Each value must have a property. */
+export function rowOf(stamp: string, { incarnations, ended, notes }: CollectionEntry): string {
+  const all = incarnations.map(({ id, stamps, removals, value }, at) => {
+    const changes = stamps.some(Boolean) ? stamps : []
+    return at === 0 ? withoutEmptyEnd([id, changes, removals]) : [id, changes, removals, value]
+  })
+  const history = JSON.stringify([all, ...withoutEmptyEnd([ended, notes])])
+  const json = incarnations[0] && JSON.stringify(incarnations[0].value)
+  // Unlike `+`, `join` gives a flat string, which takes less memory.
+  if (json === undefined) return [stamp, deleted, ':', history, '\n'].join('')
+  return [stamp, json.split(':', 1)[0], ':', history, '\n,', json.slice(1)].join('')
+}
+
+export function entryOf(row: string | undefined, { fields = [] }: MergeRules): CollectionEntry {
+  if (!row) return noEntry
+  const value = valueOfRow(row)
+  if (!hasHistory(row)) {
+    const stamps = fields.map(() => row.slice(0, stampDigits))
+    return value ? { ...noEntry, incarnations: [{ id: '', value, stamps, removals: [] }] } : { ...noEntry, ended: [''] }
+  }
+  const [all, ended = [], notes = []] = JSON.parse(row.slice(row.indexOf(':') + 1, row.indexOf('\n'))) as History
+  const incarnations = all.map(([id, stamps = [], removals = [], own = value!]) => ({
+    id,
+    value: own,
+    stamps,
+    removals,
+  }))
+  return { incarnations, ended, notes }
+}
+
+/** Whether all functions of this file can handle a row of another node. */
+export function isValidRow(row: string, rules: MergeRules): boolean {
+  const isConsistent = (): boolean => {
+    const entry = entryOf(row, rules)
+    const ids = [...entry.ended, ...entry.incarnations.map(({ id }) => id)]
+    // Most rows are of a value that has never changed, and a new node checks millions of them.
+    const isPlain = ids.length === 1 && entry.incarnations[0]?.removals.length === 0 && entry.notes.length === 0
+    const { incarnations } = isPlain ? entry : joinEntries(entry, entry, rules)
+    return ids.every((id) => typeof id === 'string') && incarnations.length > 0 === hasValue(row)
+  }
+  return rowStart.test(row) && attempt(isConsistent) === true
+}
+
+/** The row with the changes of both. Unless it is the greater of them it has a later stamp, so earlier releases take it. */
+export function joinRows(a: string, b: string, rules: MergeRules): string {
+  const [later, earlier] = a > b ? [a, b] : [b, a]
+  if (!hasHistory(earlier)) return later
+  const stamp = later.slice(0, stampDigits)
+  const next = stampText(successorOf(stampOf(later)))
+  const [first, second] = [entryOf(earlier, rules), entryOf(later, rules)]
+  // An earlier release does not say what it has changed, so its row counts as a change of the other one.
+  if (!hasHistory(later)) {
+    const marked = hasValue(earlier) ? stamp : stamp + earlierMark
+    return rowOf(next, hasValue(later) ? withValue(first, valueOfRow(later)!, marked, rules) : withoutValue(first))
+  }
+  const joined = joinEntries(first, second, rules)
+  return rowOf('', joined) === rowOf('', joinEntries(second, second, rules)) ? later : rowOf(next, joined)
+}
+
+export function isOfEarlierRelease(incarnation: string | undefined): boolean {
+  return incarnation?.[stampDigits] === earlierMark
+}
+
+function hasHistory(row: string): boolean {
+  return row.includes('\n')
+}
+
+function successorOf({ ms, count, node }: Stamp): Stamp {
+  return count >= 0xffff ? { ms: ms + 1, count: 0, node } : { ms, count: count + 1, node }
+}
+
+function withoutEmptyEnd(parts: readonly (string | readonly unknown[])[]): readonly unknown[] {
+  return parts.slice(0, parts.findLastIndex((part) => typeof part === 'string' || part.length > 0) + 1)
+}

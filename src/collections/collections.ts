@@ -1,0 +1,258 @@
+import type { Ban } from '../access/bans/bans.ts'
+import type { Clock } from '../host.ts'
+import type { Lsn, Store } from '../store/port.ts'
+import { CorruptRecordError } from '../store/records/codec.ts'
+import { bucketCount } from '../store/tables/bucket-map.ts'
+import { textCodec } from '../store/tables/codecs.ts'
+import { largeTables } from '../store/tables/names.ts'
+import type { LargeTable } from '../store/tables/table.ts'
+import {
+  type CollectionEntry,
+  deletedSuccessors,
+  type EndNote,
+  isEnded,
+  joinEntries,
+  type MergeRules,
+  noEntry,
+  withoutValue,
+  withValue,
+} from './collection-entry.ts'
+import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, valueOfRow } from './collection-row.ts'
+import { HybridClock } from './hybrid-clock.ts'
+
+const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
+  'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups' },
+  'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
+  bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
+  'removed-users': {},
+  'past-bans': { rank: (ban) => (ban as Ban).createdMs },
+}
+
+/** What copies rows to other nodes. */
+export interface CollectionCopier {
+  /** @param isOwn the change was made on this node, or has resulted from a merge on it */
+  changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void
+  /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
+  whenApplied(then: () => void): void
+  /** The members, reachable or not, that are not known to keep the accounts of sessions. */
+  earlierNodes(): readonly string[]
+}
+
+/** Objects by key that every node has completely and may change: users, rules and bans. */
+export class Collections {
+  /** The positions are on the wire. */
+  readonly all: readonly Collection<object>[]
+  /** Undefined: the node has no cluster. */
+  copier: CollectionCopier | undefined = undefined
+  /** False: the node has started, and has yet to get the changes that it has missed. */
+  isCurrent = true
+  /** Of the last change. */
+  lsn: Lsn = 0
+  readonly clock: HybridClock
+  readonly #store: Store
+
+  constructor(store: Store, clock: Clock) {
+    this.#store = store
+    // Stamps need no node name, because the value decides between equal ones.
+    this.clock = new HybridClock('', clock)
+    this.all = largeTables.map(
+      (name, at) => new Collection(this, at, store.table(name, textCodec) as LargeTable<string>, mergeRules[name]),
+    )
+  }
+
+  of<T extends object>(name: (typeof largeTables)[number]): Collection<T> {
+    return this.all[largeTables.indexOf(name)] as unknown as Collection<T>
+  }
+
+  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */
+  whenConfirmed(then: () => void): void {
+    let left = 2
+    const done = (): void => void (--left === 0 && then())
+    // With a lower durability, rows alone cause no sync.
+    this.#store.sync()
+    this.#store.whenDurable(this.lsn, done)
+    if (this.copier) this.copier.whenApplied(done)
+    else done()
+  }
+
+  /** As `whenConfirmed`. */
+  confirmed(): Promise<void> {
+    return new Promise((resolve) => this.whenConfirmed(resolve))
+  }
+}
+
+type CollectionListener<T> = (key: string, value: T | undefined, before: T | undefined) => void
+
+/** Values stay encoded, so each read parses JSON. Iterations have no order, and may continue after changes. */
+export class Collection<T extends object> {
+  /** With deletions. */
+  readonly rows: LargeTable<string>
+  /** Counts the changes. */
+  version = 0
+  readonly #owner: Collections
+  readonly #number: number
+  readonly #rules: MergeRules
+  readonly #listeners: CollectionListener<T>[] = []
+  #size = 0
+
+  constructor(owner: Collections, number: number, rows: LargeTable<string>, rules: MergeRules) {
+    this.#rules = rules
+    this.#owner = owner
+    this.#number = number
+    this.rows = rows
+    for (const [, row] of rows) if (hasValue(row)) this.#size++
+  }
+
+  get size(): number {
+    return this.#size
+  }
+
+  has(key: string): boolean {
+    return hasValue(this.rows.get(key))
+  }
+
+  get(key: string): T | undefined {
+    return this.#valueOf(this.rows.get(key))
+  }
+
+  *keys(): Generator<string, void, void> {
+    for (const [key, row] of this.rows) if (hasValue(row)) yield key
+  }
+
+  *entries(): Generator<[string, T], void, void> {
+    for (const [key, row] of this.rows) if (hasValue(row)) yield [key, this.#valueOf(row)!]
+  }
+
+  /** Some value, always the same for a number. Undefined: none was found quickly. */
+  sample(number: number): T | undefined {
+    let tries = 1024
+    for (let ahead = 0; ahead < bucketCount && tries > 0; ahead++)
+      for (const [, row] of this.rows.bucket((number * 2531 + ahead) % bucketCount))
+        if (hasValue(row)) return this.#valueOf(row)
+        else tries--
+    return undefined
+  }
+
+  /** @param base the row that the value was derived from, empty if there was none. Changes since then count as concurrent */
+  set(key: string, value: T, base = this.rows.get(key)): void {
+    const stamp = this.#nextStamp(key)
+    this.#write(key, stamp, withValue(entryOf(base, this.#rules), value, stamp, this.#rules), base)
+  }
+
+  /** The deletion stays in the table, so that it wins over a node that returns with the value at any later time. */
+  delete(key: string): void {
+    if (this.has(key)) this.#write(key, this.#nextStamp(key), withoutValue(this.#entry(key)))
+  }
+
+  /**
+   * As `delete`, for values whose key follows from their content, so that a change gives them another key.
+   * @param successor the key of the changed value. It is deleted too if another node deletes `key` concurrently
+   * @param next what `successorOf` gives for the deleted incarnations
+   */
+  retire(key: string, successor?: string, next = successor && this.incarnationOf(successor)): void {
+    const entry = this.#entry(key)
+    const notes = entry.incarnations.map(({ id }): EndNote => (next === undefined ? [id] : [id, successor!, next]))
+    if (notes.length > 0) this.#write(key, this.#nextStamp(key), withoutValue(entry, notes))
+  }
+
+  /** Removes a value from this node only. For values that expire on every node. What it has replaced stays deleted. */
+  forget(key: string): void {
+    const [row, entry] = [this.rows.get(key), this.#entry(key)]
+    if (!hasValue(row)) return
+    // With an earlier stamp it changes nothing on a node that still has the value.
+    const stamp = stampText({ ms: stampOf(row).ms - 1, count: 0xffff, node: '' })
+    const rest = entry.ended.length > 0 ? rowOf(stamp, { ...entry, incarnations: [] }) : undefined
+    this.#replace(key, rest, false)
+  }
+
+  /** Differs from that of an earlier value that was deleted. Undefined: the key has no value. */
+  incarnationOf(key: string): string | undefined {
+    return this.#entry(key).incarnations[0]?.id
+  }
+
+  /** Whether an incarnation was deleted, or has lost against a concurrent one. False for one that has not arrived yet. */
+  hasEnded(key: string, incarnation: string): boolean {
+    const entry = this.#entry(key)
+    return isEnded(entry, incarnation) || entry.incarnations.findIndex(({ id }) => id === incarnation) > 0
+  }
+
+  /** Whether the key has had an incarnation that has lost, or has ended without a successor. */
+  wasDeleted(key: string): boolean {
+    const entry = this.#entry(key)
+    return lastDeletedIn(entry) !== undefined || entry.incarnations.length > 1
+  }
+
+  /** The newest incarnation that has ended without a successor. */
+  lastDeleted(key: string): string | undefined {
+    return lastDeletedIn(this.#entry(key))
+  }
+
+  successorOf(key: string, incarnation: string): string | undefined {
+    return successorIn(this.#entry(key), incarnation)
+  }
+
+  /** Called for each later change, also one of another node. */
+  onChange(listener: CollectionListener<T>): void {
+    this.#listeners.push(listener)
+  }
+
+  /** Applies what is new in a row of another node. @throws CorruptRecordError */
+  merge(key: string, row: string): void {
+    const known = this.rows.get(key)
+    if (row === known) return
+    if (!isValidRow(row, this.#rules)) throw new CorruptRecordError('a row of a collection is malformed')
+    // A stamp from a clock that is far ahead is accepted too. Later changes of its key continue from it.
+    this.#owner.clock.observe(stampOf(row))
+    const joined = known === undefined ? row : joinRows(known, row, this.#rules)
+    if (joined === known) return
+    this.#replace(key, joined, joined !== row)
+    if (known !== undefined) this.#deleteSuccessors(key)
+  }
+
+  #deleteSuccessors(first: string): void {
+    const left = deletedSuccessors(this.#entry(first))
+    for (const [key, id] of left) {
+      const entry = this.#entry(key)
+      if (entry.notes.some((note) => note.length === 1 && note[0] === id)) continue
+      const next = joinEntries(entry, { ...noEntry, ended: [id], notes: [[id]] }, this.#rules)
+      // The row of the successor may not have arrived yet. It is older than the row that names it.
+      this.#write(key, this.#nextStamp(this.rows.has(key) ? key : first), next)
+      left.push(...deletedSuccessors(next))
+    }
+  }
+
+  #entry(key: string): CollectionEntry {
+    return entryOf(this.rows.get(key), this.#rules)
+  }
+
+  #nextStamp(key: string): string {
+    const known = this.rows.get(key)
+    return stampText(this.#owner.clock.next(known === undefined ? undefined : stampOf(known)))
+  }
+
+  #write(key: string, stamp: string, entry: CollectionEntry, base = this.rows.get(key)): void {
+    const isCurrent = base === this.rows.get(key)
+    this.#replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)), true)
+  }
+
+  #replace(key: string, row: string | undefined, isOwn: boolean): void {
+    const before = this.rows.get(key)
+    this.#owner.lsn = row === undefined ? this.rows.delete(key) : this.rows.set(key, row)
+    this.version++
+    this.#size += Number(hasValue(row)) - Number(hasValue(before))
+    this.#owner.copier?.changed(this.#number, key, before, row, isOwn)
+    for (const listener of this.#listeners) listener(key, this.#valueOf(row), this.#valueOf(before))
+  }
+
+  #valueOf(row: string | undefined): T | undefined {
+    return valueOfRow(row) as T | undefined
+  }
+}
+
+function lastDeletedIn(entry: CollectionEntry): string | undefined {
+  return entry.ended.findLast((id) => successorIn(entry, id) === undefined)
+}
+
+function successorIn({ notes }: CollectionEntry, incarnation: string): string | undefined {
+  return notes.find((note) => note.length === 3 && note[0] === incarnation)?.[2]
+}

@@ -1,0 +1,62 @@
+import type { Clock } from '../host.ts'
+import { isNewer, type Stamp } from '../message/stamp.ts'
+
+/** Stamps that are further ahead of our clock are rejected: they would override all changes until that time is reached. */
+export const maxAheadMs = 60_000
+/** The counter of a stamp is below this. */
+const countLimit = 0x1_0000
+
+/**
+ * A hybrid logical clock: the wall clock, or the newest observed stamp if that is ahead. A new stamp is newer than all that were
+ * observed before.
+ */
+export class HybridClock {
+  readonly #node: string
+  readonly #clock: Clock
+  /** Difference between the wall clock and the monotonic clock at the start. */
+  readonly #offsetMs: number
+  #ms = 0
+  #count = 0
+
+  constructor(node: string, clock: Clock) {
+    this.#node = node
+    this.#clock = clock
+    this.#offsetMs = clock.wall() - clock.now()
+  }
+
+  /**
+   * The stamp for a new change.
+   * @param after the stamp that it replaces, which may be too far ahead to be observed
+   */
+  next(after: Stamp | undefined): Stamp {
+    const wallMs = Math.max(1, Math.floor(this.#clock.wall()))
+    // The wall clock was far ahead for a while. Other nodes would reject stamps that continue from there.
+    const wasAhead = this.#ms > wallMs + maxAheadMs && this.#isAsAtStart(wallMs)
+    if (wallMs > this.#ms || wasAhead) this.#set(wallMs, 0)
+    else this.#set(this.#ms, this.#count + 1)
+    const stamp = { ms: this.#ms, count: this.#count, node: this.#node }
+    if (after === undefined || isNewer(stamp, after)) return stamp
+    const full = after.count + 1 === countLimit
+    return { node: this.#node, ms: full ? after.ms + 1 : after.ms, count: full ? 0 : after.count + 1 }
+  }
+
+  /** Takes the stamp of another node into account. Returns false, and ignores it, if it is too far ahead. */
+  observe({ ms, count }: Stamp): boolean {
+    if (this.isAhead(ms)) return false
+    if (ms > this.#ms || (ms === this.#ms && count > this.#count)) this.#set(ms, count)
+    return true
+  }
+
+  isAhead(ms: number): boolean {
+    return ms > this.#clock.wall() + maxAheadMs
+  }
+
+  #isAsAtStart(wallMs: number): boolean {
+    return Math.abs(wallMs - this.#clock.now() - this.#offsetMs) <= maxAheadMs
+  }
+
+  #set(ms: number, count: number): void {
+    this.#ms = count === countLimit ? ms + 1 : ms
+    this.#count = count === countLimit ? 0 : count
+  }
+}

@@ -1,0 +1,110 @@
+import type { Clock, Log } from '../host.ts'
+import type { Message } from '../message/message.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import type { RetainedStore } from '../retain/retained.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Sessions } from '../sessions/sessions.ts'
+import type { Tenant } from '../sessions/tenant.ts'
+import type { EventLog } from '../monitoring/events.ts'
+import type { MemoryGuard } from './memory.ts'
+import type { Tenants } from './tenants.ts'
+
+export interface LimitWarningParts {
+  readonly log: Log
+  readonly clock: Pick<Clock, 'now'>
+  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning'>
+  readonly sessions: Pick<Sessions, 'get'>
+  readonly retained: Pick<RetainedStore, 'refusal'>
+  readonly tenants: Pick<Tenants, 'keyOf'>
+  readonly memory: Pick<MemoryGuard, 'refusesNew'>
+}
+
+/**
+ * Logs refusals because of a limit, with the limit's key in the configuration. For each kind of refusal there is at most one line a
+ * minute for each client, and lines for 50 clients a minute, so that clients cannot fill the log.
+ */
+export class LimitWarnings {
+  readonly #parts: LimitWarningParts
+  readonly #queues: LogThrottle
+  readonly #subscriptions: LogThrottle
+  readonly #retained: LogThrottle
+  readonly #consumers: LogThrottle
+
+  constructor(parts: LimitWarningParts) {
+    this.#parts = parts
+    this.#queues = new LogThrottle(parts.clock)
+    this.#subscriptions = new LogThrottle(parts.clock)
+    this.#retained = new LogThrottle(parts.clock)
+    this.#consumers = new LogThrottle(parts.clock)
+  }
+
+  /** A message is dropped, refused or kept as a dead letter, as the queue of a client is full. @param message undefined: it is not in memory */
+  queueFull(clientId: string, message: Message | undefined, isKept = false): void {
+    this.#queues.log(clientId, (more) => {
+      const limit = this.#parts.sessions.get(clientId)?.outbox?.limitReached
+      // It is a queue of the cluster for another node.
+      if (limit === undefined) return
+      const fields = { client: clientIdOf(clientId), topic: message?.topic.shown, limit: `limits.${limit}` }
+      if (isKept) this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages become dead letters')
+      else this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages are dropped or refused')
+    })
+  }
+
+  subscriptionRefused(session: Session, filter: string, limit: 'subscriptionsPerSession' | 'subscriptions'): void {
+    const { clientId, tenant } = session
+    this.#subscriptions.log(clientId, (more) => {
+      const key = limit === 'subscriptions' ? this.#parts.tenants.keyOf(tenant!.name) : 'limits'
+      const fields = { client: clientIdOf(clientId), filter, limit: `${key}.${limit}` }
+      this.#warn({ ...fields, ...more }, 'a subscription is refused: the client has too many')
+    })
+  }
+
+  /** The client never sees the message, so only the broker's log can say why a queue or stream does not go on. */
+  notConsumed({ clientId }: Session, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
+    this.#consumers.log(clientId, (more) => {
+      const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, ...more }
+      this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
+    })
+  }
+
+  consumesWithQos0({ clientId }: Session, address: string): void {
+    this.#consumers.log(`qos 0 ${clientId}`, (more) => {
+      const text = 'a consumer has subscribed with QoS 0: messages that it gets and does not handle are lost; use QoS 1'
+      this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
+    })
+  }
+
+  notDestination({ clientId }: Session, filter: string, reason: string): void {
+    this.#parts.events.subscriptionWarning(clientId, filter, reason)
+    this.#consumers.log(`name ${clientId}`, (more) => {
+      const fields = { client: clientIdOf(clientId), filter, reason, ...more }
+      this.#parts.log.warn(fields, 'a subscription does not name a queue or stream')
+    })
+  }
+
+  notRetained(message: Message): void {
+    // Undefined for messages of the host program and of other nodes.
+    const publisher = message.publisher as Session | undefined
+    this.#retained.log(publisher?.clientId ?? '', (more) => {
+      const client = publisher && clientIdOf(publisher.clientId)
+      const fields = { client, topic: message.topic.shown, limit: this.#retainedLimit(message, publisher?.tenant) }
+      this.#warn({ ...fields, ...more }, 'a message is not retained: there are too many')
+    })
+  }
+
+  #warn(
+    fields: { client: string | undefined; topic?: string | undefined; filter?: string; limit: string },
+    text: string,
+  ): void {
+    this.#parts.events.limitReached(fields.limit, fields.client, fields.topic ?? fields.filter)
+    this.#parts.log.warn(fields, text)
+  }
+
+  #retainedLimit(message: Message, tenant: Tenant | undefined): string {
+    const { retained, tenants, memory } = this.#parts
+    if (memory.refusesNew) return 'memory.limitBytes'
+    const { limit, isQuota } = retained.refusal(message, tenant?.limits.retained)!
+    return `${isQuota ? tenants.keyOf(tenant!.name) : 'limits'}.${limit}`
+  }
+}

@@ -1,0 +1,192 @@
+import type { Log, MemoryGauge } from '../host.ts'
+import { Reason } from '../message/reason.ts'
+import type { Ledger } from '../sessions/ledger.ts'
+import type { Client } from '../clients/client.ts'
+import type { EventLog } from '../monitoring/events.ts'
+
+/** Memory by purpose, in bytes. */
+export interface HeldMemory {
+  /** Messages in queues, in memory or on disk. */
+  readonly queuedBytes: number
+  readonly retainedBytes: number
+  /** Bytes that sockets have not accepted yet. */
+  readonly unsentBytes: number
+  /** Incomplete packets, and packets of clients that are held. */
+  readonly unreadBytes: number
+  /** An estimate for sessions and subscriptions. */
+  readonly sessionBytes: number
+}
+
+export interface MemoryParts {
+  /** Undefined: memory is not measured or limited. */
+  readonly gauge: MemoryGauge | undefined
+  readonly turn: { lowMemory: boolean; maxPartialBytes: number }
+  readonly ledger: Ledger
+  readonly events: Pick<EventLog, 'limitReached'>
+  readonly log: Log
+  readonly now: () => number
+  readonly clients: () => Iterable<Client>
+  readonly held: () => HeldMemory
+}
+
+/** Shares of the limit at which each step begins. A step ends `hysteresis` below. */
+export const stepShares = [0, 0.75, 0.8, 0.85, 0.9] as const
+const hysteresis = 0.05
+/** Free memory that the allocator keeps counts up to `slackShare` of the limit, and completely from `criticalShare` on. */
+const slackShare = 0.1
+const criticalShare = 0.95
+/** Thousands of clients can begin large packets between two measurements, so incomplete packets have their own limit. */
+const unfinishedShare = 0.125
+/** Garbage collection stops the process, so it may take only this share of the time. */
+const collectingShare = 0.05
+/** A held publisher may send one packet in so many ticks. */
+const ticksPerPacket = 10
+/** After so long without a step, the steps are logged again. */
+const quietMs = 60_000
+
+export const stepTexts = [
+  '',
+  'short of memory: clients that are behind get no QoS 0',
+  'short of memory: no new clients, subscriptions and retained topics',
+  'short of memory: publishers are read a packet a second',
+  'short of memory: clients that hold the most are disconnected',
+] as const
+
+/**
+ * Keeps the resident memory of the process below its limit.
+ *
+ *   0 ──75%──▶ 1 ──80%──▶ 2 ──85%──▶ 3 ──90%──▶ 4          `stepTexts` says what each step does
+ *     ◀──70%──   ◀──75%──   ◀──80%──   ◀──85%──
+ *
+ * Garbage is collected before clients are disconnected, so that memory which is no longer used does not cost a connection.
+ */
+export class MemoryGuard {
+  /** 0 to 4, see above. */
+  step = 0
+  /** Times that each step was reached. */
+  readonly reached = [0, 0, 0, 0, 0]
+  /** Disconnected and refused clients. */
+  disconnected = 0
+  refused = 0
+  readonly #parts: MemoryParts
+  #limitBytes: number
+  #slowed: Client[] = []
+  #loggedStep = 0
+  #quietSinceMs = -Infinity
+  #collectAtMs = -Infinity
+
+  constructor(limitBytes: number, parts: MemoryParts) {
+    this.#limitBytes = limitBytes
+    this.#parts = parts
+    this.setLimit(limitBytes)
+  }
+
+  /** New clients, subscriptions and retained topics are refused. */
+  get refusesNew(): boolean {
+    return this.step >= 2
+  }
+
+  /** Publishers are slowed down. */
+  get slowsPublishers(): boolean {
+    return this.step >= 3
+  }
+
+  get limitBytes(): number {
+    return this.#limitBytes
+  }
+
+  setLimit(limitBytes: number): void {
+    this.#limitBytes = limitBytes
+    this.#parts.turn.maxPartialBytes = limitBytes * unfinishedShare
+  }
+
+  /** Refuses a new client with 0x89: it may try again. */
+  refuse(client: Client): void {
+    this.refused++
+    this.#parts.ledger.refusal(Reason.serverBusy)
+    client.close(Reason.serverBusy, 'the broker is short of memory')
+  }
+
+  /** Holds a client that has published for up to `ticksPerPacket` ticks. */
+  slow(client: Client): void {
+    client.hold()
+    this.#slowed.push(client)
+  }
+
+  tick(): void {
+    const { gauge } = this.#parts
+    if (gauge === undefined) return
+    let share = this.#share(gauge)
+    if (share >= stepShares[1]) {
+      const collected = this.#collect(gauge)
+      if (collected) share = this.#share(gauge)
+      this.#enter(stepOf(share, this.step))
+      if (this.step === 4 && collected) this.#disconnectLargest((share - stepShares[3]) * this.#limitBytes)
+    } else if (this.step > 0) this.#enter(stepOf(share, this.step))
+    const count = this.slowsPublishers ? Math.ceil(this.#slowed.length / ticksPerPacket) : this.#slowed.length
+    if (count > 0) for (const client of this.#slowed.splice(0, count)) client.release()
+  }
+
+  /** The used share of the limit, or of V8's heap limit if that is larger: both would end the process. */
+  #share(gauge: MemoryGauge): number {
+    const { residentBytes, usefulBytes, heapShare } = gauge.read()
+    const resident = residentBytes / this.#limitBytes
+    const useful = usefulBytes / this.#limitBytes + slackShare
+    return Math.max(heapShare, resident >= criticalShare ? resident : Math.min(resident, useful))
+  }
+
+  #collect(gauge: MemoryGauge): boolean {
+    const beganMs = this.#parts.now()
+    if (beganMs < this.#collectAtMs) return false
+    gauge.collect()
+    const endedMs = this.#parts.now()
+    this.#collectAtMs = endedMs + Math.max(250, (endedMs - beganMs) / collectingShare)
+    return true
+  }
+
+  #enter(step: number): void {
+    const { log, turn, now, held } = this.#parts
+    if (step === this.step) return
+    for (let reached = this.step + 1; reached <= step; reached++) this.reached[reached]!++
+    const before = this.step
+    this.step = step
+    turn.lowMemory = step >= 1
+    if (step === 0) {
+      this.#quietSinceMs = now()
+      return log.info({ disconnected: this.disconnected, refused: this.refused }, 'there is memory again')
+    }
+    if (before === 0 && now() - this.#quietSinceMs > quietMs) this.#loggedStep = 0
+    if (step <= this.#loggedStep) return
+    this.#loggedStep = step
+    this.#parts.events.limitReached(`memory.limitBytes: ${stepTexts[step]!}`)
+    log.warn({ limitBytes: this.#limitBytes, ...held() }, stepTexts[step]!)
+  }
+
+  /** Disconnects the clients that need the most memory, until they have freed `bytes`. */
+  #disconnectLargest(bytes: number): void {
+    const { clients, ledger } = this.#parts
+    const holders: { readonly client: Client; readonly heldBytes: number }[] = []
+    for (const client of clients())
+      if (client.heldBytes >= minDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })
+    holders.sort((a, b) => b.heldBytes - a.heldBytes)
+    let left = bytes
+    for (const { client, heldBytes } of holders) {
+      if (left <= 0) return
+      left -= heldBytes
+      this.disconnected++
+      ledger.refusal(Reason.quotaExceeded)
+      client.close(Reason.quotaExceeded, 'the broker is short of memory, and this client holds much of it')
+      // Also frees the unsent bytes, which the client would not read.
+      client.destroy()
+    }
+  }
+}
+
+const minDisconnectBytes = 64 * 1024
+
+function stepOf(share: number, current: number): number {
+  let step = 0
+  for (let at = 1; at < stepShares.length; at++)
+    if (share >= stepShares[at]! - (at <= current ? hysteresis : 0)) step = at
+  return step
+}

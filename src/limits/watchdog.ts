@@ -1,0 +1,91 @@
+import type { Connection } from '../mqtt/connection.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Timed, TimingWheel } from '../sessions/wheel.ts'
+import type { Limits } from './limits.ts'
+
+/** Closes a connection without CONNECT in time, after 1.5 times its keep alive [MQTT-3.1.2-22], or when its socket stalls. */
+export class Watchdog implements Timed {
+  // Times are whole numbers in fields without an initial value, so that V8 allocates nothing for them.
+  dueMs: number
+  tick = -1
+  #connection: Connection<Session> | undefined
+  readonly #wheel: TimingWheel
+  readonly #limits: Limits
+  #openedMs: number
+  #writes = 0
+  #progressMs: number
+
+  /** @param openedMs when the socket was accepted: the time for TLS and WebSocket handshakes counts */
+  constructor(connection: Connection<Session>, wheel: TimingWheel, limits: Limits, openedMs = connection.lastSeenMs) {
+    this.#connection = connection
+    this.#wheel = wheel
+    this.#limits = limits
+    this.dueMs = Infinity
+    this.#openedMs = Math.ceil(openedMs)
+    this.#progressMs = Math.floor(connection.lastSeenMs)
+    this.#next(connection, connection.lastSeenMs)
+  }
+
+  /** The connection has ended. The wheel refers to this object until its slot comes; the connection can be freed now. */
+  connectionClosed(): void {
+    this.#connection = undefined
+  }
+
+  due(nowMs: number): void {
+    const connection = this.#connection
+    if (connection === undefined || connection.state === 'closed') return
+    if (connection.state !== 'connected') {
+      if (nowMs >= this.#openedMs + this.#limits.connectSeconds * 1000)
+        return connection.fail(connectTimeout(connection.isHeld))
+    } else {
+      if (nowMs >= keepAliveEndMs(connection))
+        return connection.fail(
+          new MqttError(Reason.keepAliveTimeout, 'MQTT-3.1.2-22', 'nothing came within 1.5 times keep alive'),
+        )
+      const { unsentBytes, writes } = connection.output
+      if (unsentBytes === 0 || writes !== this.#writes) this.#progressMs = Math.floor(nowMs)
+      this.#writes = writes
+      if (nowMs >= this.#progressMs + this.#limits.stallSeconds * 1000) {
+        connection.fail(
+          new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', `${unsentBytes} bytes wait and the client takes none`),
+        )
+        // The client would not read DISCONNECT either.
+        return connection.destroy()
+      }
+    }
+    this.#next(connection, nowMs)
+  }
+
+  /** Extends the time for CONNECT by a delay that the broker has imposed. */
+  extendConnectTime(ms: number): void {
+    this.#openedMs += Math.ceil(ms)
+  }
+
+  /** CONNECT was accepted: the keep alive begins. */
+  connectAccepted(nowMs: number): void {
+    if (this.#connection) this.#next(this.#connection, nowMs)
+  }
+
+  #next(connection: Connection<Session>, nowMs: number): void {
+    const connectEndMs = this.#openedMs + this.#limits.connectSeconds * 1000
+    const stallCheckMs = nowMs + (this.#limits.stallSeconds * 1000) / 2
+    const connected = connection.state === 'connected'
+    this.#wheel.schedule(this, Math.ceil(connected ? Math.min(keepAliveEndMs(connection), stallCheckMs) : connectEndMs))
+  }
+}
+
+function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Connection<Session>): number {
+  return keepAliveSeconds === 0 ? Infinity : lastSeenMs + keepAliveSeconds * 1500
+}
+
+/** A client that has waited for the broker must try again, which many do not after a protocol error. */
+function connectTimeout(hasWaited: boolean): MqttError {
+  return hasWaited
+    ? new MqttError(
+        Reason.serverUnavailable,
+        'MQTT-3.1.4',
+        'the broker did not answer CONNECT within limits.connectSeconds',
+      )
+    : new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time')
+}
