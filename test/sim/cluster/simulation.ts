@@ -464,14 +464,31 @@ export class ClusterSimulation {
     this.run(3000)
     this.crash(node!, 'kill', false)
     this.inspect(node!, ({ sessions }, store) => this.#kept(node!, [...sessions], clusterTables(store)))
+    if (this.operator.lost.size > 0) this.#forgetsLost(node!)
+  }
+
+  /** An evicted node is awaited for a day. After that, nothing of what it has sent may be left. */
+  #forgetsLost(node: NodeId): void {
+    for (const other of this.present) this.machine(other).stepClock(86_400_000)
+    this.startNode(node)
+    this.run(3000)
+    this.crash(node, 'kill', false)
+    this.inspect(node, (_, store) => {
+      const left = [...clusterTables(store).incomingStreams.keys()].filter((row) => this.#isOfLost(row))
+      if (left.length > 0) this.fail('leak', `streams of evicted nodes are left at ${node}: ${left.join()}`)
+    })
+  }
+
+  #isOfLost(row: string): boolean {
+    return this.operator.lost.has(parseRowKey(row)[0])
   }
 
   #kept(node: NodeId, kept: readonly RecoveredSession[], tables: ClusterTables): void {
-    // One stream to and one from each other node; for an evicted node an empty one until the next start.
+    // One stream to and one from each other node; those from an evicted node count as one, and `#forgetsLost` checks their end.
     const most = 2 * (this.present.length - 1) + this.operator.lost.size
     const streams = [
       ...kept.map(({ clientId }) => clientId).filter((id) => id.startsWith('\0out/')),
-      ...tables.incomingStreams.keys(),
+      ...new Set([...tables.incomingStreams.keys()].map((row) => (this.#isOfLost(row) ? parseRowKey(row)[0] : row))),
     ]
     if (streams.length > most) this.fail('leak', `${streams.length} streams are left at ${node}: ${streams.join()}`)
     // Each node of the cluster has one key, and the keys of its channels.
