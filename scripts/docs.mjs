@@ -44,11 +44,11 @@ const defaults = defaultsWithoutFile()
 checkComplete()
 
 const pages = {
-  'docs/configuration-reference.md': configurationPage,
-  'docs/mosquitto-options.md': mosquittoPage,
-  'docs/cli.md': commandsPage,
-  'docs/metrics.md': metricsPage,
-  'docs/admin-api.md': adminPage,
+  'docs/reference/configuration.md': configurationPage,
+  'docs/reference/mosquitto-options.md': mosquittoPage,
+  'docs/reference/cli.md': commandsPage,
+  'docs/reference/metrics.md': metricsPage,
+  'docs/reference/admin-api.md': adminPage,
 }
 const outdated = []
 for (const [page, textOf] of Object.entries(pages)) {
@@ -74,7 +74,7 @@ function configurationPage() {
 ${generated}
 
 Every key of the configuration file, which \`godwit start --config FILE\` or the variable \`GODWIT_CONFIG\` names.
-[configuration.md](configuration.md) explains the topics, with examples.
+[configuration.md](../configuration.md) explains the topics, with examples.
 
 - Flags override environment variables, and variables override the file.
 - \`[]\` stands for each entry of a list, and \`NAME\` for a name that you choose.
@@ -100,9 +100,9 @@ function mosquittoPage() {
 
 ${generated}
 
-What godwit does with each option of a [\`mosquitto.conf\`](mosquitto-migration.md). An unknown option is an error.
+What godwit does with each option of a [\`mosquitto.conf\`](../mosquitto-migration.md). An unknown option is an error.
 
-- **converted:** it sets this [key](configuration-reference.md). Where 0 means no limit, the key gets its highest value.
+- **converted:** it sets this [key](configuration.md). Where 0 means no limit, the key gets its highest value.
 - **ignored, unsupported:** the start lists the option, and continues.
 - **left out:** godwit would allow more than Mosquitto, so it does not open the listeners or the bridge that the option
   applies to. A value that restricts nothing, such as \`global_max_clients -1\`, is accepted.
@@ -184,7 +184,7 @@ function commandsPage() {
 ${generated}
 
 \`--help\` after a command shows the same text. In a clone of the repository, write \`node dist/main.js\` in place of \`godwit\`.
-\`godwit start\` also reads a [configuration file](configuration-reference.md). [Shared options](#shared-options) and
+\`godwit start\` also reads a [configuration file](configuration.md). [Shared options](#shared-options) and
 [exit codes](#exit-codes) are at the end of this page.
 
 ${commands.map((command) => commandText(command, sets)).join('\n\n')}
@@ -288,7 +288,7 @@ async function adminPage() {
         return [code(`${method.toUpperCase()} ${path}`), scope, nodesNames[nodes], summary]
       }),
     )
-  return withEnd('docs/admin-api.md', table(['route', 'scope', 'nodes', 'purpose'], rows))
+  return withEnd('docs/reference/admin-api.md', table(['route', 'scope', 'nodes', 'purpose'], rows))
 }
 
 /** Asks a broker, because only `godwit start` has all routes. */
@@ -322,7 +322,7 @@ function metricsPage() {
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)
-  return withEnd('docs/metrics.md', tables.join('\n\n'))
+  return withEnd('docs/reference/metrics.md', tables.join('\n\n'))
 }
 
 function metricsTable(metrics) {

@@ -21,7 +21,7 @@ function metricsIn(text: string): string[] {
   return [...new Set(names.map((name) => name.replace(/(_seconds)_(bucket|sum|count)$/, '$1')))].sort()
 }
 
-test('a node of a cluster exports all metrics of docs/metrics.md, the alert rules and the dashboard', async () => {
+test('a node of a cluster exports all metrics of docs/reference/metrics.md, the alert rules and the dashboard', async () => {
   const data = temporaryFolder()
   const directory = join(data, 'identity')
   await initCluster(directory)
@@ -45,7 +45,7 @@ test('a node of a cluster exports all metrics of docs/metrics.md, the alert rule
   expect(text).toMatch(/^godwit_certificate_expiry_timestamp_seconds\{listener="tls:\/\/127\.0\.0\.1:\d+"\} \d+$/m)
   expect(text).toMatch(/^godwit_certificate_expiry_timestamp_seconds\{listener="cluster"\} \d+$/m)
 
-  const reference = readFileSync(join(root, 'docs/metrics.md'), 'utf8').split('## Reference')[1]!
+  const reference = readFileSync(join(root, 'docs/reference/metrics.md'), 'utf8').split('## Reference')[1]!
   expect([...reference.matchAll(/^\| `([a-z0-9_]+)`/gm)].map(([, name]) => name).sort()).toEqual(exported)
   const used = files.flatMap((file) => metricsIn(readFileSync(join(root, 'deploy', file), 'utf8')))
   expect(used.length).toBeGreaterThan(30)

@@ -217,7 +217,7 @@ const directory = z
 
 /**
  * Schemas by field, which flags, variables and the file share. `npm run docs` writes the descriptions to
- * docs/configuration-reference.md.
+ * docs/reference/configuration.md.
  */
 export const fields = {
   url: address,

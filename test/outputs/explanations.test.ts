@@ -36,6 +36,6 @@ test.each([
 })
 
 test('the configuration reference has a text for each kind of value', () => {
-  const page = readFileSync(new URL('../../docs/configuration-reference.md', import.meta.url), 'utf8')
+  const page = readFileSync(new URL('../../docs/reference/configuration.md', import.meta.url), 'utf8')
   expect(page).not.toContain('undefined')
 })

@@ -32,7 +32,7 @@ export interface ClusterStats extends Pick<ClusterStatus, 'state' | 'nodes' | 'l
 /** One value, or one for each value of the label. */
 type Values = number | Iterable<readonly [label: string, value: number]>
 
-/** A family of time series: one row of docs/metrics.md. */
+/** A family of time series: one row of docs/reference/metrics.md. */
 export interface Metric<Stats> {
   readonly name: string
   /** One sentence, with the unit if the name does not end with it. */

@@ -1,4 +1,4 @@
-// The options of Mosquitto 1.6, 2.0 and 2.1. `npm run docs` writes docs/mosquitto-options.md from this table.
+// The options of Mosquitto 1.6, 2.0 and 2.1. `npm run docs` writes docs/reference/mosquitto-options.md from this table.
 
 /** `security`: all listeners, or one with `per_listener_settings true`. */
 export type OptionScope = 'global' | 'security' | 'listener' | 'bridge'
