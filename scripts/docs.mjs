@@ -1,9 +1,9 @@
-// npm run docs: writes the reference pages from the configuration schema, the help of the commands, the metrics and
-// the admin routes.
+// npm run docs: writes the reference pages from the configuration schema, the help of the commands, the metrics, the
+// alarms and the admin routes.
 // npm run docs -- --check: changes nothing, and fails when a page is outdated.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -15,6 +15,7 @@ import { outputMetrics } from '../dist/admin/metrics/output-metrics.js'
 import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
 import { destinationMetrics } from '../dist/admin/metrics/destination-metrics.js'
 import { storeMetrics } from '../dist/admin/metrics/store-metrics.js'
+import { alarmKinds } from '../dist/api/alarm-kinds.js'
 import { exitMeanings } from '../dist/cli/support/io.js'
 import { program } from '../dist/cli/program.js'
 import { loadConfig } from '../dist/config/config.js'
@@ -49,13 +50,14 @@ const pages = {
   'docs/reference/cli.md': commandsPage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/admin-api.md': adminPage,
+  'docs/reference/alarms.md': alarmsPage,
 }
 const outdated = []
 for (const [page, textOf] of Object.entries(pages)) {
   const file = fileURLToPath(new URL(`../${page}`, import.meta.url))
-  const text = await format(await textOf(), { ...(await resolveConfig(file)), filepath: file })
+  const text = await format(withEnd(page, await textOf()), { ...(await resolveConfig(file)), filepath: file })
   if (!process.argv.includes('--check')) writeFileSync(file, text)
-  else if (!existsSync(file) || readFileSync(file, 'utf8') !== text) outdated.push(page)
+  else if (readFileSync(file, 'utf8') !== text) outdated.push(page)
 }
 if (outdated.length > 0) {
   console.error(`Outdated: ${outdated.join(', ')}. Run "npm run docs" and commit the result.`)
@@ -69,21 +71,8 @@ function configurationPage() {
       /^(string|boolean)$/.test(one.schema.type) && !one.key.includes('.') ? 'General' : /^\w+/.exec(one.key)[0]
     sections.set(section, [...(sections.get(section) ?? []), one])
   }
-  return `# Configuration reference
-
-${generated}
-
-Every key of the configuration file, which \`godwit start --config FILE\` or the variable \`GODWIT_CONFIG\` names.
-[configuration.md](../configuration.md) explains the topics, with examples.
-
-- Flags override environment variables, and variables override the file.
-- \`[]\` stands for each entry of a list, and \`NAME\` for a name that you choose.
-- Repeat a flag that sets a list. In a variable, separate the entries with commas.
-- Numbers are whole numbers unless a fraction is mentioned, and sizes are in bytes: 1 KiB is 1024 bytes, 1 MiB is 1048576 bytes.
-- File names are relative to the configuration file.
-
-${[...sections].map(([name, rows]) => `## ${name}\n\n${keysTable(rows)}`).join('\n\n')}
-`
+  const tables = [...sections].map(([name, rows]) => `## ${name}\n\n${keysTable(rows)}`)
+  return tables.join('\n\n')
 }
 
 function mosquittoPage() {
@@ -96,22 +85,16 @@ function mosquittoPage() {
     ])
     return `## ${titles[scope]}\n\n${table(['Option', 'Result', 'In godwit'], cells)}`
   })
-  return `# Options of Mosquitto
+  return sections.join('\n\n')
+}
 
-${generated}
-
-What godwit does with each option of a [\`mosquitto.conf\`](../mosquitto-migration.md). An unknown option is an error.
-
-- **converted:** it sets this [key](configuration.md). Where 0 means no limit, the key gets its highest value.
-- **ignored, unsupported:** the start lists the option, and continues.
-- **left out:** godwit would allow more than Mosquitto, so it does not open the listeners or the bridge that the option
-  applies to. A value that restricts nothing, such as \`global_max_clients -1\`, is accepted.
-
-A listener is also left out if it has \`protocol http_api\`, or accepts all IPv6 addresses but no IPv4. A listener without
-an address accepts both. Without \`user\`, a broker that root starts runs as \`mosquitto\`, or else as \`nobody\`.
-
-${sections.join('\n\n')}
-`
+function alarmsPage() {
+  const rows = Object.entries(alarmKinds).map(([kind, { severity, summary }]) => [
+    code(kind),
+    severity,
+    sentence(summary),
+  ])
+  return table(['Kind', 'Severity', 'Meaning'], rows)
 }
 
 function checkComplete() {
@@ -179,15 +162,7 @@ function commandsPage() {
   const exits = Object.entries(exitMeanings).map(([exit, meaning]) => [code(exit), meaning])
   const commands = commandsWithin(root)
   const sets = sharedOptions(commands)
-  return `# Commands
-
-${generated}
-
-\`--help\` after a command shows the same text. In a clone of the repository, write \`node dist/main.js\` in place of \`godwit\`.
-\`godwit start\` also reads a [configuration file](configuration.md). [Shared options](#shared-options) and
-[exit codes](#exit-codes) are at the end of this page.
-
-${commands.map((command) => commandText(command, sets)).join('\n\n')}
+  return `${commands.map((command) => commandText(command, sets)).join('\n\n')}
 
 ## Shared options
 
@@ -288,7 +263,7 @@ async function adminPage() {
         return [code(`${method.toUpperCase()} ${path}`), scope, nodesNames[nodes], summary]
       }),
     )
-  return withEnd('docs/reference/admin-api.md', table(['route', 'scope', 'nodes', 'purpose'], rows))
+  return table(['route', 'scope', 'nodes', 'purpose'], rows)
 }
 
 /** Asks a broker, because only `godwit start` has all routes. */
@@ -322,7 +297,7 @@ function metricsPage() {
     'Nodes of a cluster': clusterMetrics,
   }
   const tables = Object.entries(groups).map(([name, metrics]) => `### ${name}\n\n${metricsTable(metrics)}`)
-  return withEnd('docs/reference/metrics.md', tables.join('\n\n'))
+  return tables.join('\n\n')
 }
 
 function metricsTable(metrics) {

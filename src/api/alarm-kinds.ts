@@ -2,7 +2,7 @@
 
 type Severity = 'warning' | 'critical'
 
-/** `deploy/prometheus/alerts.yaml` has a rule for each kind, and `docs/operations.md` a row. */
+/** `deploy/prometheus/alerts.yaml` has a rule for each kind, and `npm run docs` lists them. */
 export const alarmKinds = {
   disk: { severity: 'critical', summary: 'the disk is full' },
   replica: { severity: 'critical', summary: 'the replica is not current' },

@@ -3,7 +3,7 @@ import { defaultLimits } from '../../src/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { caseCount } from '../support/size.ts'
 
-/** TEST_CASES sets the number of retained messages (docs/security.md: 500,000). */
+/** TEST_CASES sets the number of retained messages. */
 const many = caseCount(50_000, 50_000, 50_000)
 
 describe('abuse 24: very many retained messages', () => {

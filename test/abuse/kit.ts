@@ -5,7 +5,7 @@ import { receiveTexts, join, publishEach } from '../standard/kit.ts'
 import type { Version } from '../standard/wire.ts'
 import type { TestBroker } from '../support/broker.ts'
 
-// Helpers for the tests of abuse classes. The title of each test begins with its row in docs/security.md: `abuse 7: …`.
+// Helpers for the tests of abuse classes. The title of each test begins with its row in docs/reference/security.md: `abuse 7: …`.
 
 /** Two clients that follow the protocol. */
 export interface NormalClients {

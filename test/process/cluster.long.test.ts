@@ -8,7 +8,7 @@ import { Condition } from '../support/condition.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
 import { freePort, godwit, startGodwit, temporary } from '../support/program.ts'
 
-// A cluster of three processes, set up as docs/cluster.md describes.
+// A cluster of three processes, set up as docs/guides/cluster.md describes.
 
 const clients = new Set<MqttClient>()
 afterEach(async () => {

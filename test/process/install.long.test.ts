@@ -48,7 +48,9 @@ test('the package works when installed from a tarball', async () => {
   const packed = await succeeds(root, 'npm', 'pack', '--ignore-scripts', '--json', '--pack-destination', folder)
   const [{ filename, files }] = JSON.parse(packed) as [{ filename: string; files: { path: string }[] }]
   const paths = files.map(({ path }) => path)
-  expect(paths).toEqual(expect.arrayContaining(['LICENSE', 'README.md', 'docs/configuration.md', 'dist/main.js']))
+  expect(paths).toEqual(
+    expect.arrayContaining(['LICENSE', 'README.md', 'docs/reference/configuration.md', 'dist/main.js']),
+  )
   expect(paths).toEqual(expect.arrayContaining(['dist/dashboard/index.html', 'dist/dashboard/licenses.txt']))
   expect(paths).toContain('dist/command/licenses.txt')
   expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz)\/|^(src|test)\//.test(path))).toEqual([])

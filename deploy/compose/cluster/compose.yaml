@@ -3,6 +3,9 @@
 #   docker compose up -d
 #   docker compose exec a godwit users add ann
 #   for node in a b c; do docker compose exec $node godwit config reload; done
+#   docker compose exec a cat /secrets/grafana-password   # for the user admin
+#
+# MQTT has the ports 1883 to 1885, Prometheus 9090 and Grafana 3000. This is no setup for production: the database has no standby.
 name: godwit-cluster
 
 x-restricted: &restricted

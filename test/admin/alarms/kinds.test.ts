@@ -222,7 +222,7 @@ test.each(kindNames)('%s: all tools show the alarm, the log has its begin and it
   const samples = [...samplesOf(await scrape(broker, data))]
   expect(samples.filter(([name, value]) => name.startsWith('godwit_alarms') && value > 0)).toEqual([[series, 1]])
   expect(rules.filter(({ expr }) => expr === `${series} > 0`)).toMatchObject([{ labels: { severity } }])
-  expect(readFileSync(join(root, 'docs/operations.md'), 'utf8')).toMatch(
+  expect(readFileSync(join(root, 'docs/reference/alarms.md'), 'utf8')).toMatch(
     new RegExp(`\\| \`${kind}\` +\\| ${severity} `),
   )
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { TestCluster } from '../support/test-cluster.ts'
 
-// The order of messages from one publisher to one topic, as docs/cluster.md guarantees it. The session of the subscriber is on b.
+// The order of messages from one publisher to one topic, as docs/reference/cluster.md guarantees it. The session of the subscriber is on b.
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 const persistent = { clean: false, expirySeconds: 10_000 }

@@ -83,7 +83,8 @@ test('the package installs, runs within the limits of its unit, upgrades and is 
   const reload = `MAINPID=${mainPid}; ${setting('ExecReload')
     .map((line) => `${asService} ${line}`)
     .join('; ')}`
-  await sh(`echo a-long-password | godwit users add ann --group admins --config ${config}; ${reload}`)
+  const guide = readFileSync(join(deploy, '../docs/guides/deployment.md'), 'utf8')
+  await sh(`echo a-long-password | ${/^sudo (godwit users add .*)/m.exec(guide)![1]}; ${reload}`)
   await broker.err.until('the configuration was reloaded')
   const login = '-u ann -P a-long-password -t lamp'
   await sh(`mosquitto_pub ${login} -q 1 -r -m on; godwit status --data ${data}`)

@@ -4,7 +4,7 @@ import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import type { ClusterSimulation } from './simulation.ts'
 import { unpacked } from '../../store/unpacked.ts'
 
-/** Evicts nodes as `docs/cluster.md` describes, through the admin interface, and checks the reported results. */
+/** Evicts nodes as `docs/reference/cluster.md` describes, through the admin interface, and checks the reported results. */
 export class Operator {
   /** Nodes that were lost with their disks and have not returned. */
   readonly lost = new Set<NodeId>()

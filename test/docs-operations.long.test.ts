@@ -1,0 +1,42 @@
+import { test } from 'vitest'
+import { OperatorGuide } from './support/operator-guide.ts'
+
+const slow = { timeout: 180_000 }
+
+test.each([
+  'docs/guides/log-in.md',
+  'docs/guides/permissions.md',
+  'docs/guides/tls.md',
+  'docs/guides/sessions.md',
+  'docs/guides/backup.md',
+  'docs/guides/monitoring.md',
+  'docs/guides/troubleshooting.md',
+])('%s works as printed', slow, (page) => new OperatorGuide().follow(page))
+
+test('the cluster guide works as printed, with the other machine on loopback', slow, () =>
+  new OperatorGuide().follow('docs/guides/cluster.md', (text) =>
+    text
+      .replace(/^godwit cluster token .*/m, 'TOKEN=$($&)')
+      .replace(' TOKEN ', ' "$TOKEN" --listen tcp://127.0.0.1:0 ')
+      .replace('10.0.0.1:7001', '127.0.0.1:7001')
+      .replace('10.0.0.4:7001', '127.0.0.1:0'),
+  ),
+)
+
+// test/process/upgrade.long.test.ts upgrades from the earlier release.
+test('the steps of an upgrade keep a message', slow, async () => {
+  const guide = new OperatorGuide()
+  await guide.type('godwit init --user ann')
+  await guide.type('godwit start')
+  await guide.type('godwit retained set lamp bright --qos 1')
+  await guide.follow('docs/guides/upgrade.md')
+  await guide.type('godwit retained get lamp # prints "bright"')
+})
+
+test('the requests in the reference of the admin API succeed', slow, () => {
+  const start = '```yaml\n# godwit.yaml\nadmin: { listen: 127.0.0.1:18083 }\n```\n```sh\ngodwit start\n```\n'
+  return new OperatorGuide().follow(
+    'docs/reference/admin-api.md',
+    (text) => start + text.replaceAll('curl ', 'curl --fail '),
+  )
+})
