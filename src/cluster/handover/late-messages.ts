@@ -11,7 +11,7 @@ import { type Durability, Entry, type Lsn, type RecoveredSession } from '../../s
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
 import { mayStillGet } from '../forwarding/subscriptions.ts'
-import { isLater } from './epochs.ts'
+import { hasEnded, isLater } from './epochs.ts'
 import type { Drainable } from '../../cluster-port/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -67,6 +67,11 @@ class RelayedSession extends Session {
     const isPending = this.fencedNodes ? !this.fencedNodes.has(origin) : this.pendingNodes.has(origin)
     return isPending && serial > (this.#floors.get(origin) ?? 0)
   }
+}
+
+/** Another session of the client, begun during a partition, lacks the subscriptions of the relay until the two are merged. */
+function isSeparate({ epoch }: Session, relayed: RelayedSession): boolean {
+  return !isLater(epoch, relayed.epoch) && !hasEnded(epoch, relayed.epoch)
 }
 
 /** After this time following a restart, all nodes and their claims are known. */
@@ -156,6 +161,7 @@ export class LateMessageRelay implements Drainable {
         convertPropertyEntry(relayed, filter, this.#context.sessions)
       this.#context.sessions.ledger.copies += relayed.pending
       this.#add(relayed)
+      this.#subscribe(relayed)
     }
   }
 
@@ -165,13 +171,17 @@ export class LateMessageRelay implements Drainable {
     const known = this.#sessions.get(clientId)
     const absent = [...this.#context.unreachable(), ...this.#context.parts.evictedSenders.all()]
     const pendingNodes = [...new Set([...absent, ...missingNodes, ...(known?.pendingNodes ?? [])])]
-    if (known) this.#end(known)
+    const kept = known?.isSubscribed && isSeparate(moved, known) ? known : undefined
+    if (known && !kept) this.#end(known)
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
-    const relayed = new RelayedSession(clientId, this.#context.sessions, { pendingNodes, floors })
-    relayed.epoch = epoch
-    this.#store(relayed, moved)
-    this.#add(relayed)
+    const relayed = kept ?? this.#create(moved, epoch, { pendingNodes, floors })
+    for (const node of pendingNodes) {
+      relayed.pendingNodes.add(node)
+      relayed.fencedNodes?.delete(node)
+    }
+    this.#copySubscriptions(relayed, moved)
+    this.#subscribe(relayed)
     const isFor = ({ origin, serial }: Message) =>
       origin !== undefined && pendingNodes.includes(origin) && serial > (floors.get(origin) ?? 0)
     const { outbox } = moved
@@ -179,15 +189,25 @@ export class LateMessageRelay implements Drainable {
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
-  #store(relayed: RelayedSession, { username, account, subscriptions, propertyFilters }: Session): void {
+  #create({ clientId, username, account }: Session, epoch: number, state: RelayState): RelayedSession {
     const { store } = this.#context.parts
+    const relayed = new RelayedSession(clientId, this.#context.sessions, state)
+    relayed.epoch = epoch
     relayed.username = username
     relayed.account = account
     relayed.number = store.newSessionNumber()
     if (relayed.number !== 0) store.session(relayed)
+    this.#add(relayed)
+    return relayed
+  }
+
+  #copySubscriptions(relayed: RelayedSession, { subscriptions, propertyFilters }: Session): void {
+    const { store } = this.#context.parts
     for (const [filter, grant] of subscriptions) {
       // Messages for shared subscriptions are returned to their sender, which selects another member.
       if (parseFilter(filter).group !== undefined) continue
+      const earlier = relayed.subscriptions.get(filter)
+      if (earlier !== undefined && unpackGrant(earlier).qos > unpackGrant(grant).qos) continue
       relayed.subscribe(filter, grant, propertyFilters?.conditions.get(filter))
       this.#context.sessions.conditions.save(relayed, filter)
       if (relayed.number !== 0) store.subscribed(relayed.number, filter, grant)
@@ -201,12 +221,15 @@ export class LateMessageRelay implements Drainable {
     broker().stored.add(relayed)
     claims.announceRelay(clientId, relayed.epoch)
     this.#context.keepHidden(relayed)
-    const { tree } = broker()
+  }
+
+  #subscribe(relayed: RelayedSession): void {
+    const { tree } = this.#context.parts.broker()
     for (const [filter, grant] of relayed.subscriptions)
       tree.subscribe(relayed, parseFilter(filter), unpackGrant(grant))
   }
 
-  /** The session is on this node again: it gets the late messages directly. False if none were relayed. */
+  /** A session of the client is on this node again, and gets the late messages. False if none were relayed. */
   sessionReturned(session: Session, received?: ReceivedSummary): boolean {
     const relayed = this.#sessions.get(session.clientId)
     if (!relayed?.isSubscribed) return relayed !== undefined
@@ -220,7 +243,8 @@ export class LateMessageRelay implements Drainable {
     if (exported) this.#exporter.preempt(exported)
     this.#context.duplicates.begin(session, undefined, received)
     if (!isLater(session.epoch, relayed.epoch)) this.#context.duplicates.beginForMerge(session)
-    this.#unsubscribe(relayed)
+    if (!isSeparate(session, relayed)) this.#unsubscribe(relayed)
+    else if (relayed.pending === 0 || this.#exporter.bySession(session)) return true
     const { outbox } = relayed
     for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)
     if (outbox) this.onCommitted(relayed, outbox.next)

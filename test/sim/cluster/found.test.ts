@@ -239,3 +239,30 @@ test('a merged session gets no second copy after it has moved to a node that doe
   cluster.run(8000)
   expect(moved.texts).toEqual(['once'])
 })
+
+test.each(['a', 'd'].flatMap((node) => [false, true].map((subscribes) => ({ node, subscribes }))))(
+  'a second session on the old node of a moved one does not end its relay: %o',
+  ({ node, subscribes }) => {
+    const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
+    cluster.run(200)
+    cluster.partition(['b'], ['a', 'c', 'd'])
+    cluster.run(8000)
+    cluster.publish(cluster.client('b', 'p'), 't', ['late'], 2)
+    cluster.client('c', 's', persistent).disconnect()
+    cluster.run(500)
+    cluster.partition(['c'], ['a', 'd'])
+    cluster.run(8000)
+    const second = subscribes ? cluster.persistentSubscriber('a', 's', 't') : cluster.client('a', 's', persistent)
+    cluster.run(500)
+    second.disconnect()
+    const client = cluster.client(node, 's', persistent)
+    cluster.run(500)
+    cluster.heal()
+    cluster.partition(['c'], ['a', 'b', 'd'])
+    cluster.run(8000)
+    cluster.heal()
+    cluster.run(8000)
+    expect(client.texts).toEqual(['late'])
+  },
+)
