@@ -16,7 +16,7 @@ import type { Accounts } from './authorization/accounts.ts'
 import type { PastBans } from './authorization/past-bans.ts'
 import type { ClientAudit } from './authorization/audit.ts'
 import type { SessionPermissions } from './authorization/authorization.ts'
-import type { Client } from './clients/client.ts'
+import type { Peer } from './clients/peer.ts'
 import type { Cluster } from './cluster-port/cluster-port.ts'
 import type { Collections } from './collections/collections.ts'
 import type { DurabilityPolicy } from './durability/durability.ts'
@@ -58,7 +58,7 @@ export interface BrokerServices {
   readonly packetTrace: Tracing
   readonly activity: TopicActivity
   /** One for each open connection, before CONNECT and after. */
-  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  readonly watchdogs: ReadonlyMap<Peer, Watchdog>
   // Time and output.
   readonly wheel: TimingWheel
   readonly turn: OutputTurn

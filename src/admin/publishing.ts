@@ -2,7 +2,7 @@ import { Slices } from '../access/steps.ts'
 import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../api/messages.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../message/message.ts'
-import { Reason } from '../message/reason.ts'
+import { Reason, MqttError } from '../message/reason.ts'
 import { type Lsn, type Store, whyFull } from '../store/port.ts'
 import { RequestMessageReader } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from './problem.ts'
@@ -35,20 +35,17 @@ export class AdminPublishing {
     if (store.full) throw storeFull(store)
     const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
     if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
-    const { next } = store
-    const refused = this.#broker.admission.submit('admin', message)
-    if (refused?.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', refused.message)
-    if (refused) throw malformed(`topic: ${refused.message}`)
-    return store.next > next ? next : 0
+    const result = this.#broker.publishing.submit('admin', message)
+    if (!(result instanceof MqttError)) return result
+    if (result.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', result.message)
+    throw malformed(`topic: ${result.message}`)
   }
 
   /** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
   clearRetained(name: string): Lsn {
     const { store, topics } = this.#broker.parts
     if (store.full) throw storeFull(store)
-    const { next } = store
-    this.#broker.clearRetained(topics.named(name))
-    return store.next > next ? next : 0
+    return this.#broker.clearRetained(topics.named(name))
   }
 
   #read(value: unknown): Message | undefined {

@@ -184,7 +184,7 @@ export class SessionAdmin {
     const { inflightMessages, subscriptionsPerSession } = limits
     const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
     const { messages, bytes } = throttle.rates.client
-    const transport = connection?.peer.protocol ?? 'tcp'
+    const transport = connection?.transport.protocol ?? 'tcp'
     return {
       ...this.#summary(session),
       expirySeconds: expirySeconds === Infinity ? null : expirySeconds,

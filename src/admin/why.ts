@@ -40,7 +40,7 @@ export interface PossibleMessage {
 }
 
 /**
- * Explains whether a message would reach a client. The checks are those of `PublishHandler` and `Session.deliver`, in the
+ * Explains whether a message would reach a client. The checks are those of `PublishPort` and `Session.deliver`, in the
  * same order; nothing is changed.
  *
  *   publisher's node:   explainPublish    permission ─▶ room ─▶ retain ─▶ durability

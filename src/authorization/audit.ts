@@ -1,7 +1,7 @@
 import type { Audit, Party } from '../access/audit.ts'
 import type { DenyingSource } from '../access/identity.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
-import { addressOf, type Client } from '../clients/client.ts'
+import { addressOf, type Peer } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
 
 /** Writes log-ins and refused packets to the audit log, if there is one. */
@@ -16,18 +16,18 @@ export class ClientAudit {
   }
 
   /** @param by the source that has accepted the log-in */
-  loggedIn(client: Client, by: DenyingSource, user: string | undefined, tenant?: string): void {
+  loggedIn(client: Peer, by: DenyingSource, user: string | undefined, tenant?: string): void {
     this.#access.audit?.write({ event: 'log-in', party: partyOf(client, user, tenant), by })
   }
 
-  logInDenied(client: Client, by: DenyingSource | undefined, user: string | undefined, why: string): void {
+  logInDenied(client: Peer, by: DenyingSource | undefined, user: string | undefined, why: string): void {
     this.#access.audit?.refused(`log-in\0${addressOf(client)}\0${user}\0${why}`, () => {
       return { event: 'log-in-denied', party: partyOf(client, user), by, why }
     })
   }
 
   /** A packet was refused. @param action connect, publish, will or subscribe */
-  refused(client: Client, action: string, topic: string, why: string): void {
+  refused(client: Peer, action: string, topic: string, why: string): void {
     this.#access.audit?.refused(`${action}\0${client.topicPrefix?.tenant}\0${client.clientId}`, () => {
       const identity = this.#identities.get(client)?.identity
       return { event: 'refused', party: partyOf(client, identity?.user, identity?.tenant), action, topic, why }
@@ -46,6 +46,6 @@ export class ClientAudit {
   }
 }
 
-function partyOf({ clientId, remote, peer }: Client, user: string | undefined, tenant?: string): Party {
-  return { clientId, user, tenant, remote, protocol: peer.protocol }
+function partyOf({ clientId, remote, transport }: Peer, user: string | undefined, tenant?: string): Party {
+  return { clientId, user, tenant, remote, protocol: transport.protocol }
 }

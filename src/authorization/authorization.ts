@@ -6,7 +6,7 @@ import type { StoredPublisher } from './stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
 
 /** Permissions of all users; a reload replaces it. */
@@ -69,7 +69,7 @@ export class SessionPermissions {
   }
 
   /** Undefined: everything. */
-  of(client: Client): Rights | undefined {
+  of(client: Peer): Rights | undefined {
     const rules = this.#rules.get(client.listener.authName)
     assert(rules !== undefined, 'a reload keeps the rules of open listeners')
     return rules.permissions.limiting(this.#identities.holderOf(client), client.clientId)

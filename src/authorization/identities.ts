@@ -3,7 +3,7 @@ import type { Holder } from '../access/rules/permissions.ts'
 import type { Clock } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
 
 export interface ClientIdentitiesOptions {
   readonly wheel: TimingWheel
@@ -15,19 +15,19 @@ export interface ClientIdentitiesOptions {
 /** The verified identities of connected clients. When an identity expires, its client is disconnected. */
 export class ClientIdentities {
   readonly #options: ClientIdentitiesOptions
-  readonly #logIns = new Map<Client, VerifiedLogIn>()
+  readonly #logIns = new Map<Peer, VerifiedLogIn>()
 
   constructor(options: ClientIdentitiesOptions) {
     this.#options = options
   }
 
   /** Undefined: the client is anonymous, or only the host program has verified it. */
-  get(client: Client): VerifiedLogIn | undefined {
+  get(client: Peer): VerifiedLogIn | undefined {
     return this.#logIns.get(client)
   }
 
   /** @param backoffUser the user name by which failed attempts of this log-in are counted */
-  set(client: Client, identity: Identity, backoffUser: string): void {
+  set(client: Peer, identity: Identity, backoffUser: string): void {
     this.delete(client)
     const logIn = new VerifiedLogIn(client, identity, backoffUser)
     this.#logIns.set(client, logIn)
@@ -36,7 +36,7 @@ export class ClientIdentities {
     wheel.schedule(logIn, clock.now() + identity.expiresAt * 1000 - clock.wall())
   }
 
-  delete(client: Client): void {
+  delete(client: Peer): void {
     const logIn = this.#logIns.get(client)
     if (!logIn) return
     this.#options.wheel.cancel(logIn)
@@ -44,7 +44,7 @@ export class ClientIdentities {
   }
 
   /** Whose permissions a client has; undefined: those of anonymous clients. */
-  holderOf(client: Client): Holder | undefined {
+  holderOf(client: Peer): Holder | undefined {
     const { username, authenticationMethod } = client
     const identity = this.#logIns.get(client)?.identity
     if (identity) return identity
@@ -61,7 +61,7 @@ class VerifiedLogIn implements Timed {
   tick = -1
 
   constructor(
-    readonly client: Client,
+    readonly client: Peer,
     public identity: Identity,
     readonly backoffUser: string,
   ) {}

@@ -3,17 +3,42 @@ import { Reason } from '../message/reason.ts'
 import type { Client } from '../clients/client.ts'
 import type { Tracing } from '../monitoring/trace.ts'
 import type { BrokerParts } from './parts.ts'
+import type { Message } from '../message/message.ts'
 
-/** Passes a client's acknowledgements of deliveries to the queue or stream that has sent the message, or else to its session. */
+/**
+ * The acknowledgements of MQTT. Those of deliveries go to the queue or stream that has sent the message, or else to the session.
+ */
 export class AcknowledgementHandler {
-  readonly #gate: BrokerParts['gate']
+  readonly #parts: BrokerParts
   readonly #packetTrace: Tracing
   readonly #consuming: ConsumerRegistry
 
-  constructor({ gate, packetTrace }: BrokerParts, consuming: ConsumerRegistry) {
-    this.#gate = gate
-    this.#packetTrace = packetTrace
+  constructor(parts: BrokerParts, consuming: ConsumerRegistry) {
+    this.#parts = parts
+    this.#packetTrace = parts.packetTrace
     this.#consuming = consuming
+  }
+
+  /** A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10]. False: it is new. */
+  answerDuplicate(from: Client, message: Message, packetId: number): boolean {
+    this.#parts.cluster.receivedQos2(from.session!, packetId, message, from.isRepeated)
+    const lsn = from.session!.incomingLsn(packetId)
+    if (lsn === undefined) return false
+    from.allowance?.admits(message)
+    this.#parts.gate.sendWhenDurable(from, lsn, pubrecAgain, packetId)
+    return true
+  }
+
+  pubrel(from: Client, packetId: number): void {
+    const { store, gate } = this.#parts
+    const session = from.session!
+    const reason = session.releaseIncoming(packetId) ? Reason.success : Reason.packetIdNotFound
+    // Recorded even if the id is free already: that may not be on disk yet, and after a crash a new message with this id would be
+    // taken for a duplicate.
+    const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
+    this.#parts.cluster.releasedQos2(session, packetId)
+    if (gate.open(from, lsn)) from.pubcomp(packetId, reason)
+    else gate.hold(from, lsn, pubcomp, packetId, reason)
   }
 
   puback(from: Client, packetId: number, reason: number): void {
@@ -31,7 +56,7 @@ export class AcknowledgementHandler {
     // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
     if (lsn === 0 && from.heldAcks === 0) from.sender.pubrel(packetId)
     else
-      this.#gate.sendWhenDurable(
+      this.#parts.gate.sendWhenDurable(
         from,
         Math.max(0, lsn),
         pubrel,
@@ -49,4 +74,12 @@ export class AcknowledgementHandler {
 
 function pubrel(client: Client, packetId: number, reason: number): void {
   client.sender.pubrel(packetId, reason)
+}
+
+function pubrecAgain(client: Client, packetId: number): void {
+  client.pubrecAgain(packetId)
+}
+
+function pubcomp(client: Client, packetId: number, reason: number): void {
+  client.pubcomp(packetId, reason)
 }

@@ -33,7 +33,7 @@ import type { Admission } from '../publish/admission/admission.ts'
 import { AcknowledgementHandler } from './acknowledgement-handler.ts'
 import { ClientAuthentication, type LogInCounts } from './connect/authentication.ts'
 import type { PolicySet } from '../authorization/authorization.ts'
-import type { Client } from '../clients/client.ts'
+import { type Client, isMqttClient } from '../clients/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
 import { ClientBans } from './connect/client-bans.ts'
 import { ConnectHandshake } from './connect/connect.ts'
@@ -44,7 +44,7 @@ import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
 import type { MessageRouter } from '../publish/message-router.ts'
-import { PublishHandler } from '../publish/publish-handler.ts'
+import { PublishPort, type PublishRules } from '../publish/publish-port.ts'
 import { noRates } from '../limits/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Destinations } from '../destinations/destinations.ts'
@@ -52,8 +52,7 @@ import { restoreState, stateSourceOf } from './stored-state.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
 import { type SysStats, SysTopics } from './monitoring/sys.ts'
 import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
-import type { Tenants } from '../limits/tenants.ts'
-import { noTenants } from '../limits/tenants.ts'
+import { type Tenants, noTenants } from '../limits/tenants.ts'
 import type { Tracing } from '../monitoring/trace.ts'
 import { TrafficRates } from './monitoring/traffic-rates.ts'
 import { Watchdog } from '../limits/watchdog.ts'
@@ -73,7 +72,7 @@ export interface OwnMessage {
  *   CONNECT      connect.ts, authentication.ts
  *   SUBSCRIBE    subscribe-handler.ts
  *   PUBACK …     acknowledgement-handler.ts
- *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publish-handler.ts, ack-gate.ts
+ *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publish-port.ts, ack-gate.ts
  */
 export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly parts: BrokerParts
@@ -88,6 +87,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   /** Queues and streams, and their consumers. */
   readonly destinations: Destinations
   readonly consuming: ConsumerRegistry
+  readonly publishing: PublishPort
   readonly admission: Admission
   readonly bans: ClientBans
   readonly revocation: Revocation
@@ -96,7 +96,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly #context: ConnectionContext<Session>
   readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
-  readonly #publishing: PublishHandler
   readonly #router: MessageRouter
   readonly #subscribing: SubscribeHandler
   readonly #acknowledgements: AcknowledgementHandler
@@ -114,7 +113,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   constructor(options: BrokerCoreOptions) {
     this.#options = options
-    const parts = (this.parts = createParts(options, this.#sessionEffects(options)))
+    const parts = (this.parts = createParts(options, this.#sessionEffects(options), () => this.publishing))
     const { clock, store, sessions, limits, topics, turn, pace, wheel } = parts
     this.sessions = sessions
     this.stored = parts.stored
@@ -132,26 +131,22 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       limits: options.limits,
       ...{ topics, turn, pace, clock, log: parts.host.log },
     }
-    const bans = (this.bans = new ClientBans(parts))
+    const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
     const authentication = (this.#authentication = new ClientAuthentication(parts, bans))
-    const publishing = (this.#publishing = new PublishHandler(parts))
+    const publishing = (this.publishing = new PublishPort(parts, this.#publishRules()))
     const router = (this.#router = publishing.router)
-    const admission = (this.admission = publishing.admission)
-    parts.deadLetters.publish = (message) => void admission.submit('dead-letter', message)
+    this.admission = publishing.admission
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills(parts, publishing))
     const destinations = (this.destinations = new Destinations(parts, options.destinations))
     parts.absentDestinations.destinations = destinations
-    admission.hasDestination = (address) =>
-      destinations.configured.has(address) || destinations.directory.nodesOf(address).length > 0
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
-    publishing.extendDeadlines = (client, seconds) => consuming.feedsOf(client)?.extend(seconds) === true
     this.#subscribing = new SubscribeHandler(parts, consuming)
     this.#acknowledgements = new AcknowledgementHandler(parts, consuming)
-    const presence = (this.#presence = new Presence(parts, admission))
+    const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options.presence)
-    const revocation = (this.revocation = new Revocation(parts, { admission, bans, wills }))
+    const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
     this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, revocation, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
@@ -165,6 +160,16 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     store.onProgress(() => sessions.pumpDurable())
     this.#reportLosses()
     this.#stopTicking = clock.every(wheel.resolutionMs, () => this.#tick())
+  }
+
+  #publishRules(): PublishRules {
+    return {
+      hasDestination: (address) =>
+        this.destinations.configured.has(address) || this.destinations.directory.nodesOf(address).length > 0,
+      extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
+      withdrawal: (by) => this.revocation.withdrawal(by),
+      reservesEvents: () => this.#presence.isOn,
+    }
   }
 
   #reportLosses(): void {
@@ -246,11 +251,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   publish(from: Client, message: Message, packetId: number): void {
-    this.#publishing.publish(from, message, packetId)
+    if (message.qos === 2 && this.#acknowledgements.answerDuplicate(from, message, packetId)) return
+    this.publishing.publish(from, message, packetId)
   }
 
   pubrel(from: Client, packetId: number): void {
-    this.#publishing.pubrel(from, packetId)
+    this.#acknowledgements.pubrel(from, packetId)
   }
 
   puback(from: Client, packetId: number, reason: number): void {
@@ -334,15 +340,15 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
         'MQTT-4.7.2-1',
         'a tenant has no topics that are empty or begin with "$"',
       )
-    const refusal = this.admission.submit('library', message)
-    if (refusal === undefined) return true
-    this.#publishing.refusals.refuseLater('library', { client: '', username: undefined }, message, refusal)
+    const result = this.publishing.submit('library', message)
+    if (!(result instanceof MqttError)) return true
+    this.publishing.receipts.refuseLater('library', { client: '', username: undefined }, message, result)
     return false
   }
 
   /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
-  clearRetained(topic: Topic): void {
-    this.#router.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
+  clearRetained(topic: Topic): Lsn {
+    return this.#router.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
   }
 
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {

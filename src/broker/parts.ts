@@ -1,6 +1,6 @@
 import { OutputTurn } from '../mqtt/output.ts'
 import { Pace } from '../util/pace.ts'
-import { Slab } from '../message/message.ts'
+import { Slab, type Message } from '../message/message.ts'
 import { TopicTable } from '../message/topic.ts'
 import { DeadLetters } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
@@ -22,7 +22,7 @@ import { ClientAudit } from '../authorization/audit.ts'
 import type { Access } from './connect/authentication.ts'
 import { ConnectionShares } from './connect/connection-shares.ts'
 import { openToAll, SessionPermissions } from '../authorization/authorization.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
 import { Collections } from '../collections/collections.ts'
 import { heldMemory } from './monitoring/stats.ts'
 import { DurabilityRules, type DurabilityPolicy } from '../durability/durability.ts'
@@ -40,6 +40,7 @@ import { TopicActivity } from '../monitoring/topic-activity.ts'
 import { Tracing } from '../monitoring/trace.ts'
 import type { Watchdog } from '../limits/watchdog.ts'
 import type { BrokerServices } from '../broker-services.ts'
+import type { PublishPort } from '../publish/publish-port.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -56,7 +57,7 @@ export interface BrokerParts extends BrokerServices {
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
-  readonly watchdogs: Map<Client, Watchdog>
+  readonly watchdogs: Map<Peer, Watchdog>
 }
 
 function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy {
@@ -66,8 +67,13 @@ function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy
 /**
  * Creates the parts in the order of their dependencies.
  * @param effects what changes of a session cause in other parts
+ * @param publishing for stored messages that are due; it is built from the parts
  */
-export function createParts(options: BrokerCoreOptions, effects: SessionEffects): BrokerParts {
+export function createParts(
+  options: BrokerCoreOptions,
+  effects: SessionEffects,
+  publishing: () => PublishPort,
+): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
   const access = options.access ?? { logIns: undefined, audit: undefined }
@@ -78,7 +84,7 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
 
   const ledger = new Ledger()
   const events = new EventLog(clock, observer)
-  const watchdogs = new Map<Client, Watchdog>()
+  const watchdogs = new Map<Peer, Watchdog>()
   const wheel = new TimingWheel(now())
   const turn = new OutputTurn((run) => clock.endOfTurn(run))
   const pace = new Pace(clock, () => turn.flush(true))
@@ -126,8 +132,10 @@ export function createParts(options: BrokerCoreOptions, effects: SessionEffects)
     limits,
     tenants,
     quotas: sessions.quotas,
+    target: () => publishing().delayed,
   })
-  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock })
+  const publish = (letter: Message): void => void publishing().submit('dead-letter', letter)
+  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const collections = options.collections ?? new Collections(store, clock)

@@ -11,7 +11,7 @@ import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../publish/admission/permission-checks.ts'
 import { type PolicySet, SessionPermissions } from '../authorization/authorization.ts'
-import { type Client, needsLogIn } from '../clients/client.ts'
+import { type Peer, needsLogIn } from '../clients/peer.ts'
 import type { ConfiguredTenants } from '../limits/tenants.ts'
 import type { BrokerServices } from '../broker-services.ts'
 
@@ -36,8 +36,8 @@ const maxListedClients = 20
 
 /** Computes the effects of a reload, and changes nothing. */
 export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Steps<ReloadEffects> {
-  const identities = new Map<Client, Identity>()
-  const toDisconnect = new Set<Client>()
+  const identities = new Map<Peer, Identity>()
+  const toDisconnect = new Set<Peer>()
   let steps = 0
   for (const client of [...parts.watchdogs.keys()]) {
     if (++steps % itemsPerStep === 0) yield
@@ -54,7 +54,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
   for (const session of parts.sessions.values()) {
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
-    if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Client)) continue
+    if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Peer)) continue
     const refused = attempt(() => refusedSubscriptions(session, permissions)) ?? session.subscriptions.size
     subscriptions += refused
     if (refused > 0 && restricted.length < maxListedClients) restricted.push(clientIdOf(session.clientId))
@@ -64,7 +64,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
 }
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
-function nextIdentity(client: Client, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
+function nextIdentity(client: Peer, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const methods = next.methodsOf(client.listener.authName)

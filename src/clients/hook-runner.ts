@@ -1,6 +1,6 @@
 import { ask, type HookResult } from '../access/hooks.ts'
 import type { TimingWheel } from '../sessions/wheel.ts'
-import { type Client, holdWhileConnected } from './client.ts'
+import { type Peer, holdWhileConnected } from './peer.ts'
 
 /** Calls the hooks of the host program, with a time limit. */
 export class HookRunner {
@@ -15,7 +15,7 @@ export class HookRunner {
   }
 
   /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
-  run<T>(client: Client, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
+  run<T>(client: Peer, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
     holdWhileConnected<HookResult<T>>(client, (answer) => void ask(hook, this.#delay, answer), then)
   }
 

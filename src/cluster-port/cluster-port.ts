@@ -21,13 +21,19 @@ export interface RemoteAckListener {
 /** Counts the confirmations of other nodes that an acknowledgement to a client still waits for. */
 export class RemoteAckCounter {
   #pending = 0
-  /** Of messages that this node stores because another node could not: the acknowledgement waits for them, too. */
+  /** The acknowledgement also waits for this record: of the message, or of a copy that another node could not store. */
   lsn: Lsn = 0
   /** Called once, when nothing is pending any more. */
   waiter: RemoteAckListener | undefined = undefined
 
   get over(): boolean {
     return this.#pending === 0
+  }
+
+  /** A further record must be durable. */
+  including(lsn: Lsn): this {
+    if (lsn > this.lsn) this.lsn = lsn
+    return this
   }
 
   /** One more confirmation is needed. */

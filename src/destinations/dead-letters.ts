@@ -61,6 +61,7 @@ export interface LetterNote {
 type OwnedLetter = readonly [letter: Message, owner: string, sender?: string | undefined]
 
 export interface DeadLetterContext extends StoredContext {
+  readonly publish: (letter: Message) => void
   readonly queues: Sessions
   readonly topics: TopicTable
   readonly clock: Clock
@@ -93,8 +94,6 @@ const keptReasons: ReadonlySet<string> = new Set(keptLosses)
  *   published  $dlq/queue-full/a/b   user properties dlq-reason, dlq-topic, dlq-client, dlq-time, dlq-count
  */
 export class DeadLetters extends StoredMessages {
-  /** Publishes a dead letter. Set before the first one. */
-  publish!: (message: Message) => void
   /** Called for each new dead letter. @param key a session key, the address of a queue, or `$share/GROUP/ADDRESS` */
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
@@ -177,7 +176,7 @@ export class DeadLetters extends StoredMessages {
     this.recordNew()
     this.#unpublishedBytes = 0
     this.context.readsLost = this.#policy !== undefined
-    for (const letter of this.#unpublished.splice(0)) this.publish(letter)
+    for (const letter of this.#unpublished.splice(0)) this.#context.publish(letter)
   }
 
   /** Whether the configuration asks for a dead letter when this message is lost. */
@@ -195,7 +194,7 @@ export class DeadLetters extends StoredMessages {
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
     letter.sender = letterSender(owner, message)
     this.#keep([letter, owner, isRejected ? message.sender : undefined])
-    if (!isDeadLetter(message.topic)) this.publish(letter)
+    if (!isDeadLetter(message.topic)) this.#context.publish(letter)
   }
 
   /** Whether the letters of an output would be stored on disk without replacing others. */

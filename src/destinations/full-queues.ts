@@ -27,8 +27,6 @@ export class FullQueues {
   any = false
   /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
   dropsAll = false
-  /** True while a message is admitted that may exceed the shares of its user. */
-  ignoresShares = false
   readonly rooms = new BufferRooms()
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */
@@ -66,9 +64,9 @@ export class FullQueues {
    * What is full and would get a message on this topic: the address of a queue, or a share of a buffer.
    * @param sender as in `Message`
    */
-  matching(topic: string, sender?: string): string | undefined {
+  matching(topic: string, sender?: string, ignoresShares = false): string | undefined {
     const address = addressIn(this.#queues, topic, sender)
-    return address !== undefined || this.ignoresShares ? address : this.#usedUpShare(topic, sender)
+    return address !== undefined || ignoresShares ? address : this.#usedUpShare(topic, sender)
   }
 
   /** Whether a buffer would refuse the message only for its user. It must have its `sender`. */

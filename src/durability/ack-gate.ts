@@ -1,12 +1,16 @@
 import { type Durability, lowerDurability, type Lsn, type Store } from '../store/port.ts'
-import type { Client } from '../clients/client.ts'
 import type { RemoteAckCounter, RemoteAckListener } from '../cluster-port/cluster-port.ts'
+import type { Peer } from '../clients/peer.ts'
+import { assert } from '../message/reason.ts'
+
+/** A peer, or the connection of a bridge. */
+export type AckRecipient = Pick<Peer, 'state' | 'heldAcks' | 'heldSyncs'>
 
 /** Sends an acknowledgement. One shared function for each kind, so that a held acknowledgement needs no closure. */
-export interface AckSender {
-  (client: Client, packetId: number, reason: number): void
+export interface AckSender<To = AckRecipient> {
+  (client: To, packetId: number, reason: number): void
   /** Called instead when the disk has no room for the message. Without it the acknowledgement waits for room. */
-  readonly refuse?: (client: Client, packetId: number) => void
+  readonly refuse?: (client: To, packetId: number) => void
 }
 
 /**
@@ -29,7 +33,7 @@ export class AckGate {
   readonly #changeDurability: Durability
   readonly #lower = new AckRingBuffer()
   readonly #highest = new AckRingBuffer()
-  readonly #queues = new Map<Client, AckQueue>()
+  readonly #queues = new Map<AckRecipient, AckQueue>()
   /** Those of `#queues` whose first acknowledgement waits for the store. */
   #blocked: AckQueue[] = []
 
@@ -58,7 +62,7 @@ export class AckGate {
   }
 
   /** True: an acknowledgement that depends on `lsn` can be sent now. Not while an earlier one to the same client waits. */
-  open(client: Client, lsn: Lsn, durability = this.#changeDurability): boolean {
+  open(client: AckRecipient, lsn: Lsn, durability = this.#changeDurability): boolean {
     if (client.heldAcks !== 0) return false
     return lsn === 0 || lsn < acknowledgedTo(this.#store, durability)
   }
@@ -67,10 +71,10 @@ export class AckGate {
    * Sends an acknowledgement once `lsn` is on disk, `wait` is over and all earlier ones to this client are sent: at once if
    * possible.
    */
-  sendWhenDurable(
-    client: Client,
+  sendWhenDurable<To extends AckRecipient>(
+    client: To,
     lsn: Lsn,
-    send: AckSender,
+    send: AckSender<To>,
     packetId = 0,
     reason = 0,
     durability = this.#changeDurability,
@@ -81,25 +85,28 @@ export class AckGate {
   }
 
   /** `sendWhenDurable` for a packet other than the acknowledgement of a message, which may also wait for other nodes. */
-  sendWhenConfirmed(
-    client: Client,
+  sendWhenConfirmed<To extends AckRecipient>(
+    client: To,
     lsn: Lsn,
     wait: RemoteAckCounter | undefined,
-    send: (client: Client) => void,
+    send: (client: To) => void,
   ): void {
     this.sendWhenDurable(client, lsn, send, 0, 0, this.#changeDurability, wait)
   }
 
   /** The second half of `sendWhenDurable`, for callers that have checked `open` themselves. */
-  hold(
-    client: Client,
+  hold<To extends AckRecipient>(
+    client: To,
     lsn: Lsn,
-    send: AckSender,
+    sender: AckSender<To>,
     packetId = 0,
     reason = 0,
     durability = this.#changeDurability,
     wait?: RemoteAckCounter,
   ): void {
+    assert(packetId >>> 16 === 0 && reason >>> 8 === 0, 'a held acknowledgement has 16 bits of id and 8 of reason')
+    // The queues keep each sender together with its recipient.
+    const send = sender as AckSender
     // The last node may have confirmed since the caller looked.
     if (wait?.over) return this.sendWhenDurable(client, Math.max(lsn, wait.lsn), send, packetId, reason, durability)
     client.heldAcks++
@@ -120,7 +127,7 @@ export class AckGate {
 
   /** Sends or refuses all that need not wait for room on the disk, in order for each client. */
   #refuse(): void {
-    const waiting = new Set<Client>()
+    const waiting = new Set<AckRecipient>()
     const answers: (() => void)[] = []
     this.#lower.refuse(waiting, answers)
     this.#highest.refuse(waiting, answers)
@@ -128,7 +135,7 @@ export class AckGate {
     for (const answer of answers) answer()
   }
 
-  #queueFor(client: Client, wait: RemoteAckCounter | undefined): AckQueue | undefined {
+  #queueFor(client: AckRecipient, wait: RemoteAckCounter | undefined): AckQueue | undefined {
     const known = this.#queues.get(client)
     if (known !== undefined || wait === undefined) return known
     const queue = new AckQueue(client, this.#store, (left) => {
@@ -167,12 +174,12 @@ class AckQueue implements RemoteAckListener {
   length = 0
   #head: HeldAck | undefined = undefined
   #tail: HeldAck | undefined = undefined
-  readonly #client: Client
+  readonly #client: AckRecipient
   readonly #store: Store
   readonly #stopped: (queue: AckQueue) => void
 
   /** @param stopped called when the queue is empty or its first acknowledgement waits for the store */
-  constructor(client: Client, store: Store, stopped: (queue: AckQueue) => void) {
+  constructor(client: AckRecipient, store: Store, stopped: (queue: AckQueue) => void) {
     this.#client = client
     this.#store = store
     this.#stopped = stopped
@@ -229,7 +236,7 @@ const needsDisk = 0x400
 class AckRingBuffer {
   #lsns = new Float64Array(1024)
   #codes = new Uint32Array(1024)
-  #clients: (Client | undefined)[] = new Array<undefined>(1024).fill(undefined)
+  #clients: (AckRecipient | undefined)[] = new Array<undefined>(1024).fill(undefined)
   #sends: (AckSender | undefined)[] = new Array<undefined>(1024).fill(undefined)
   #first = 0
   #length = 0
@@ -244,7 +251,7 @@ class AckRingBuffer {
     return this.#last
   }
 
-  add(lsn: Lsn, client: Client, send: AckSender, packetId: number, flags: number): void {
+  add(lsn: Lsn, client: AckRecipient, send: AckSender, packetId: number, flags: number): void {
     if (this.#length === this.#lsns.length) this.#grow()
     const slot = (this.#first + this.#length++) & (this.#lsns.length - 1)
     if (lsn > this.#last) this.#last = lsn
@@ -277,7 +284,7 @@ class AckRingBuffer {
    * Removes what can be answered although the disk has no room.
    * @param waiting clients with an acknowledgement that must wait: their later ones wait as well
    */
-  refuse(waiting: Set<Client>, answers: (() => void)[]): void {
+  refuse(waiting: Set<AckRecipient>, answers: (() => void)[]): void {
     const mask = this.#lsns.length - 1
     const length = this.#length
     this.#length = 0

@@ -1,7 +1,7 @@
 import type { Log, MemoryGauge } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { Ledger } from '../sessions/ledger.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'
 
 /** Memory by purpose, in bytes. */
@@ -25,7 +25,7 @@ export interface MemoryParts {
   readonly events: Pick<EventLog, 'limitReached'>
   readonly log: Log
   readonly now: () => number
-  readonly clients: () => Iterable<Client>
+  readonly clients: () => Iterable<Peer>
   readonly held: () => HeldMemory
 }
 
@@ -70,7 +70,7 @@ export class MemoryGuard {
   refused = 0
   readonly #parts: MemoryParts
   #limitBytes: number
-  #slowed: Client[] = []
+  #slowed: Peer[] = []
   #loggedStep = 0
   #quietSinceMs = -Infinity
   #collectAtMs = -Infinity
@@ -101,14 +101,14 @@ export class MemoryGuard {
   }
 
   /** Refuses a new client with 0x89: it may try again. */
-  refuse(client: Client): void {
+  refuse(client: Peer): void {
     this.refused++
     this.#parts.ledger.refusal(Reason.serverBusy)
     client.close(Reason.serverBusy, 'the broker is short of memory')
   }
 
   /** Holds a client that has published for up to `ticksPerPacket` ticks. */
-  slow(client: Client): void {
+  slow(client: Peer): void {
     client.hold()
     this.#slowed.push(client)
   }
@@ -165,7 +165,7 @@ export class MemoryGuard {
   /** Disconnects the clients that need the most memory, until they have freed `bytes`. */
   #disconnectLargest(bytes: number): void {
     const { clients, ledger } = this.#parts
-    const holders: { readonly client: Client; readonly heldBytes: number }[] = []
+    const holders: { readonly client: Peer; readonly heldBytes: number }[] = []
     for (const client of clients())
       if (client.heldBytes >= minDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })
     holders.sort((a, b) => b.heldBytes - a.heldBytes)

@@ -4,7 +4,7 @@ import type { Allowance } from '../message/allowance.ts'
 import type { Message } from '../message/message.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
-import { checkClient, type Client } from '../clients/client.ts'
+import { checkClient, type Peer } from '../clients/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'
 import type { Tenants } from './tenants.ts'
 
@@ -42,7 +42,7 @@ export class Throttle {
   }
 
   /** A client gets its session. */
-  begin(client: Client): void {
+  begin(client: Peer): void {
     const { username, clientId, topicPrefix } = client
     const { tenants, now } = this.#parts
     const tenant = topicPrefix && { name: topicPrefix.tenant, rates: tenants.rates(topicPrefix.tenant) }
@@ -50,12 +50,12 @@ export class Throttle {
     client.allowance = rate && new ClientRate(client, rate, this.#rates.over, this.#parts)
   }
 
-  end({ allowance }: Client): void {
+  end({ allowance }: Peer): void {
     allowance?.end()
   }
 
   /** Applies new rates to all connected clients, which begin without debt. @param tenantRatesChanged rates of tenants differ */
-  reload(rates: Rates, tenantRatesChanged: boolean, clients: Iterable<Client>): void {
+  reload(rates: Rates, tenantRatesChanged: boolean, clients: Iterable<Peer>): void {
     if (!tenantRatesChanged && JSON.stringify(rates) === JSON.stringify(this.#rates)) return
     this.#rates = rates
     this.#accounts = new MessageRates(rates)
@@ -80,7 +80,7 @@ const checkMs = 1000
 class ClientRate implements Allowance, Timed {
   dueMs = Infinity
   tick = -1
-  readonly #client: Client
+  readonly #client: Peer
   readonly #rate: MessageRate
   readonly #slows: boolean
   readonly #parts: ThrottleParts
@@ -89,7 +89,7 @@ class ClientRate implements Allowance, Timed {
   #slowed = 0
   #refused = 0
 
-  constructor(client: Client, rate: MessageRate, over: Rates['over'], parts: ThrottleParts) {
+  constructor(client: Peer, rate: MessageRate, over: Rates['over'], parts: ThrottleParts) {
     this.#client = client
     this.#rate = rate
     this.#slows = over === 'slow'

@@ -1,15 +1,14 @@
-import type { Connection } from '../mqtt/connection.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import type { Session } from '../sessions/session.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { Limits } from './limits.ts'
+import type { Peer } from '../clients/peer.ts'
 
 /** Closes a connection without CONNECT in time, after 1.5 times its keep alive [MQTT-3.1.2-22], or when its socket stalls. */
 export class Watchdog implements Timed {
   // Times are whole numbers in fields without an initial value, so that V8 allocates nothing for them.
   dueMs: number
   tick = -1
-  #connection: Connection<Session> | undefined
+  #connection: Peer | undefined
   readonly #wheel: TimingWheel
   readonly #limits: Limits
   #openedMs: number
@@ -17,7 +16,7 @@ export class Watchdog implements Timed {
   #progressMs: number
 
   /** @param openedMs when the socket was accepted: the time for TLS and WebSocket handshakes counts */
-  constructor(connection: Connection<Session>, wheel: TimingWheel, limits: Limits, openedMs = connection.lastSeenMs) {
+  constructor(connection: Peer, wheel: TimingWheel, limits: Limits, openedMs = connection.lastSeenMs) {
     this.#connection = connection
     this.#wheel = wheel
     this.#limits = limits
@@ -67,7 +66,7 @@ export class Watchdog implements Timed {
     if (this.#connection) this.#next(this.#connection, nowMs)
   }
 
-  #next(connection: Connection<Session>, nowMs: number): void {
+  #next(connection: Peer, nowMs: number): void {
     const connectEndMs = this.#openedMs + this.#limits.connectSeconds * 1000
     const stallCheckMs = nowMs + (this.#limits.stallSeconds * 1000) / 2
     const connected = connection.state === 'connected'
@@ -75,7 +74,7 @@ export class Watchdog implements Timed {
   }
 }
 
-function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Connection<Session>): number {
+function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Peer): number {
   return keepAliveSeconds === 0 ? Infinity : lastSeenMs + keepAliveSeconds * 1500
 }
 

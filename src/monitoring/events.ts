@@ -4,7 +4,7 @@ import type { Message } from '../message/message.ts'
 import { MqttError, reasonName } from '../message/reason.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
 import type { Observer } from './observer.ts'
 import type { EventType } from './event-types.ts'
 
@@ -116,26 +116,26 @@ export class EventLog {
     this.#last = Math.floor(clock.wall()) * 1000
   }
 
-  connected(client: Client): void {
+  connected(client: Peer): void {
     const { clientId: id, username, remote, topicPrefix } = client
     const tenant = topicPrefix?.tenant
     this.#add({ type: 'connected', client: id, tenant, remote })
     this.#observer.connected?.({ id, username, tenant, remote })
   }
 
-  disconnected({ clientId: id, remote, topicPrefix }: Client, reason: string): void {
+  disconnected({ clientId: id, remote, topicPrefix }: Peer, reason: string): void {
     this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason })
     this.#observer.disconnected?.({ id, reason })
   }
 
   /** @param by address or node that has the client id now */
-  takenOver(before: Client, by: string): void {
+  takenOver(before: Peer, by: string): void {
     const { clientId: client, topicPrefix, remote } = before
     this.#add({ type: 'taken-over', client, tenant: topicPrefix?.tenant, remote, by })
   }
 
   /** A connection has ended before its client was accepted. Ignored if the client has closed it. */
-  refused({ clientId: client, remote, topicPrefix }: Client, error: Error | undefined): void {
+  refused({ clientId: client, remote, topicPrefix }: Peer, error: Error | undefined): void {
     if (!(error instanceof MqttError || error instanceof ClosedByBroker)) return
     const why = error instanceof MqttError ? error.message : error.why
     const reason = `${reasonName(error.reason)}${why === undefined ? '' : `: ${why}`}`
@@ -144,7 +144,7 @@ export class EventLog {
     this.#addFirst(client, remote, { type: 'refused', packet: 'CONNECT', client, tenant, remote, reason })
   }
 
-  subscriptionRefused({ clientId: client, remote, topicPrefix }: Client, topic: string, reason: string): void {
+  subscriptionRefused({ clientId: client, remote, topicPrefix }: Peer, topic: string, reason: string): void {
     if (this.#isRepeated(client, reason, topic)) return
     const common = { client, tenant: topicPrefix?.tenant, remote, topic, reason }
     this.#addFirst(client, topic, { type: 'refused', packet: 'SUBSCRIBE', ...common })

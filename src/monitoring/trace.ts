@@ -12,6 +12,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { Session } from '../sessions/session.ts'
 import { Entry, type Store } from '../store/port.ts'
 import type { Client } from '../clients/client.ts'
+import type { PeerSession, Peer } from '../clients/peer.ts'
 
 export const traceKinds = ['client', 'topic', 'ip'] as const
 
@@ -196,7 +197,7 @@ export class Tracing {
    * Runs `route`, and records what happens to each recipient.
    * @param from undefined: the broker itself or another node
    */
-  route<T>(message: Message, from: Session | undefined, match: Match<LocalSubscriber>, route: () => T): T {
+  route<T>(message: Message, from: PeerSession | undefined, match: Match<LocalSubscriber>, route: () => T): T {
     const { topic, qos, retain, payloadLength, origin } = message
     const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
@@ -214,7 +215,7 @@ export class Tracing {
     const traces = [...this.#traces.values()].filter(
       (trace) => wants(trace, from, topic.shown) || involved.some((session) => wants(trace, session, topic.shown)),
     )
-    const add = (session: Session | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
+    const add = (session: PeerSession | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
       for (const trace of traces) this.#append(trace, clientFieldsOf(session), { ...common, ...fields }, message)
     }
     add(from, {
@@ -324,12 +325,12 @@ function keyOf({ kind, value }: TraceTarget): string {
   return `${kind} ${value}`
 }
 
-function wants(trace: Trace, session: Session | undefined, topic: string): boolean {
+function wants(trace: Trace, session: PeerSession | undefined, topic: string): boolean {
   const { connection } = session ?? {}
   return trace.wants(session ? clientIdOf(session.clientId) : '', connection && hostOf(connection), topic)
 }
 
-function clientFieldsOf(session: Session | undefined): Pick<TraceStep, 'client' | 'remote'> {
+function clientFieldsOf(session: PeerSession | undefined): Pick<TraceStep, 'client' | 'remote'> {
   return { client: session ? clientIdOf(session.clientId) : '', remote: session?.connection?.remote }
 }
 
@@ -369,7 +370,7 @@ function cut<Text extends string | undefined>(text: Text): Text {
 }
 
 /** The address without the port. */
-function hostOf({ remote }: Client): string {
+function hostOf({ remote }: Peer): string {
   return remote.slice(0, remote.lastIndexOf(':')).replace(/^\[(.*)\]$/, '$1')
 }
 

@@ -142,7 +142,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** What is known about the client before CONNECT. */
-  get peer(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'catchUp' | 'wasReplacedBy'> {
+  get transport(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'catchUp' | 'wasReplacedBy'> {
     return this.#stream
   }
 
@@ -413,14 +413,10 @@ export class Connection<S> implements StreamEvents {
     else this.output.frame(sessionPresent && this.version === 4 ? connackV3.resumed : connackV3.new)
   }
 
-  puback(packetId: number, reason: number, why?: string, durability?: string): void {
-    this.#unacked--
-    this.sender.ack(0x40, packetId, reason, why, durability)
-  }
-
-  pubrec(packetId: number, reason: number, why?: string, durability?: string): void {
-    if (reason >= 0x80) this.#unacked--
-    this.sender.ack(0x50, packetId, reason, why, durability)
+  /** Answers a PUBLISH with PUBACK or PUBREC. */
+  receipt(packetId: number, qos: QoS, reason: number, why?: string, durability?: string): void {
+    if (qos === 1 || reason >= 0x80) this.#unacked--
+    this.sender.ack(qos === 1 ? 0x40 : 0x50, packetId, reason, why, durability)
   }
 
   /** Answers a repeated QoS 2 PUBLISH. The message was counted as unacknowledged when it first came. */
@@ -475,14 +471,14 @@ export class Connection<S> implements StreamEvents {
         )
       this.#sendRefusal(error.reason, error.peerMessage)
     } else {
-      this.logFailure(error)
+      this.#logFailure(error)
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
     this.#finish(error)
   }
 
   /** Logs an error of the broker, because of which the connection ends. */
-  logFailure(err: unknown): void {
+  #logFailure(err: unknown): void {
     const fields = { client: this.clientId, remote: this.remote, err }
     this.#context.log.error(fields, 'the broker failed; the connection is closed')
   }
@@ -553,7 +549,7 @@ export class Connection<S> implements StreamEvents {
       this.#context.events.closed(this, error)
     } catch (failure) {
       // The caller may have further clients to close.
-      this.logFailure(failure)
+      this.#logFailure(failure)
     }
   }
 }

@@ -1,6 +1,7 @@
 import { MqttError, Reason } from '../message/reason.ts'
-import { maxLevels, maxTopicBytes, parseFilter, type TopicFilter } from '../message/topic.ts'
+import { maxLevels, maxTopicBytes, parseFilter, type TopicFilter, type Topic } from '../message/topic.ts'
 import { hiddenPrefixLength, tenantLevel } from '../message/tenant-name.ts'
+import { sameBytes } from '../message/bytes.ts'
 
 /** The prefix of all topics of one tenant. */
 export class TenantTopicPrefix {
@@ -17,6 +18,10 @@ export class TenantTopicPrefix {
   /** The tenant in the text of a prefix. */
   static tenantOf(text: string): string {
     return text.slice(tenantLevel.length + 1, -1)
+  }
+
+  covers({ bytes, hiddenBytes }: Topic): boolean {
+    return sameBytes(this.bytes, bytes, 0, hiddenBytes)
   }
 
   /** Adds the prefix to a checked topic name. @throws MqttError 0x90 */

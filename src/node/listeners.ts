@@ -71,8 +71,8 @@ export class ClientListeners {
   constructor(options: ClientListenersOptions) {
     this.#options = options
     this.#shares = options.broker.parts.connectionShares
-    this.#shares.onClosed = ({ listener, peer }) => this.#closing(listener, peer as ByteStream)
-    this.#shares.onConnected = ({ peer }) => void this.#arriving.delete(peer as ByteStream)
+    this.#shares.onClosed = ({ listener, transport }) => this.#closing(listener, transport as ByteStream)
+    this.#shares.onConnected = ({ transport }) => void this.#arriving.delete(transport as ByteStream)
     options.pending.otherFiles = extraStoreFiles
     options.pending.freeSocket = () => this.#freeSocket()
     this.#limits = this.#shares.limits

@@ -2,14 +2,14 @@ import type { Steps } from '../access/steps.ts'
 import type { Log } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { TlsContexts } from '../platform/tls/contexts.ts'
-import { checkClient, type Client } from '../clients/client.ts'
+import { checkClient, type Peer } from '../clients/peer.ts'
 
 /** TLS checks revocation lists only in the handshake, so a new list is also applied to the connected clients of its listener. */
-export function* disconnectRevoked(clients: readonly Client[], tls: TlsContexts, log: Log): Steps<void> {
+export function* disconnectRevoked(clients: readonly Peer[], tls: TlsContexts, log: Log): Steps<void> {
   for (const client of clients) {
     yield
     checkClient(client, () => {
-      if (client.state === 'closed' || !tls.revokes(client.peer)) return
+      if (client.state === 'closed' || !tls.revokes(client.transport)) return
       log.warn(
         { client: client.clientId, remote: client.remote },
         'a client with a revoked certificate is disconnected',

@@ -10,7 +10,7 @@ import { userPropertyOf } from '../message/user-properties.ts'
 import { withoutBrokerProperties } from '../publish/admission/admission.ts'
 import { republishedBy } from '../publish/admission/origins.ts'
 import { sessionKey } from '../sessions/client-key.ts'
-import { whyFull } from '../store/port.ts'
+import { whyFull, type Lsn } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
 import { type ElementConversion, convert, type Splitter } from './each.ts'
@@ -263,9 +263,10 @@ export class TopicSink implements Sink {
       if (last !== undefined && compareProgress(after, last) <= 0 && atMs <= last.atMs) continue
       latestMs = Math.max(latestMs, atMs)
       refusal = store.atomically(() => {
-        const refused = message ? this.#submit(broker, this.#inOrder(message, origin)) : this.#countLoop()
-        if (refused === undefined) positions.set(key, { generation, ...after, atMs: latestMs })
-        return refused
+        const result = message ? this.#submit(broker, this.#inOrder(message, origin)) : this.#countLoop()
+        if (result instanceof MqttError) return result
+        positions.set(key, { generation, ...after, atMs: latestMs })
+        return undefined
       })
       if (refusal) break
     }
@@ -280,16 +281,17 @@ export class TopicSink implements Sink {
    * Waiting for the share of one user would stop the messages of all. So its accepted messages exceed the share, and the buffer of this
    * output refuses further ones. A source that cannot refuse them has to wait.
    */
-  #submit({ admission, parts: { fullQueues } }: Broker, message: Message): MqttError | undefined {
-    const refusal = admission.submit('output', message)
-    if (refusal?.reason !== Reason.quotaExceeded || !fullQueues.exceedsShare(message)) return refusal
+  #submit({ publishing, parts: { fullQueues } }: Broker, message: Message): Lsn | MqttError {
+    const result = publishing.submit('output', message)
+    const hasNoRoom = result instanceof MqttError && result.reason === Reason.quotaExceeded
+    if (!hasNoRoom || !fullQueues.exceedsShare(message)) return result
     const source = this.#context.buffer?.hosted.destination
-    if (!(source instanceof BufferStream) || source.definition.overflow !== 'reject') return refusal
+    if (!(source instanceof BufferStream) || source.definition.overflow !== 'reject') return result
     const { clock } = this.#context.host
     const endMs = clock.now() + maxHoldMs
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)
     source.shares.hold(parseSenderNote(message.sender).shareUser, lasts)
-    return admission.submitPastShares(message)
+    return publishing.submit('output', message, { ignoresShares: true })
   }
 
   #inOrder(message: Message, origin: RetainedOrigin | undefined): Message {

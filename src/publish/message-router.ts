@@ -7,13 +7,15 @@ import type { Message } from '../message/message.ts'
 import { markOutdated } from '../message/sender-note.ts'
 import { parseFilter, type Topic } from '../message/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
-import type { Forwarded, ForwardedMessage, RepeatedBy } from '../cluster-port/cluster-port.ts'
+import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
+import type { PeerSession } from '../clients/peer.ts'
+import { assert } from '../message/reason.ts'
 
 export interface RouterParts extends Pick<
   BrokerServices,
@@ -36,7 +38,11 @@ export interface RouterParts extends Pick<
   readonly absentDestinations: AbsentDestinations
 }
 
-export const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefined }
+/** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
+export type AwaitedStorage = Lsn | RemoteAckCounter
+
+/** The bits in the result of `#share`. `unserved`: a shared subscription has no member here that may receive the message. */
+const Shared = { recorded: 1, unserved: 2 } as const
 
 /**
  * Routes messages of all origins to sessions and other nodes.
@@ -44,8 +50,6 @@ export const notForwarded: Forwarded = { nodes: 0, recorded: false, wait: undefi
  *   retain ─▶ match ─▶ deliver … ─▶ forward ─▶ store: one record with all persistent sessions and queues to other nodes
  */
 export class MessageRouter {
-  /** For the last routed message. */
-  forwarded: Forwarded = notForwarded
   readonly #parts: RouterParts
   // These two are fields because every message reads them.
   /** False: the store keeps nothing. */
@@ -53,8 +57,7 @@ export class MessageRouter {
   readonly #clustered: boolean
   /** Keeps V8 from removing the prefetch reads as dead code. */
   #prefetched = 0
-  /** For the last routed message: a shared subscription had no member here that may receive it. */
-  #unserved = false
+  #forwardedCopies = 0
   /** `#trace` runs. */
   #isTracing = false
   /** The message that `#routeOnce` routes. */
@@ -66,9 +69,25 @@ export class MessageRouter {
     this.#clustered = !parts.cluster.alone
   }
 
-  /** Routes a message that no connection waits for. It must have passed `Admission`, unless it is the broker's own. */
-  inject(message: Message, durability: Durability, repeatedBy: RepeatedBy = 'nobody'): void {
-    this.route(message, undefined, 0, durability, repeatedBy)
+  /** Copies since the start: for recipients here, for other nodes, and for destinations that no node has. */
+  get copies(): number {
+    return this.#parts.ledger.copies + this.#forwardedCopies + this.#parts.absentDestinations.keptCopies
+  }
+
+  /**
+   * Routes a message whose record also has the copies for other nodes, so that none of them must confirm it. It must have passed
+   * `Admission`, unless it is the broker's own.
+   */
+  inject(
+    message: Message,
+    durability: Durability,
+    repeatedBy: 'nobody' | 'record' = 'nobody',
+    publisher?: PeerSession,
+    packetId = 0,
+  ): Lsn {
+    const lsn = this.route(message, publisher, packetId, durability, repeatedBy)
+    assert(typeof lsn === 'number', 'only a publisher that repeats its message waits for other nodes')
+    return lsn
   }
 
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
@@ -153,16 +172,15 @@ export class MessageRouter {
 
   /**
    * Delivers a message to all matching subscriptions. Rare cases are separate methods, so that V8 can inline this one into
-   * `PublishHandler`.
-   * @returns the lsn that must be durable before the acknowledgement
+   * `PublishPort`.
    */
   route(
     message: Message,
-    publisher: Session | undefined,
+    publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
     repeatedBy: RepeatedBy,
-  ): Lsn {
+  ): AwaitedStorage {
     const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters, mesh } = this.#parts
     if (mesh.isActive && message !== this.#admitted)
       return this.#routeOnce(message, publisher, packetId, durability, repeatedBy)
@@ -194,10 +212,15 @@ export class MessageRouter {
       copies++
       if (deliver(message, delivery)) recorded = true
     }
-    if (groups.length > 0 && this.#share(message, groups)) recorded = true
+    const shared = groups.length > 0 ? this.#share(message, groups) : 0
+    if (shared & Shared.recorded) recorded = true
+    let wait: RemoteAckCounter | undefined
     if (this.#clustered) {
-      if (this.#forward(message, durability, match, repeatedBy)) recorded = true
-      copies += this.forwarded.nodes
+      const forwarded = cluster.forward(message, durability, match, repeatedBy)
+      if (forwarded.recorded) recorded = true
+      copies += forwarded.nodes
+      this.#forwardedCopies += forwarded.nodes
+      wait = forwarded.wait
     }
     if (copies > 0) ledger.matched++
     else {
@@ -207,49 +230,48 @@ export class MessageRouter {
     let lsn = 0
     if (isPersistent) lsn = this.record(message, recorded, retains, publisher, packetId, durability)
     else if (recorded) lsn = this.#parts.store.endMessage(message, durability)
-    if (groups.length > 0 && this.#unserved) this.#serveElsewhere(message, groups, durability)
+    if (shared & Shared.unserved) this.#serveElsewhere(message, groups, durability)
     account.copies += ledger.copies - copiesBefore
     // The acknowledgement also waits for the dead letters that the message has caused.
     if (deadLetters.hasNew) lsn = Math.max(lsn, deadLetters.recordNew())
-    return lsn
+    return wait === undefined ? lsn : wait.including(lsn)
   }
 
   /** Routes a message, unless another bridge has brought it before. */
   #routeOnce(
     sent: Message,
-    publisher: Session | undefined,
+    publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
     repeatedBy: RepeatedBy,
-  ): Lsn {
+  ): AwaitedStorage {
     const { mesh, store } = this.#parts
-    const message = mesh.admit(sent)
-    const { key } = mesh
-    if (message === undefined) {
-      this.forwarded = notForwarded
+    const admitted = mesh.admit(sent)
+    if (admitted === undefined) {
       sent.persistent = this.#stores && durability !== 'memory'
       // The first copy may still wait for the disk.
       return sent.persistent ? this.record(sent, false, false, publisher, packetId, durability) || store.sync() : 0
     }
     const outer = this.#admitted
-    this.#admitted = message
+    const hasKey = typeof admitted === 'string'
+    const message = (this.#admitted = hasKey ? sent : admitted)
     // A repetition of the message will be dropped, so its copies for other nodes must be stored here.
-    const lsn = this.route(message, publisher, packetId, durability, key === undefined ? repeatedBy : 'record')
+    const awaited = this.route(message, publisher, packetId, durability, hasKey ? 'record' : repeatedBy)
     this.#admitted = outer
-    if (key !== undefined) mesh.remember(key)
-    return lsn
+    if (hasKey) mesh.remember(admitted)
+    return awaited
   }
 
   // The closures are in separate methods: otherwise each message would allocate a context for them.
   #traceRoute(
     message: Message,
-    publisher: Session | undefined,
+    publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
     repeatedBy: RepeatedBy,
-  ): Lsn {
-    const deliver = (): Lsn => this.route(message, publisher, packetId, durability, repeatedBy)
-    return this.#trace(message, message.publisher as Session | undefined, deliver)
+  ): AwaitedStorage {
+    const deliver = (): AwaitedStorage => this.route(message, publisher, packetId, durability, repeatedBy)
+    return this.#trace(message, message.publisher as PeerSession | undefined, deliver)
   }
 
   #traceForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
@@ -257,7 +279,7 @@ export class MessageRouter {
   }
 
   /** Runs `deliver`, and records it for operators. */
-  #trace(message: Message, publisher: Session | undefined, deliver: () => Lsn): Lsn {
+  #trace<T extends AwaitedStorage>(message: Message, publisher: PeerSession | undefined, deliver: () => T): T {
     const { packetTrace, tree } = this.#parts
     this.#isTracing = true
     try {
@@ -267,22 +289,17 @@ export class MessageRouter {
     }
   }
 
-  /** Forwards a message to other nodes. True: the store's record of the message has begun. */
-  #forward(message: Message, durability: Durability, match: Match<LocalSubscriber>, repeatedBy: RepeatedBy): boolean {
-    this.forwarded = this.#parts.cluster.forward(message, durability, match, repeatedBy)
-    return this.forwarded.recorded
-  }
-
   /** Completes the store's record of the message, if a queue, a retained message or a QoS 2 packet id needs one. */
   record(
     message: Message,
     recorded: boolean,
     retains: boolean,
-    publisher: Session | undefined,
+    publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
   ): Lsn {
-    const owner = message.qos === 2 && publisher?.persistent === true ? publisher.number : 0
+    const owner = message.qos === 2 && publisher?.persistent === true ? publisher.number! : 0
+    assert(owner === 0 || packetId > 0, 'a QoS 2 message of a session has a packet id')
     if (!recorded && !retains && owner === 0) return 0
     return this.#parts.store.message(message, retains, owner, owner === 0 ? 0 : packetId, durability)
   }
@@ -305,16 +322,15 @@ export class MessageRouter {
     return groups === match.groups ? match : { ...match, groups }
   }
 
-  /** Delivers to one member of each shared subscription. True: the store's record of the message has begun. */
-  #share(message: Message, groups: Match<LocalSubscriber>['groups']): boolean {
-    let recorded = false
-    this.#unserved = false
+  /** Delivers to one member of each shared subscription. @returns bits of `Shared` */
+  #share(message: Message, groups: Match<LocalSubscriber>['groups']): number {
+    let shared = 0
     for (let i = 0; i < groups.length; i++) {
       const delivery = groups[i]!.pick(message.topic)
-      if (delivery === undefined) this.#unserved = true
-      else if (deliver(message, delivery)) recorded = true
+      if (delivery === undefined) shared |= Shared.unserved
+      else if (deliver(message, delivery)) shared |= Shared.recorded
     }
-    return recorded
+    return shared
   }
 
   /** Shared subscriptions without a member here that may receive the message: another node may have one. */
@@ -347,13 +363,13 @@ export class MessageRouter {
   }
 
   /** False: not retained, because there is no room or another node has a newer message for the topic. */
-  #retain(message: Message, publisher: Session | undefined): boolean {
+  #retain(message: Message, publisher: PeerSession | undefined): boolean {
     const { retained, ledger, cluster } = this.#parts
     if (this.#clustered && !cluster.acceptsRetained(message)) return false
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
     // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
-    const tenant = (message.publisher as Session | undefined)?.tenant
+    const tenant = (message.publisher as PeerSession | undefined)?.tenant
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     message.stamp = undefined
@@ -369,16 +385,19 @@ export class MessageRouter {
    */
   refusal(
     message: Message,
-    publisher: Session | undefined,
+    publisher: PeerSession | undefined,
     durability: Durability,
     isPublished = true,
+    ignoresShares = false,
   ): string | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     if (fullQueues.any) this.#parts.senders.note(message, publisher)
     const queue =
-      fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic.name, message.sender) : undefined
+      fullQueues.any && message.qos > 0
+        ? fullQueues.matching(message.topic.name, message.sender, ignoresShares)
+        : undefined
     if (queue !== undefined) return `${queue} is full`
-    if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0 && !fullQueues.ignoresShares) {
+    if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0 && !ignoresShares) {
       this.#parts.senders.note(message, publisher)
       const noRoom = fullQueues.rooms.refusal(message, publisher === undefined)
       if (noRoom !== undefined) return noRoom
@@ -406,7 +425,7 @@ export class MessageRouter {
       return 'the queue of a subscriber is full'
     }
     for (const delivery of deliveries) {
-      const own = delivery.subscriber === publisher ? delivery.own : delivery
+      const own = delivery.subscriber === (publisher as object | undefined) ? delivery.own : delivery
       const why = own && refusedBy(own)
       if (why !== undefined) return why
     }

@@ -103,10 +103,7 @@ export class FaultyBroker extends Broker {
     const reason = this.#faults.take('publish', from.clientId)
     if (reason === undefined) return super.publish(from, message, packetId)
     if (message.qos === 0) return
-    this.parts.gate.sendWhenDurable(from, 0, (client) => {
-      if (message.qos === 1) client.puback(packetId, reason, why)
-      else client.pubrec(packetId, reason, why)
-    })
+    this.parts.gate.sendWhenDurable(from, 0, (client) => client.receipt(packetId, message.qos, reason, why))
   }
 
   /**

@@ -1,8 +1,6 @@
 import { expect, test } from 'vitest'
 import { RemoteAckCounter } from '../../src/cluster-port/cluster-port.ts'
-import { AckGate, type AckSender } from '../../src/durability/ack-gate.ts'
-import type { Connection } from '../../src/mqtt/connection.ts'
-import type { Session } from '../../src/sessions/session.ts'
+import { AckGate, type AckSender, type AckRecipient } from '../../src/durability/ack-gate.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import type { Durability, Lsn } from '../../src/store/port.ts'
 
@@ -32,8 +30,8 @@ function gate() {
   const store = new Progress()
   const acks = new AckGate(store)
   const sent: number[] = []
-  const client = { heldAcks: 0, heldSyncs: 0, state: 'connected' } as Connection<Session>
-  const other = { heldAcks: 0, heldSyncs: 0, state: 'connected' } as Connection<Session>
+  const client = { heldAcks: 0, heldSyncs: 0, state: 'connected' } as AckRecipient
+  const other = { heldAcks: 0, heldSyncs: 0, state: 'connected' } as AckRecipient
   const promise = (packetId: number, lsn: Lsn, durability: Durability, wait?: RemoteAckCounter, to = client) =>
     acks.sendWhenDurable(to, lsn, (_client, id) => sent.push(id), packetId, 0, durability, wait)
   return { store, acks, sent, promise, client, other }

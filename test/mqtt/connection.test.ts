@@ -192,7 +192,7 @@ describe('QoS 1 and 2 in flight', () => {
 
   test('disconnects an MQTT 5 client that sends more than the receive maximum, with 0x93', () => {
     const line = full(5, 1)
-    line.connection.puback(1, 0)
+    line.connection.receipt(1, 1, 0)
     line.feed(publish('a', 1, 5))
     expect(clauseOf(line)).toBeUndefined()
     line.feed(publish('a', 2, 5))
@@ -201,8 +201,8 @@ describe('QoS 1 and 2 in flight', () => {
 
   test('QoS 2 messages count until PUBCOMP, or until a PUBREC with an error', () => {
     const line = full(5, 2)
-    line.connection.pubrec(1, 0)
-    line.connection.pubrec(2, 0x97)
+    line.connection.receipt(1, 2, 0)
+    line.connection.receipt(2, 2, 0x97)
     line.feed(publish('a', 2, 5, 2))
     line.connection.pubcomp(1, 0)
     line.feed(publish('a', 1, 5, 2))

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { banKey } from '../../src/access/bans/bans.ts'
 import type { RunningNode } from '../../src/node.ts'
-import type { Client } from '../../src/clients/client.ts'
+import { type Client, isMqttClient } from '../../src/clients/client.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
@@ -62,7 +62,7 @@ describe.each(faults)('a failure at one client, in %s', (_, plant) => {
     await stored.change({ users: [['lamp', { password: passwordLine('', 'x').slice(1, -1) }]] })
     for (const clientId of ids) await started.connect(0, { ...as(user, 'x'), clientId })
     const other = await started.connect(0, as('bob', 'x'))
-    const clients = [...broker.parts.watchdogs.keys()].slice(0, ids.length)
+    const clients = [...broker.parts.watchdogs.keys()].filter(isMqttClient).slice(0, ids.length)
     plant(broker, clients[0]!)
     await revoke(started)
     await expect.poll(() => clients.map(({ state }) => state), { interval: 1 }).toEqual(ids.map(() => 'closed'))

@@ -109,7 +109,7 @@ describe('a buffer', () => {
     for (const output of ['out', 'outer']) {
       const message = new Message(broker.parts.topics.named('t/a'), 1, false, Buffer.from(output))
       message.sender = senderNote(output, '', '')
-      process.enter(() => broker.admission.submit('library', message))
+      process.enter(() => broker.publishing.submit('library', message))
     }
     cluster.publish(cluster.client('a', 'out', { username: 'out' }), 't/a', ['client'])
     cluster.run(300)

@@ -66,7 +66,7 @@ test.for([
   const { broker, process } = cluster.machine('a')
   for (let at = 0; at < 20; at++)
     process.enter(() =>
-      expect(broker.admission.submit(origin, retainedMessage(`r/${at}`, clientId, sender))).toBeUndefined(),
+      expect(broker.publishing.submit(origin, retainedMessage(`r/${at}`, clientId, sender))).toBeTypeOf('number'),
     )
   expect([usedBy(cluster, 'a', owner), broker.ledger.notRetained]).toEqual([10, 10])
   expect(retain(cluster, 'a', 'ann', 'ann')).toBe(5)

@@ -1,4 +1,4 @@
-import type { Client } from '../../clients/client.ts'
+import { isMqttClient } from '../../clients/client.ts'
 import type { BrokerEvent } from '../../monitoring/events.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
@@ -6,6 +6,7 @@ import { parseFilter } from '../../message/topic.ts'
 import type { Session } from '../../sessions/session.ts'
 import { unacknowledgedSeconds } from '../slow.ts'
 import { clientNames, counted, maxPerKind, namesText, type AlarmCause, shortened } from './alarm.ts'
+import type { Peer } from '../../clients/peer.ts'
 
 const stalledSeconds = 30
 /** Connections that one search visits, so that its time does not grow with their number. */
@@ -19,7 +20,7 @@ const loopTakeovers = 3
 export class ClientAlarms {
   readonly #parts: BrokerParts
   readonly #stalled = new Set<Session>()
-  #search: Iterator<Client, undefined> | undefined = undefined
+  #search: Iterator<Peer, undefined> | undefined = undefined
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
@@ -57,7 +58,7 @@ export class ClientAlarms {
     for (let step = 0; step < searchStep && this.#stalled.size <= maxPerKind + 1; step++) {
       const client = search.next().value
       if (client === undefined) return (this.#search = undefined)
-      if (client.session !== undefined && this.#isStalled(client.session)) this.#stalled.add(client.session)
+      if (isMqttClient(client) && client.session && this.#isStalled(client.session)) this.#stalled.add(client.session)
     }
   }
 

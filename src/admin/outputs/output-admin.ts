@@ -15,6 +15,7 @@ import { AdminProblem, malformed, missing } from '../problem.ts'
 import { untilDurable } from '../publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
+import { MqttError } from '../../message/reason.ts'
 
 /** A preview ends when messages of this size were read. */
 const previewBytes = 512 * 1024
@@ -92,10 +93,10 @@ export class OutputAdmin {
 
   /** The dead letter of an incoming message is for this broker, not for the remote one. */
   async #publishIncoming(name: string, message: Message): Promise<void> {
-    const { admission, parts } = this.#broker
+    const { publishing, parts } = this.#broker
     message.sender = senderNote(name, bridgeClientId(name), '')
-    const refusal = admission.submit('bridge', message)
-    if (refusal !== undefined) throw new AdminProblem(409, 'full', refusal.message)
+    const result = publishing.submit('bridge', message)
+    if (result instanceof MqttError) throw new AdminProblem(409, 'full', result.message)
     await untilDurable(parts.store, parts.store.sync())
   }
 

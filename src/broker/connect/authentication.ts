@@ -21,12 +21,12 @@ import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
 import { assert, MqttError, Reason } from '../../message/reason.ts'
 import {
   addressOf,
-  type Client,
+  type Peer,
   clientInfo,
   holdUntilAnswered,
   holdWhileConnected,
   needsLogIn,
-} from '../../clients/client.ts'
+} from '../../clients/peer.ts'
 import type { ClientBans } from './client-bans.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -104,9 +104,9 @@ const maxWaitingLogIns = 10_000
  */
 export class ClientAuthentication {
   readonly #parts: AuthenticationParts
-  readonly #exchanges = new Map<Client, AuthExchange>()
+  readonly #exchanges = new Map<Peer, AuthExchange>()
   /** Clients that wait for the answer of the log-in chain. */
-  readonly #loggingIn = new Set<Client>()
+  readonly #loggingIn = new Set<Peer>()
   readonly #backoff = new Backoff()
   readonly #passwords: PasswordQueue
   readonly #bans: ClientBans
@@ -127,7 +127,7 @@ export class ClientAuthentication {
   }
 
   /** Undefined: the client need not log in. */
-  #logInsOf({ listener: { authName } }: Client): LogInSources | undefined {
+  #logInsOf({ listener: { authName } }: Peer): LogInSources | undefined {
     const { logIns, byListener } = this.#parts.access
     if (authName === undefined) return logIns
     const own = byListener?.get(authName)
@@ -148,7 +148,7 @@ export class ClientAuthentication {
   // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Calls `then` with the authentication data for CONNACK when the client is authenticated; else refuses the client. */
-  connect(client: Client, packet: ConnectPacket, then: (data: Uint8Array | undefined) => void): void {
+  connect(client: Peer, packet: ConnectPacket, then: (data: Uint8Array | undefined) => void): void {
     const { authenticationMethod: method, authenticationData: data } = packet
     if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
     else if (this.#needsLogIn(client, packet.password !== undefined))
@@ -156,12 +156,12 @@ export class ClientAuthentication {
     else this.#askHost(client, packet, undefined, then)
   }
 
-  #needsLogIn(client: Client, hasPassword = false): boolean {
+  #needsLogIn(client: Peer, hasPassword = false): boolean {
     const logIns = this.#logInsOf(client)
     return logIns !== undefined && needsLogIn(client, client.listener, logIns.methods ?? sources, hasPassword)
   }
 
-  #logIn(client: Client, packet: ConnectPacket, then: () => void): void {
+  #logIn(client: Peer, packet: ConnectPacket, then: () => void): void {
     this.#loggingIn.add(client)
     const user = packet.username ?? ''
     const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
@@ -171,14 +171,14 @@ export class ClientAuthentication {
   }
 
   /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
-  #whenPaced(client: Client, then: () => void): void {
+  #whenPaced(client: Peer, then: () => void): void {
     const ask = (release: () => void): void => {
       if (!this.#parts.pace.endMustWait({ release })) release()
     }
     holdWhileConnected<void>(client, ask, then)
   }
 
-  #askChain(client: Client, credentials: Credentials, then: () => void): void {
+  #askChain(client: Peer, credentials: Credentials, then: () => void): void {
     const logIns = this.#logInsOf(client)
     if (!logIns) {
       this.#loggingIn.delete(client)
@@ -197,7 +197,7 @@ export class ClientAuthentication {
   }
 
   /** Handles the answer of the chain or of SCRAM, also when the client has disconnected: failed guesses count. */
-  #handleLogIn(client: Client, username: string | undefined, logIn: LogIn, then: () => void): void {
+  #handleLogIn(client: Peer, username: string | undefined, logIn: LogIn, then: () => void): void {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
     const refusal = this.#refusal(client, identity)
@@ -214,7 +214,7 @@ export class ClientAuthentication {
     then()
   }
 
-  #refusal(client: Client, identity: Identity): string | undefined {
+  #refusal(client: Peer, identity: Identity): string | undefined {
     const { user, tenant } = identity
     const limit = logInRefusal(this.#limitsOf(identity), client.listener.userNameAsClientId ? user : client.clientId)
     return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
@@ -233,7 +233,7 @@ export class ClientAuthentication {
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Continues an exchange, or begins a re-authentication. */
-  auth(client: Client, { reason, method, data }: AuthPacket): void {
+  auth(client: Peer, { reason, method, data }: AuthPacket): void {
     assert(method !== undefined, 'AUTH was checked against the method of CONNECT')
     const exchange = this.#exchanges.get(client)
     if ((reason === Reason.continueAuthentication) !== (exchange !== undefined))
@@ -254,7 +254,7 @@ export class ClientAuthentication {
   }
 
   #beginExchange(
-    client: Client,
+    client: Peer,
     step: ExchangeStep,
     packet: ConnectPacket | undefined,
     then: (data: Uint8Array | undefined) => void,
@@ -279,14 +279,14 @@ export class ClientAuthentication {
   }
 
   /** Answers client-first with server-first (RFC 5802, 3). */
-  #scramFirst(client: Client, exchange: ScramExchange, message: Uint8Array | undefined): void {
+  #scramFirst(client: Peer, exchange: ScramExchange, message: Uint8Array | undefined): void {
     const answer = message ? exchange.first(message) : noScramData
     if ('denied' in answer) this.#deny(client, undefined, { ...answer, by: 'scram' })
     else this.#backOff(client, exchange.user!, () => client.authenticate(Reason.continueAuthentication, answer.data))
   }
 
   /** Checks client-final. */
-  #scramFinal(client: Client, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
+  #scramFinal(client: Peer, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
     const { identities } = this.#parts
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
@@ -305,7 +305,7 @@ export class ClientAuthentication {
   }
 
   /** Leaves the step to the hook `exchange` of the host program. */
-  #askExchange(client: Client, step: ExchangeStep, exchange: AuthExchange): void {
+  #askExchange(client: Peer, step: ExchangeStep, exchange: AuthExchange): void {
     const { hooks, hookRunner } = this.#parts
     hookRunner.run<ExchangeAnswer>(
       client,
@@ -332,7 +332,7 @@ export class ClientAuthentication {
 
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
   #askHost(
-    client: Client,
+    client: Peer,
     { password }: ConnectPacket,
     data: Uint8Array | undefined,
     then: (data: Uint8Array | undefined) => void,
@@ -350,7 +350,7 @@ export class ClientAuthentication {
   }
 
   /** @param user the verified name; `client` still has the one of CONNECT */
-  #acceptedByHost(client: Client, user: string | undefined): void {
+  #acceptedByHost(client: Peer, user: string | undefined): void {
     const logIn = this.#parts.identities.get(client)
     this.#backoff.succeeded(addressOf(client), logIn ? logIn.backoffUser : (client.username ?? ''))
     // The log-in of a client that the configuration knows is in the audit log already.
@@ -358,7 +358,7 @@ export class ClientAuthentication {
   }
 
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
-  #deniedByHost(client: Client, denied: MqttError): void {
+  #deniedByHost(client: Peer, denied: MqttError): void {
     const isLate = denied instanceof HookTimeoutError
     const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
     const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
@@ -369,7 +369,7 @@ export class ClientAuthentication {
 
   // ── denied log-ins and back-off ────────────────────────────────────────────────────────────────────────────────
 
-  #deny(client: Client, username: string | undefined, denial: LogInDenial): void {
+  #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
     const { denied, busy, by } = denial
     const reason = busy
@@ -383,7 +383,7 @@ export class ClientAuthentication {
   }
 
   #recordDenial(
-    client: Client,
+    client: Peer,
     username: string | undefined,
     { denied, busy, by }: LogInDenial,
     backoffUser = username ?? '',
@@ -394,13 +394,13 @@ export class ClientAuthentication {
   }
 
   /** A client that the configuration has authenticated has waited already. */
-  #backOffForHost(client: Client, then: () => void): void {
+  #backOffForHost(client: Peer, then: () => void): void {
     if (this.#parts.identities.get(client)) then()
     else this.#backOff(client, client.username ?? '', then)
   }
 
   /** Delays the attempt if earlier ones from this address as this user have failed. */
-  #backOff(client: Client, user: string, then: () => void): void {
+  #backOff(client: Peer, user: string, then: () => void): void {
     const { clock, watchdogs } = this.#parts
     const address = addressOf(client)
     const waitMs = this.#backoff.attempt(address, user, clock.now())
@@ -423,7 +423,7 @@ export class ClientAuthentication {
   }
 
   /** Calls `then` after `waitMs`, or when the client disconnects before. */
-  #wait(client: Client, waitMs: number, then: (end: 'due' | 'disconnected') => void): void {
+  #wait(client: Peer, waitMs: number, then: (end: 'due' | 'disconnected') => void): void {
     const { wheel, clock } = this.#parts
     const finish = (end: 'due' | 'disconnected') => {
       this.#waiting--
@@ -445,18 +445,19 @@ export class ClientAuthentication {
    * @param judge gives the current identity for an earlier one; undefined: the client must log in again
    * @returns the clients that must log in again, also those that cannot be checked
    */
-  review(judge: IdentityReview, clients: Iterable<Client>): readonly Client[] {
+  review(judge: IdentityReview, clients: Iterable<Peer>): readonly Peer[] {
     return [...clients].filter((client) => {
       try {
         return this.#mustLogInAgain(client, judge)
       } catch (error) {
-        client.logFailure(error)
+        const fields = { client: client.clientId, remote: client.remote, err: error }
+        this.#parts.host.log.error(fields, 'the broker failed; the connection is closed')
         return true
       }
     })
   }
 
-  #mustLogInAgain(client: Client, judge: IdentityReview): boolean {
+  #mustLogInAgain(client: Peer, judge: IdentityReview): boolean {
     const logIn = this.#parts.identities.get(client)
     if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
     const identity = judge(logIn.identity, client.listener.authName)
@@ -466,12 +467,12 @@ export class ClientAuthentication {
   }
 
   /** A log-in that is not complete is checked against the new sources anyway. */
-  #isPastLogIn(client: Client): boolean {
+  #isPastLogIn(client: Peer): boolean {
     return client.state !== 'opened' && !this.#loggingIn.has(client) && !this.#exchanges.get(client)?.scram
   }
 
   /** The client has disconnected. */
-  forget(client: Client): void {
+  forget(client: Peer): void {
     this.#exchanges.delete(client)
     this.#loggingIn.delete(client)
     this.#passwords.forget(client)
@@ -483,9 +484,9 @@ const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
 
-function credentialsOf({ clientId, remote, peer }: Client, packet: ConnectPacket, turn: PasswordTurn): Credentials {
+function credentialsOf({ clientId, remote, transport }: Peer, packet: ConnectPacket, turn: PasswordTurn): Credentials {
   const { username, password } = packet
-  const { protocol = 'tcp', certificate } = peer
+  const { protocol = 'tcp', certificate } = transport
   const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
   return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...(certificate && { certificate }) }
 }

@@ -14,7 +14,7 @@ import { inSlices, type Steps } from '../../access/steps.ts'
 import { ClosedByBroker } from '../../mqtt/connection.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { Reason } from '../../message/reason.ts'
-import { checkClient, type Client } from '../../clients/client.ts'
+import { checkClient, type Peer } from '../../clients/peer.ts'
 import type { Collection } from '../../collections/collections.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
@@ -41,7 +41,7 @@ export class ClientBans {
   /** Since the start. */
   readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
   /** Called before a banned client is disconnected. */
-  beforeDisconnect = (_client: Client): void => {}
+  readonly #beforeDisconnect: (client: Peer) => void
   /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
   #withdrawing = new BanIndex()
   readonly #parts: BanParts
@@ -53,7 +53,8 @@ export class ClientBans {
   #isSweeping = false
   #cleanUpDueMs = 0
 
-  constructor(parts: BanParts) {
+  constructor(parts: BanParts, beforeDisconnect: (client: Peer) => void) {
+    this.#beforeDisconnect = beforeDisconnect
     this.#parts = parts
     this.#log = new LogThrottle(parts.clock)
     this.stored = parts.collections.of<Ban>('bans')
@@ -99,7 +100,7 @@ export class ClientBans {
   }
 
   /** By what CONNECT claims, so that a banned client costs no password hash. @param tenant undefined: not known yet */
-  refusesBeforeLogIn(client: Client, tenant?: string): boolean {
+  refusesBeforeLogIn(client: Peer, tenant?: string): boolean {
     if (this.isEmpty) return false
     const user = client.username || undefined
     const id = client.listener.userNameAsClientId ? user : client.clientId
@@ -107,7 +108,7 @@ export class ClientBans {
   }
 
   /** After the log-in, which gives the real user and tenant. */
-  refuses(client: Client): boolean {
+  refuses(client: Peer): boolean {
     if (!this.isEmpty && this.#refuses(client, factsOf(client))) return true
     this.#refusals.delete(client.clientId)
     return false
@@ -135,7 +136,7 @@ export class ClientBans {
    * An accepted connection has ended. Call it while its identity is known. Refused ones do not count: anybody can claim a
    * name. For the same reason a client that has not logged in counts together with its address.
    */
-  closed(client: Client, error: Error | undefined): void {
+  closed(client: Peer, error: Error | undefined): void {
     const { clock, identities, hooks } = this.#parts
     const { clientId, username = '', remote } = client
     if (clientId.length > maxBannedName || username.length > maxBannedName) return
@@ -162,7 +163,7 @@ export class ClientBans {
     }
   }
 
-  #refuses(client: Client, facts: BanTarget): boolean {
+  #refuses(client: Peer, facts: BanTarget): boolean {
     const { clock, audit, ledger } = this.#parts
     const ban = this.index.find(facts, clock.wall()) ?? this.#withdrawing.find(facts, 0)
     if (!ban) return false
@@ -175,7 +176,7 @@ export class ClientBans {
     return true
   }
 
-  #report({ clientId: client, remote }: Client, facts: BanTarget, ban: Ban, message: string): void {
+  #report({ clientId: client, remote }: Peer, facts: BanTarget, ban: Ban, message: string): void {
     if ((facts.user ?? '').length <= maxBannedName) this.#refusals.set(client, facts)
     if (this.#refusals.size > maxRefusals) this.#refusals.delete(this.#refusals.keys().next().value!)
     // Banned devices try again and again.
@@ -230,7 +231,7 @@ export class ClientBans {
     this.#isSweeping = false
   }
 
-  #disconnectIfBanned(client: Client): void {
+  #disconnectIfBanned(client: Peer): void {
     const facts = factsOf(client)
     const { clock, pastBans } = this.#parts
     // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
@@ -239,13 +240,13 @@ export class ClientBans {
     if (!ban) return
     this.counts.disconnected++
     this.#report(client, facts, ban, 'a banned client is disconnected')
-    this.beforeDisconnect(client)
+    this.#beforeDisconnect(client)
     // 0x8A is not allowed in DISCONNECT.
     client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
   }
 }
 
-function factsOf(client: Client): BanTarget {
+function factsOf(client: Peer): BanTarget {
   const { clientId, username = '', topicPrefix } = client
   return { client: clientId, user: username, address: hostOf(client.remote), tenant: topicPrefix?.tenant ?? '' }
 }

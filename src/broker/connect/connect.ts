@@ -11,7 +11,8 @@ import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
 import type { ClientAuthentication, Access } from './authentication.ts'
-import { type Client, holdUntilAnswered, holdWhileConnected } from '../../clients/client.ts'
+import type { Client } from '../../clients/client.ts'
+import { holdUntilAnswered, holdWhileConnected } from '../../clients/peer.ts'
 import type { SessionDecision } from '../../cluster-port/cluster-port.ts'
 import type { Limits } from '../../limits/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
@@ -133,12 +134,12 @@ export class ConnectHandshake {
     const caughtUp = (): void => {
       if (--waiting > 0) return
       const current = holderOf()
-      if (current && client.peer.wasReplacedBy?.(current.peer))
+      if (current && client.transport.wasReplacedBy?.(current.transport))
         client.close(Reason.sessionTakenOver, 'another client connected with this client id')
       answer()
     }
     let answer: () => void
-    let waiting = [holder, client].filter(({ peer }) => peer.catchUp?.(caughtUp)).length
+    let waiting = [holder, client].filter(({ transport }) => transport.catchUp?.(caughtUp)).length
     if (waiting === 0) then()
     else holdWhileConnected<void>(client, (given) => (answer = given), then)
   }

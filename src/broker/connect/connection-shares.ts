@@ -1,5 +1,5 @@
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
-import type { Client } from '../../clients/client.ts'
+import type { Peer } from '../../clients/peer.ts'
 import type { Tenants } from '../../limits/tenants.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { ownerOf, type Quota, type Quotas } from '../../store/quotas.ts'
@@ -15,16 +15,16 @@ type QuotaOwner = readonly [Quota, owner: string]
 export class ConnectionShares {
   /** Of the whole node. */
   readonly limits = { maxConnections: Infinity, maxSockets: Infinity }
-  onConnected = (_client: Client): void => {}
+  onConnected = (_client: Peer): void => {}
   /** The broker has ended a connection. Its socket may still be open. */
-  onClosed = (_client: Client): void => {}
+  onClosed = (_client: Peer): void => {}
   readonly #quotas: Quotas
   readonly #tenants: Tenants
   readonly #access: Access
   readonly #ofNode: readonly Quota[]
   readonly #byScope = new WeakMap<ListenerRules | Tenant, Quota>()
   /** The verified user of each counted client. A reload may change whether names are verified. */
-  readonly #users = new Map<Client, string | undefined>()
+  readonly #users = new Map<Peer, string | undefined>()
 
   constructor(quotas: Quotas, tenants: Tenants, access: Access) {
     this.#quotas = quotas
@@ -46,7 +46,7 @@ export class ConnectionShares {
   }
 
   /** Why the user of a client may not have a further connection. */
-  refusal(client: Client): string | undefined {
+  refusal(client: Peer): string | undefined {
     for (const [quota, owner] of this.#claimsOf(client, this.#userOf(client))) {
       const hasShares = quota !== this.#byScope.get(client.listener) || !this.#hasNoUsers(client.listener)
       if (!hasShares && quota.used < quota.limit) continue
@@ -56,7 +56,7 @@ export class ConnectionShares {
     return undefined
   }
 
-  connected(client: Client): void {
+  connected(client: Peer): void {
     const user = this.#userOf(client)
     this.#users.set(client, user)
     for (const [quota, owner] of this.#claimsOf(client, user)) quota.take(owner, 1)
@@ -64,13 +64,13 @@ export class ConnectionShares {
   }
 
   /** Call it while the client has its session. */
-  closed(client: Client): void {
+  closed(client: Peer): void {
     const user = this.#users.get(client)
     if (this.#users.delete(client)) for (const [quota, owner] of this.#claimsOf(client, user)) quota.release(owner, 1)
     this.onClosed(client)
   }
 
-  #userOf({ username }: Client): string | undefined {
+  #userOf({ username }: Peer): string | undefined {
     return this.#quotas.verifiesUsers() ? username : undefined
   }
 
@@ -79,7 +79,7 @@ export class ConnectionShares {
     return authName !== undefined && this.#access.byListener?.get(authName)?.methods?.length === 0
   }
 
-  #claimsOf({ listener, topicPrefix }: Client, user: string | undefined): QuotaOwner[] {
+  #claimsOf({ listener, topicPrefix }: Peer, user: string | undefined): QuotaOwner[] {
     const owner = ownerOf(topicPrefix?.tenant, user)
     const ofListener = this.#quotaOf(listener, 'listeners.maxConnections', () => listener.maxConnections ?? Infinity)
     const claims = [...this.#ofNode, ofListener].map((quota): QuotaOwner => [quota, owner])

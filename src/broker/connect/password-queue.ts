@@ -3,14 +3,14 @@ import type { PasswordTurn } from '../../access/identity.ts'
 import { BusyError } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { Client } from '../../clients/client.ts'
+import type { Peer } from '../../clients/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
 export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'watchdogs' | 'wheel'>
 
 /** A log-in with a password. */
 export interface PasswordAttempt {
-  readonly client: Client
+  readonly client: Peer
   /** Failed attempts are counted by these two. */
   readonly address: string
   readonly user: string
@@ -51,7 +51,7 @@ export class PasswordQueue {
   readonly #backoff: Backoff
   readonly #throttle: LogThrottle
   readonly #timer = new Timer((nowMs) => this.#review(nowMs))
-  readonly #waiters = new Map<Client, Waiter>()
+  readonly #waiters = new Map<Peer, Waiter>()
   /** By address, in the order of their next turn. */
   readonly #lines = new Map<string, Set<Waiter>>()
   #longest = new Set<Waiter>()
@@ -81,7 +81,7 @@ export class PasswordQueue {
   }
 
   /** The connection is closed. */
-  forget(client: Client): void {
+  forget(client: Peer): void {
     const waiter = this.#waiters.get(client)
     if (waiter) this.#refuse(waiter, clientLeft)
   }
@@ -189,12 +189,12 @@ export class PasswordQueue {
 }
 
 /** Nothing depends on its log-in any more. Packets that it has sent after CONNECT would still be handled. */
-function hasLeft(client: Client): boolean {
+function hasLeft(client: Peer): boolean {
   return client.state === 'closed' || (client.ended && client.unreadBytes === 0)
 }
 
 function bytesOf({ client, packetBytes }: PasswordAttempt): number {
-  const { protocol } = client.peer
+  const { protocol } = client.transport
   return connectionBytes[protocol === 'tls' || protocol === 'wss' ? 'tls' : 'plain'] + packetBytes + client.unreadBytes
 }
 

@@ -1,18 +1,18 @@
 import { banTargetText } from '../../access/bans/bans.ts'
 import { inSlices, itemsPerStep, type Steps } from '../../access/steps.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
-import type { Admission } from '../../publish/admission/admission.ts'
-import { checkClient } from '../../clients/client.ts'
+import { checkClient } from '../../clients/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { banFactsOf, type LeftBy, userDeleted } from '../../authorization/stored-publisher.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
+import type { PublishPort } from '../../publish/publish-port.ts'
 
 type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans'>
 
 interface RevocationSteps {
-  readonly admission: Admission
+  readonly publishing: PublishPort
   readonly bans: ClientBans
   readonly wills: Wills
 }
@@ -37,8 +37,6 @@ export class Revocation {
   constructor(parts: RevocationParts, steps: RevocationSteps) {
     this.#parts = parts
     this.#steps = steps
-    steps.admission.withdrawal = (by) => this.#withdrawal(by)
-    steps.bans.beforeDisconnect = ({ session }) => steps.wills.review(session!)
     parts.accounts.onEnd(() => this.#sweepSoon())
     steps.bans.stored.onChange((_key, ban) => ban && !ban.automatic && this.#sweepSoon())
     parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepSoon())
@@ -63,9 +61,10 @@ export class Revocation {
   }
 
   *#sweep(): Steps<void> {
+    const { delayed, transactional } = this.#steps.publishing
     while (this.#isDue) {
       this.#isDue = false
-      for (const steps of [this.#sweepSessions(), ...this.#steps.admission.sweeps.map((sweep) => sweep())])
+      for (const steps of [this.#sweepSessions(), delayed.withdraw(), transactional.withdraw()])
         while (!this.#isStopped && !this.#step(steps)) yield
     }
     this.#isSweeping = this.#isFirst = false
@@ -127,7 +126,8 @@ export class Revocation {
     return true
   }
 
-  #withdrawal(by: LeftBy): MqttError | undefined {
+  /** Why nothing is published for a client any more. */
+  withdrawal(by: LeftBy): MqttError | undefined {
     const { accounts } = this.#parts
     // The files may be filled again before the message is due.
     const mayReturn = this.#isInStep && accounts.areFilesEmpty

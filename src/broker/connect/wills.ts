@@ -6,13 +6,14 @@ import type { Session } from '../../sessions/session.ts'
 import type { Address } from '../../publish/admission/address.ts'
 import type { MessagePublisher } from '../../publish/admission/publishers.ts'
 import type { Client } from '../../clients/client.ts'
-import type { PublishSteps } from '../../publish/publish-steps.ts'
+import type { PublishSteps } from '../../publish/publish-port.ts'
 import type { Topic } from '../../message/topic.ts'
 import { type LeftBy, parsePublisher, type StoredPublisher } from '../../authorization/stored-publisher.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { readWill, writeWill } from '../../store/records/records.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import type { Lsn } from '../../store/port.ts'
 
 type WillParts = Pick<
   BrokerServices,
@@ -48,12 +49,12 @@ const readyCheckMs = 100
 /** A will is checked when a client leaves it, and again when it is published: the permissions may have changed. */
 export class Wills {
   readonly #parts: WillParts
-  readonly #steps: Pick<PublishSteps, 'admission' | 'refusals'>
+  readonly #steps: PublishSteps
   /** Wills that wait for a hook, by number. */
   readonly #due: Table<DueWill>
   #lastNumber = 0
 
-  constructor(parts: WillParts, steps: Pick<PublishSteps, 'admission' | 'refusals'>) {
+  constructor(parts: WillParts, steps: PublishSteps) {
     this.#parts = parts
     this.#steps = steps
     this.#due = parts.store.table('due-wills', dueWillCodec)
@@ -87,8 +88,8 @@ export class Wills {
     let isDecided = false
     this.#check(publishers.offline(session), message, (result) => {
       isDecided = true
-      const refusal = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, by, topic))
-      if (refusal) this.#refuse(session, message, refusal)
+      const outcome = this.#decide(by, message, result, (topic) => publishers.rememberOffline(session, by, topic))
+      if (outcome instanceof MqttError) this.#refuse(session, message, outcome)
       this.#due.delete(key)
     })
     if (isDecided) return
@@ -113,15 +114,15 @@ export class Wills {
   #resume(key: string, { will, publisher }: DueWill): void {
     const message = this.#messageOf(will, undefined).keep()
     this.#check(this.#steps.admission.publishers.stored(publisher), message, (result) => {
-      const refusal = this.#decide(publisher, message, result, () => publisher)
-      if (refusal) this.#steps.refusals.refuseLater('will', publisher, message, refusal)
+      const outcome = this.#decide(publisher, message, result, () => publisher)
+      if (outcome instanceof MqttError) this.#steps.receipts.refuseLater('will', publisher, message, outcome)
       this.#due.delete(key)
     })
   }
 
   /** Removes the will of a session if its client is banned. */
   review(session: Session): void {
-    const refusal = session.will && this.#steps.admission.withdrawal(this.#leftBy(session, session.will))
+    const refusal = session.will && this.#steps.admission.rules.withdrawal(this.#leftBy(session, session.will))
     if (!refusal) return
     this.#refuse(session, this.#messageOf(session.will!, session), refusal)
     session.will = undefined
@@ -140,7 +141,7 @@ export class Wills {
 
   #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {
     if (tenant) tenant.refused++
-    this.#steps.refusals.refuseLater('will', { client, username }, message, why)
+    this.#steps.receipts.refuseLater('will', { client, username }, message, why)
   }
 
   #check(publisher: MessagePublisher, message: Message, then: (result: Address | MqttError) => void): void {
@@ -156,13 +157,13 @@ export class Wills {
     message: Message,
     checked: Address | MqttError,
     remember: (topic: Topic) => StoredPublisher,
-  ): MqttError | undefined {
-    const { admission } = this.#steps
-    const withdrawal = admission.withdrawal(by)
+  ): Lsn | MqttError {
+    const withdrawal = this.#steps.admission.rules.withdrawal(by)
     if (withdrawal) return withdrawal
     if (checked instanceof MqttError) return checked
     this.#parts.observer.willPublished?.(message, clientIdOf(by.client))
-    return admission.submit('will', message, checked.kind === 'delayed' ? remember(checked.topic) : undefined)
+    const publisher = checked.kind === 'delayed' ? remember(checked.topic) : undefined
+    return this.#steps.submit('will', message, { publisher })
   }
 
   #messageOf(will: WillPacket, session: Session | undefined): Message {

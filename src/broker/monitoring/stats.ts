@@ -1,6 +1,6 @@
 import type { RetainedStore } from '../../retain/retained.ts'
 import type { SubscriptionTree } from '../../routing/tree.ts'
-import type { Client } from '../../clients/client.ts'
+import type { Peer } from '../../clients/peer.ts'
 import type { HeldMemory, MemoryGuard } from '../../limits/memory.ts'
 import type { Watchdog } from '../../limits/watchdog.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
@@ -14,7 +14,7 @@ interface FigureParts extends TrafficParts {
   readonly sessions: Sessions
   readonly retained: RetainedStore
   readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly watchdogs: ReadonlyMap<Client, Watchdog>
+  readonly watchdogs: ReadonlyMap<Peer, Watchdog>
   readonly ledger: Ledger
   readonly memory: MemoryGuard
 }
@@ -33,7 +33,7 @@ export function heldMemory({
   let unsentBytes = 0
   let unreadBytes = 0
   for (const client of watchdogs.keys()) {
-    unsentBytes += client.output.waitingBytes
+    unsentBytes += client.heldBytes - client.unreadBytes
     unreadBytes += client.unreadBytes
   }
   return {

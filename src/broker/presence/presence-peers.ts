@@ -28,7 +28,7 @@ interface PeersContext extends NodeCallsContext {
   outdated(keys: Iterable<string>): void
 }
 
-interface Peer {
+interface PresencePeer {
   readonly online: Map<string, Visit>
   /** Clients that were reported as disconnected while the node could not be reached. */
   readonly reported: Set<string>
@@ -47,7 +47,7 @@ const callCharacters = 16_000
 export class PresencePeers {
   readonly #context: PeersContext
   readonly #calls: NodeCalls
-  readonly #peers = new Map<string, Peer>()
+  readonly #peers = new Map<string, PresencePeer>()
   readonly #telling = new Set<string>()
   #unsent: Change[] = []
   /** For the next round of `settle`. */

@@ -1,6 +1,5 @@
 import { Message } from '../../message/message.ts'
 import { noteAbout } from '../../message/sender-note.ts'
-import type { Admission } from '../../publish/admission/admission.ts'
 import type { Client } from '../../clients/client.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -11,6 +10,7 @@ import type { Table } from '../../store/tables/table.ts'
 import { type Ending, endingOf, eventTopic, type Visit } from './event.ts'
 import { EventSequence } from './event-sequence.ts'
 import { PresencePeers } from './presence-peers.ts'
+import type { PublishPort } from '../../publish/publish-port.ts'
 
 type PresenceParts = Pick<BrokerServices, 'clock' | 'wheel' | 'store' | 'cluster' | 'topics' | 'sessions'>
 
@@ -28,7 +28,7 @@ const repeatAfterMs = 1000
  */
 export class Presence {
   readonly #parts: PresenceParts
-  readonly #admission: Admission
+  readonly #publishing: PublishPort
   readonly #rows: Table<Visit>
   readonly #sequence: EventSequence
   readonly #peers: PresencePeers
@@ -44,10 +44,10 @@ export class Presence {
   readonly #repeats = new Set<string>()
   #isOn = false
 
-  constructor(parts: PresenceParts, admission: Admission) {
+  constructor(parts: PresenceParts, publishing: PublishPort) {
     const { store, clock, wheel, cluster } = parts
     this.#parts = parts
-    this.#admission = admission
+    this.#publishing = publishing
     this.#rows = store.table('presence', jsonCodec<Visit>())
     this.#crashed = new Map(this.#rows)
     const state = store.table('presence-state', numberCodec)
@@ -60,10 +60,14 @@ export class Presence {
     })
   }
 
+  get isOn(): boolean {
+    return this.#isOn
+  }
+
   /** Clients that are connected already get an event too. */
   configure(isOn = false): void {
     if (isOn === this.#isOn) return
-    this.#isOn = this.#admission.reservesEvents = isOn
+    this.#isOn = isOn
     if (isOn) {
       for (const { clientId: key, connection } of this.#parts.sessions.values())
         if (connection?.state === 'connected') this.#online.set(key, this.#record(key, connection))
@@ -179,7 +183,7 @@ export class Presence {
     })
     const message = new Message(topics.named(eventTopic(event, key)), 1, false, Buffer.from(text))
     message.sender = noteAbout(visit.user ?? '')
-    this.#admission.submit('presence', message)
+    this.#publishing.submit('presence', message)
     this.#peers.tell(event === 'connected' ? ['online', key, visit] : ['offline', key, node])
   }
 }

@@ -17,6 +17,7 @@ import { RetainedCopy } from './retained-copy.ts'
 import { RetainedMemory } from './retained-memory.ts'
 import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
+import { MqttError } from '../../message/reason.ts'
 
 const tickMs = 50
 
@@ -24,7 +25,7 @@ const tickMs = 50
  * A connection to another broker. To its output it is a sink; the messages of `in` arrive on the same connection.
  *
  *   buffer ─▶ BridgeBatch ─▶ BridgeOutgoing ─▶ InFlightMessages ─▶ BridgeLink ⇄ remote broker
- *   Admission ◀───────────────────────────────── BridgeIncoming ◀──────┘
+ *   PublishPort ◀─────────────────────────────── BridgeIncoming ◀──────┘
  */
 export class Bridge implements Sink {
   readonly window = batchWindow
@@ -182,7 +183,7 @@ export class Bridge implements Sink {
     // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
     const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)
     if (state === '0' || isSentDirectly) message.sender = senderNote(this.#settings.name, '', '')
-    if (this.#broker.admission.submit('bridge', message) === undefined) this.#state = state
+    if (!(this.#broker.publishing.submit('bridge', message) instanceof MqttError)) this.#state = state
   }
 }
 

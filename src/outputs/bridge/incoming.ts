@@ -23,6 +23,7 @@ import type { RetainedMemory } from './retained-memory.ts'
 import type { RetainedSync } from './retained-sync.ts'
 import { type BridgeRule, type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
 import { BridgeKey, incomingChecksum } from './state.ts'
+import type { AckSender, AckRecipient } from '../../durability/ack-gate.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
@@ -46,6 +47,12 @@ interface MappedTopic {
   readonly isFormer: boolean
 }
 
+type RemoteBroker = AckRecipient & { readonly link: BridgeLink }
+
+const puback: AckSender<RemoteBroker> = ({ link }, packetId, reason) => link.acknowledge(First.puback, packetId, reason)
+const pubrec: AckSender<RemoteBroker> = ({ link }, packetId, reason) => link.acknowledge(First.pubrec, packetId, reason)
+const pubcomp: AckSender<RemoteBroker> = ({ link }, packetId) => link.acknowledge(First.pubcomp, packetId)
+
 /** Above this, the connection is not read. Below it, acknowledgements of outgoing messages still arrive. */
 const maxWaitingBytes = 8 * 1024 * 1024
 const frameOverheadBytes = 100
@@ -55,7 +62,7 @@ const refusalShownMs = 60_000
 /**
  * Publishes the messages that arrive on one connection.
  *
- *   PUBLISH ─▶ waits while a recipient is full ─▶ `Admission.submit` ─▶ durable ─▶ PUBACK or PUBREC
+ *   PUBLISH ─▶ waits while a recipient is full ─▶ `PublishPort.submit` ─▶ `AckGate` ─▶ PUBACK or PUBREC
  */
 export class BridgeIncoming {
   readonly #link: BridgeLink
@@ -74,20 +81,18 @@ export class BridgeIncoming {
   #whyWaiting: string | undefined = undefined
   /** The message of the first waiting packet, if a recipient has refused it. */
   #refusedMessage: Message | undefined = undefined
-  /** First byte, packet id and reason code of each acknowledgement of this turn. */
-  #acks: number[] = []
+  readonly #remote: RemoteBroker
   #lastTopic: MappedTopic | undefined = undefined
   #refusal: { readonly why: string; readonly atMs: number } | undefined = undefined
   #refused = 0
   #isClosed = false
-  #syncs = 0
-  #whenAcknowledged: (() => void) | undefined = undefined
 
   constructor({ link, connack }: AcceptedLink, parts: IncomingParts) {
     const { settings, context, lull, imported } = parts
     const { host } = context
     const broker = context.broker!
     this.#link = link
+    this.#remote = { link, state: 'connected', heldAcks: 0, heldSyncs: 0 }
     this.#settings = settings
     this.#parts = parts
     this.#host = host
@@ -101,7 +106,7 @@ export class BridgeIncoming {
     if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
     imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
     lull.isBlocked = () => this.#waiting.length > 0
-    lull.isSettled = () => this.#waiting.length + this.#acks.length + this.#syncs === 0
+    lull.isSettled = () => this.#waiting.length + this.#remote.heldAcks === 0
     if (!connack.sessionPresent)
       for (const [packetId] of this.#state.under(BridgeKey.incoming))
         this.#state.set(BridgeKey.incoming + packetId, undefined)
@@ -144,9 +149,7 @@ export class BridgeIncoming {
   /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
   close(done: () => void): void {
     this.#isClosed = true
-    this.#sendWhenDurable()
-    if (this.#syncs === 0) done()
-    else this.#whenAcknowledged = done
+    this.#broker.parts.gate.sendWhenDurable(this.#remote, 0, done)
   }
 
   /** False: the packet must wait. */
@@ -157,7 +160,7 @@ export class BridgeIncoming {
     if (first === First.pubrel) {
       const packetId = reader.u16()
       this.#state.set(BridgeKey.incoming + packetId, undefined)
-      return this.#acknowledge(First.pubcomp, packetId, 0)
+      return this.#acknowledge(pubcomp, packetId, 0)
     }
     if (this.#parts.imported.holds > 0 || this.#broker.parts.store.behind) return false
     const qos = ((first >> 1) & 3) as QoS
@@ -176,7 +179,7 @@ export class BridgeIncoming {
       reason = allowedReason(publishReasons, error.reason)
       this.#refuse(Buffer.from(chunk.subarray(topicStart, Math.min(topicEnd, topicStart + 200))).toString(), error)
     }
-    return qos === 0 || this.#acknowledge(qos === 1 ? First.puback : First.pubrec, packetId, reason)
+    return qos === 0 || this.#acknowledge(qos === 1 ? puback : pubrec, packetId, reason)
   }
 
   #mapped(chunk: Uint8Array, start: number, end: number): MappedTopic {
@@ -250,7 +253,8 @@ export class BridgeIncoming {
   }
 
   #submit(message: Message): boolean {
-    const refusal = this.#broker.admission.submit('bridge', message)
+    const result = this.#broker.publishing.submit('bridge', message)
+    const refusal = result instanceof MqttError ? result : undefined
     // A queue that does not exist may never be created, and all other topics would wait for it.
     const isFinal = refusal?.reason === Reason.topicNameInvalid
     if (isFinal)
@@ -271,21 +275,11 @@ export class BridgeIncoming {
     })
   }
 
-  #acknowledge(first: number, packetId: number, reason: number): true {
-    if (this.#acks.push(first, packetId, reason) === 3) this.#host.clock.endOfTurn(this.#sendWhenDurable)
+  /** It waits for all records so far: the state of the bridge and its dead letters are not part of the record of the message. */
+  #acknowledge(send: AckSender<RemoteBroker>, packetId: number, reason: number): true {
+    const { gate, store } = this.#broker.parts
+    gate.sendWhenDurable(this.#remote, store.sync(), send, packetId, reason, store.highestDurability)
     return true
-  }
-
-  readonly #sendWhenDurable = (): void => {
-    const { store } = this.#broker.parts
-    const acks = this.#acks
-    this.#acks = []
-    if (acks.length === 0) return
-    this.#syncs++
-    store.whenDurable(store.sync(), () => {
-      for (let at = 0; at < acks.length; at += 3) this.#link.acknowledge(acks[at]!, acks[at + 1]!, acks[at + 2])
-      if (--this.#syncs === 0) this.#whenAcknowledged?.()
-    })
   }
 
   #refuse(topic: string, { message: why }: MqttError): void {

@@ -13,6 +13,7 @@ import { type BridgeRule, type BridgeSettings, importedTopic, isTwoWay } from '.
 import { BridgeKey } from './state.ts'
 import type { BridgeSubscriptions, SubscriptionEvents } from './subscriptions.ts'
 import type { UrlCopies } from './url-copies.ts'
+import { MqttError } from '../../message/reason.ts'
 
 /** `known`: this broker has the message already. */
 type RetainedVerdict = ImportKind | 'known'
@@ -396,7 +397,7 @@ export class RetainedSync implements SubscriptionEvents {
       this.#wasEmptied(topic.name) ? 'repeated' : 'copy',
     )
     memory.delivered.delete(topic.name)
-    while (!context.buffer!.mayRun() || context.broker!.admission.submit('bridge', deletion) !== undefined) {
+    while (!context.buffer!.mayRun() || context.broker!.publishing.submit('bridge', deletion) instanceof MqttError) {
       yield
       if (!this.#isCurrent(local)) return
     }

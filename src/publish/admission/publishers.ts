@@ -5,7 +5,7 @@ import type { LeftBy, StoredPublisher } from '../../authorization/stored-publish
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Client, clientInfo } from '../../clients/client.ts'
+import { type Peer, clientInfo, type PeerSession } from '../../clients/peer.ts'
 import type { Permitted } from './permission-checks.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
@@ -28,7 +28,7 @@ export class Publishers {
   }
 
   /** A client that is connected, or has logged in and waits for CONNACK. */
-  connected(client: Client): MessagePublisher {
+  connected(client: Peer): MessagePublisher {
     const { permissions, hookRunner } = this.#parts
     return new CurrentPublisher(
       client.topicPrefix !== undefined,
@@ -49,7 +49,7 @@ export class Publishers {
   }
 
   /** What to store with a message for `topic`, so that it can be checked when its client is gone. */
-  remember(client: Client, topic: Topic): StoredPublisher {
+  remember(client: Peer, topic: Topic): StoredPublisher {
     const { remote, version, username } = client
     const session = client.session!
     const holder = this.#parts.identities.holderOf(client)
@@ -76,7 +76,7 @@ export class Publishers {
   }
 
   #identityOf(
-    { rights, tenant, authName }: Session,
+    { rights, tenant, authName }: PeerSession,
     holder: Holder | undefined,
     topic: Topic,
   ): Partial<StoredPublisher> {

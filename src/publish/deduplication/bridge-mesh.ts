@@ -32,8 +32,6 @@ export type MeshKey = readonly [key: string, kind: 'id' | 'origin']
 export class BridgeMesh {
   /** The broker has a bridge, or one has connected to it. A field, because each PUBLISH reads it. */
   isActive = false
-  /** Of the message that `admit` has returned. Undefined: it need not be remembered. */
-  key: string | undefined = undefined
   /** Sends keys to the other nodes of a cluster, which pass them to `learn`. */
   share: ((keys: readonly MeshKey[]) => void) | undefined = undefined
   readonly #parts: MeshParts
@@ -65,10 +63,12 @@ export class BridgeMesh {
     this.isActive = true
   }
 
-  /** The message to route, with an id if it needs one. Undefined: it was published before. */
-  admit(message: Message): Message | undefined {
+  /**
+   * @returns the message to route, with an id if it needs one; or a key for `remember`, if it is routed as it is and may come again.
+   * Undefined: it was published before
+   */
+  admit(message: Message): Message | string | undefined {
     const { properties, publisher, topic } = message
-    this.key = undefined
     // What a client or an output publishes again is a new message, whatever its properties are.
     const isBridged = properties !== undefined && publisher !== undefined && this.#publishers.has(publisher)
     const id = isBridged ? bridgeIdOf(message) : undefined
@@ -79,9 +79,7 @@ export class BridgeMesh {
     // With one link there is no second path. Other nodes may have more.
     if (this.#bridges.length === 1 && this.#clientIds.size === 0 && this.share === undefined) return message
     const key = fingerprint(`${topic.name}\0${id}\0${message.retain}`)
-    if (this.#keys.includes(key)) return undefined
-    this.key = key
-    return message
+    return this.#keys.includes(key) ? undefined : key
   }
 
   /** Call it after the message is recorded, so that no crash leaves the key alone. */

@@ -2,12 +2,12 @@ import type { Message } from '../../message/message.ts'
 import type { BridgeMesh } from './bridge-mesh.ts'
 import { Deduplication } from './deduplication.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type Lsn, whyFull } from '../../store/port.ts'
+import { type Lsn, whyFull, type Durability } from '../../store/port.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import { type Client, holdWhileConnected } from '../../clients/client.ts'
+import { type Peer, holdWhileConnected } from '../../clients/peer.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
-import type { PublishSteps } from '../publish-steps.ts'
+import type { PublishSteps } from '../publish-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
 export type PublishOnceParts = Pick<
@@ -22,11 +22,13 @@ export class PublishOnce {
   readonly deduplication: Deduplication
   readonly #parts: PublishOnceParts
   readonly #steps: PublishSteps
-  readonly #scopes = new WeakMap<Client, string>()
+  readonly #durability: Durability
+  readonly #scopes = new WeakMap<Peer, string>()
 
   constructor(parts: PublishOnceParts, steps: PublishSteps) {
     this.#parts = parts
     this.#steps = steps
+    this.#durability = parts.store.highestDurability
     this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
   }
 
@@ -34,7 +36,7 @@ export class PublishOnce {
    * Each tenant and user has separate ids of messages, producers and transactions. A user name that is not verified counts as none.
    * A name that a deleted user had is followed by its generation; other scopes are those of earlier releases.
    */
-  readonly scopeOf = (client: Client): string => {
+  readonly scopeOf = (client: Peer): string => {
     let scope = this.#scopes.get(client)
     if (scope !== undefined) return scope
     const user = this.#parts.identities.holderOf(client)?.user
@@ -45,70 +47,63 @@ export class PublishOnce {
   }
 
   /** Undefined: the message is not deduplicated. */
-  keyOf(from: Client, message: Message): string | undefined {
+  keyOf(from: Peer, message: Message): string | undefined {
     return this.deduplication.keyOf(message, from, this.scopeOf)
   }
 
   /** Delivers an authorized message, unless it is a duplicate. */
-  publish(from: Client, message: Message, packetId: number, key: string): void {
-    if (this.answerDuplicate(from, message, packetId, key)) return
-    if (this.#hasRoom(from, message, packetId))
-      this.accept(from, message, packetId, key, () => this.#steps.route(message, from, packetId))
+  publish(from: Peer, message: Message, id: number, key: string): void {
+    if (this.answerDuplicate(from, message, id, key)) return
+    if (this.#hasRoom(from, message, id)) this.accept(from, message, id, key, () => this.#route(from, message, id))
   }
 
-  /**
-   * The first step for each message of a client that numbers them.
-   * @param again handles the message from the start
-   * @returns false if the message is refused, or is passed to `again`
-   */
-  readOffset(
-    from: Client,
-    message: Message,
-    packetId: number,
-    again: (from: Client, message: Message, packetId: number) => void,
-  ): boolean {
+  /** The first step for each message of a peer that numbers them. False: it is refused, or is handled from the start later. */
+  readOffset(from: Peer, message: Message, id: number): boolean {
     const state = from.producer!
     if (!state.read(message)) from.fail(invalidOffset)
     else if (!state.isNumbered) return true
-    else if (state.hasGap) this.#steps.refusals.reject(from, message, packetId, 'an earlier message was refused')
+    else if (state.hasGap) this.#steps.receipts.reject(from, message, id, 'an earlier message was refused')
     else if (state.key !== undefined) return true
-    else this.#fetchMark(from, message.keep(), packetId, again)
+    else this.#fetchMark(from, message.keep(), id)
     return false
   }
 
-  #fetchMark(from: Client, message: Message, packetId: number, again: Parameters<this['readOffset']>[3]): void {
+  #fetchMark(from: Peer, message: Message, id: number): void {
     const state = from.producer!
     state.scope = this.scopeOf(from)
     const key = (state.key = fingerprint(`${state.scope}\0${state.producer}`))
     holdWhileConnected<void>(
       from,
       (answer) => this.deduplication.marks.fetch(key, () => answer()),
-      () => again(from, message, packetId),
+      () => this.#steps.publish(from, message, id),
     )
   }
 
   /** Delivers an authorized message with an offset, unless it is a repeat. */
-  publishNumbered(from: Client, message: Message, packetId: number): void {
-    const steps = this.#steps
+  publishNumbered(from: Peer, message: Message, id: number): void {
     const { marks } = this.deduplication
     const state = from.producer!
     // The original may still wait for the disk.
     if (marks.covers(state.key!, state))
-      return steps.acknowledge(from, message, packetId, steps.highestDurability, this.#parts.store.sync())
-    const id = this.keyOf(from, message)
-    if (id !== undefined) return this.publish(from, message, packetId, id)
-    if (!this.#hasRoom(from, message, packetId)) return
-    const lsn = marks.advance(state.key!, state.scope, state, () => steps.route(message, from, packetId))
-    steps.acknowledge(from, message, packetId, steps.highestDurability, lsn)
+      return this.#steps.receipts.accept(from, message, id, this.#durability, this.#parts.store.sync())
+    const key = this.keyOf(from, message)
+    if (key !== undefined) return this.publish(from, message, id, key)
+    if (!this.#hasRoom(from, message, id)) return
+    const lsn = marks.advance(state.key!, state.scope, state, () => this.#route(from, message, id))
+    this.#steps.receipts.accept(from, message, id, this.#durability, lsn)
+  }
+
+  #route(from: Peer, message: Message, id: number): Lsn {
+    return this.#steps.router.inject(message, this.#durability, 'record', from.session, id)
   }
 
   /** Counts the message as published, or refuses it. */
-  #hasRoom(from: Client, message: Message, packetId: number): boolean {
+  #hasRoom(from: Peer, message: Message, id: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
-    const why = store.full ? whyFull(store) : this.#steps.refusal(message, session)
+    const why = store.full ? whyFull(store) : this.#steps.router.refusal(message, session, this.#durability)
     if (why !== undefined) {
-      this.#steps.refusals.reject(from, message, packetId, why)
+      this.#steps.receipts.reject(from, message, id, why)
       return false
     }
     observer.published?.(message, clientIdOf(session.clientId))
@@ -117,19 +112,19 @@ export class PublishOnce {
   }
 
   /** False: the message is no duplicate. */
-  answerDuplicate(from: Client, message: Message, packetId: number, key: string): boolean {
+  answerDuplicate(from: Peer, message: Message, id: number, key: string): boolean {
     const original = this.deduplication.original(key)
     if (original === undefined) return false
-    const lsn = Math.max(original, this.#steps.record(from, message, packetId, this.#steps.highestDurability, false))
-    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
+    const lsn = Math.max(original, this.#steps.router.record(message, false, false, from.session, id, this.#durability))
+    this.#steps.receipts.accept(from, message, id, this.#durability, lsn)
     return true
   }
 
   /** Stores a message with its new id, and acknowledges it. */
-  accept(from: Client, message: Message, packetId: number, key: string, store: () => Lsn): void {
+  accept(from: Peer, message: Message, id: number, key: string, store: () => Lsn): void {
     const wait = this.#parts.cluster.alone ? undefined : new RemoteAckCounter()
     wait?.hold()
     const lsn = this.deduplication.remember(key, this.scopeOf(from), store, wait && (() => wait.release()))
-    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn, wait)
+    this.#steps.receipts.accept(from, message, id, this.#durability, wait?.including(lsn) ?? lsn)
   }
 }

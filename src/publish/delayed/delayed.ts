@@ -27,6 +27,7 @@ export interface DelayedContext extends StoredContext {
   readonly clock: Clock
   readonly tenants: { get(name: string): Tenant }
   readonly quotas: Quotas
+  readonly target: () => DueTarget
   readonly limits: { readonly delayedMessages: number; readonly delayedBytes: number }
 }
 
@@ -53,8 +54,6 @@ export interface DelayedMessage {
  * due. A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleNote`.
  */
 export class DelayedMessages extends StoredMessages {
-  /** Set before the first message. */
-  target!: DueTarget
   readonly countQuota: Quota
   readonly bytesQuota: Quota
   readonly #context: DelayedContext
@@ -77,7 +76,7 @@ export class DelayedMessages extends StoredMessages {
       due: (arrival, fetched) => this.#due(notes.seqOf(arrival), fetched),
       publish: (arrival, due) => this.#publish(notes.seqOf(arrival), due),
     }
-    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: () => this.target })
+    this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: context.target })
     context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
       if (session !== undefined) this.restore(session)
       notes.keep((seq) => this.has(seq))
@@ -295,7 +294,7 @@ export class DelayedMessages extends StoredMessages {
     const { store } = this.context
     const isStored = this.lsnOf(seq) !== 0
     return store.atomically(() => {
-      if (!this.target.publish(due)) return false
+      if (!this.#context.target().publish(due)) return false
       this.remove(seq)
       if (isStored) store.sync()
       return true

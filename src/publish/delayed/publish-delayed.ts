@@ -1,23 +1,23 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
-import type { DurabilityPolicy } from '../../durability/durability.ts'
-import type { DueMessage } from './delayed-schedule.ts'
-import type { Lsn } from '../../store/port.ts'
+import type { DueMessage, DueTarget } from './delayed-schedule.ts'
+import { type Lsn, type Durability, whyFull } from '../../store/port.ts'
 import type { Address } from '../admission/address.ts'
-import { addressed } from '../admission/admission.ts'
-import type { Client } from '../../clients/client.ts'
+import { addressed, noRoom } from '../admission/admission.ts'
+import type { Peer } from '../../clients/peer.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
-import type { PublishSteps } from '../publish-steps.ts'
+import type { PublishSteps } from '../publish-port.ts'
 import type { DelayedMessages } from './delayed.ts'
+import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import type { Steps } from '../../access/steps.ts'
 
-export interface PublishDelayedParts {
+export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'durabilityPolicy' | 'collections'> {
   readonly delayed: DelayedMessages
-  readonly durabilityPolicy: DurabilityPolicy
-  readonly collections: { readonly isCurrent: boolean }
 }
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC`, and publishes their messages when they are due. */
-export class PublishDelayed {
+export class PublishDelayed implements DueTarget {
   readonly #parts: PublishDelayedParts
   readonly #steps: PublishSteps
   readonly #once: PublishOnce
@@ -26,53 +26,78 @@ export class PublishDelayed {
     this.#parts = parts
     this.#steps = steps
     this.#once = once
-    steps.admission.sweeps.push(() =>
-      parts.delayed.removeWhere((publisher, message) => {
-        const why = steps.admission.withdrawal(publisher)
-        if (why) steps.refusals.refuseLater('delayed', publisher, message(), why)
-        return why !== undefined
-      }),
-    )
-    parts.delayed.target = {
-      isReady: () => parts.collections.isCurrent,
-      authorize: (publisher, message, then) => steps.admission.authorizeStored('delayed', publisher, message, then),
-      publish: (due) => this.#publishDue(due),
-    }
   }
 
-  publish(from: Client, message: Message, packetId: number, address: Address): void {
-    const { admission, refusals } = this.#steps
+  add(from: Peer, message: Message, id: number, address: Address): void {
+    const { admission, receipts } = this.#steps
     const target = addressed(message, address)
     admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
-      if (denied) refusals.deny(from, target, packetId, denied)
-      else this.#accept(from, message, target, packetId)
+      if (denied) receipts.deny(from, target, id, denied)
+      else this.#accept(from, message, target, id)
     })
   }
 
-  #accept(from: Client, message: Message, target: Message, packetId: number): void {
-    const { delayed, durabilityPolicy } = this.#parts
+  #accept(from: Peer, message: Message, target: Message, id: number): void {
+    const { delayed, durabilityPolicy, store } = this.#parts
     const steps = this.#steps
     const key = this.#once.keyOf(from, target)
-    if (key !== undefined && this.#once.answerDuplicate(from, target, packetId, key)) return
+    if (key !== undefined && this.#once.answerDuplicate(from, target, id, key)) return
     const durability =
-      key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : steps.highestDurability
+      key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : store.highestDurability
     const publisher = steps.admission.publishers.remember(from, target.topic)
-    const stored = steps.admission.delayable(message, publisher, durability)
-    if (stored instanceof MqttError) return steps.refusals.reject(from, target, packetId, stored.message, stored.reason)
+    const stored = this.#delayable(message, publisher, durability)
+    if (stored instanceof MqttError) return steps.receipts.reject(from, target, id, stored.message, stored.reason)
     const keep = (): Lsn =>
-      delayed.add(stored, publisher) ? steps.record(from, stored, packetId, durability, true) : 0
-    if (key === undefined) steps.acknowledge(from, target, packetId, durability, keep())
-    else this.#once.accept(from, target, packetId, key, keep)
+      delayed.add(stored, publisher) ? steps.router.record(stored, true, false, from.session, id, durability) : 0
+    if (key === undefined) steps.receipts.accept(from, target, id, durability, keep())
+    else this.#once.accept(from, target, id, key, keep)
+  }
+
+  submit(message: Message, publisher: StoredPublisher | undefined, durability: Durability): Lsn | MqttError {
+    const { delayed, store } = this.#parts
+    const stored = this.#delayable(message, publisher, durability)
+    if (stored instanceof MqttError) return stored
+    return delayed.add(stored, publisher) ? store.endMessage(stored, durability) : 0
+  }
+
+  /** The form in which a delayed message is kept, or why it is refused. */
+  #delayable(message: Message, publisher: StoredPublisher | undefined, durability: Durability): Message | MqttError {
+    const { delayed, store } = this.#parts
+    let stored: Message
+    try {
+      stored = delayed.stored(message)
+    } catch (error) {
+      if (error instanceof MqttError) return error
+      throw error
+    }
+    stored.persistent = store.hasDisk && durability !== 'memory'
+    const why = stored.persistent && store.full ? whyFull(store) : delayed.refusal(stored, publisher)
+    return why === undefined ? stored : noRoom(why)
+  }
+
+  /** Removes the messages of deleted users and banned clients. */
+  withdraw(): Steps<void> {
+    return this.#parts.delayed.removeWhere((publisher, message) => {
+      const why = this.#steps.admission.rules.withdrawal(publisher)
+      if (why) this.#steps.receipts.refuseLater('delayed', publisher, message(), why)
+      return why !== undefined
+    })
+  }
+
+  isReady(): boolean {
+    return this.#parts.collections.isCurrent
+  }
+
+  authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void {
+    this.#steps.admission.authorizeStored('delayed', publisher, message, then)
   }
 
   /** False: it was acknowledged, so it waits until its recipients have room. */
-  #publishDue({
-    message,
-    publisher = { client: '', username: undefined, remote: '', version: 5 },
-  }: DueMessage): boolean {
-    const refusal = this.#steps.admission.submit('delayed', message)
-    if (refusal?.reason === Reason.quotaExceeded) return false
-    if (refusal) this.#steps.refusals.refuseLater('delayed', publisher, message, refusal)
+  publish({ message, publisher = { client: '', username: undefined, remote: '', version: 5 } }: DueMessage): boolean {
+    const result = this.#steps.submit('delayed', message)
+    if (!(result instanceof MqttError)) return true
+    if (result.reason === Reason.quotaExceeded) return false
+    this.#steps.receipts.refuseLater('delayed', publisher, message, result)
     return true
   }
 }

@@ -8,18 +8,19 @@ import { MovableTransactions } from './movable-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { parseTransactional } from './topic.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import type { Lsn } from '../../store/port.ts'
+import type { Lsn, Durability } from '../../store/port.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
-import { type Client, holdWhileConnected } from '../../clients/client.ts'
+import { type Peer, holdWhileConnected } from '../../clients/peer.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
-import type { PublishSteps } from '../publish-steps.ts'
+import type { PublishSteps } from '../publish-port.ts'
 import { MovableKind } from '../transfer/movable.ts'
 import type { StateTransfer } from '../transfer/state-transfer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
 import { parsePublisher, userDeleted } from '../../authorization/stored-publisher.ts'
+import type { Steps } from '../../access/steps.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
@@ -38,9 +39,9 @@ export type TransactionalParts = Pick<
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
-  readonly from: Client
+  readonly from: Peer
   readonly message: Message
-  readonly packetId: number
+  readonly receiptId: number
   readonly request: TransactionRequest
 }
 
@@ -94,6 +95,7 @@ const decisions = new Map<string, number>([
 export class PublishTransactional {
   readonly #parts: TransactionalParts
   readonly #steps: PublishSteps
+  readonly #durability: Durability
   readonly #once: PublishOnce
   readonly #local: LocalTransactions
   readonly #cluster: ClusterTransactions
@@ -102,6 +104,7 @@ export class PublishTransactional {
     const { cluster, store } = parts
     this.#parts = parts
     this.#steps = steps
+    this.#durability = store.highestDurability
     this.#once = once
     this.#local = new LocalTransactions({
       ...parts,
@@ -111,31 +114,33 @@ export class PublishTransactional {
       authorize: (origin, publisher, message, then) =>
         steps.admission.authorizeStored(origin, publisher, message, then),
       sentBy: (half, producer, note) => this.#sentBy(half, producer, note),
-      hasRoomFor: (message) => !store.full && steps.refusal(message, undefined) === undefined,
+      hasRoomFor: (message) => !store.full && steps.router.refusal(message, undefined, this.#durability) === undefined,
       publish: (half, producer, note) => this.#deliver(half, producer, note),
-      sendCheck: (message) => void steps.admission.submit('tx-check', message),
+      sendCheck: (message) => void steps.submit('tx-check', message),
       isMoving: (key) => transfer.isMoving(key),
     })
-    steps.admission.sweeps.push(() =>
-      this.#local.endWhere((publisher, half) => {
-        const why = steps.admission.withdrawal(publisher)
-        if (why) steps.refusals.refuseLater('commit', publisher, half, why)
-        return why && (why === userDeleted ? 'remove' : 'abort')
-      }),
-    )
     transfer.register(MovableKind.transactions, new MovableTransactions(parts, this.#local))
     transfer.register(MovableKind.outcomes, this.#local.movableOutcomes)
     this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
   }
 
+  /** Ends the transactions of deleted users and banned clients. */
+  withdraw(): Steps<void> {
+    return this.#local.endWhere((publisher, half) => {
+      const why = this.#steps.admission.rules.withdrawal(publisher)
+      if (why) this.#steps.receipts.refuseLater('commit', publisher, half, why)
+      return why && (why === userDeleted ? 'remove' : 'abort')
+    })
+  }
+
   /** @param address an error: the packet is refused already, which may abort its transaction */
-  publish(from: Client, message: Message, packetId: number, address: Address | MqttError): void {
+  publish(from: Peer, message: Message, receiptId: number, address: Address | MqttError): void {
     const { admission } = this.#steps
     const { id, rest } = parseTransactional(message.topic)
     const action = decisions.get(rest) ?? Action.add
     const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
     const request = { action, id, ...producer, count: 0, checkTopic: '', message: undefined }
-    const received = { from, message, packetId, request }
+    const received = { from, message, receiptId, request }
     const isHalf = action === Action.add && isTransactionId(id)
     if (address instanceof MqttError) return isHalf ? this.#fail(received, address) : this.#refuse(received, address)
     const half = addressed(message, address)
@@ -184,14 +189,14 @@ export class PublishTransactional {
   }
 
   #addHere(received: Received): void {
-    const { from, message, packetId, request } = received
+    const { from, message, receiptId, request } = received
     let lsn = 0
     const record = (half: Message): Lsn =>
-      (lsn = this.#steps.record(from, half, packetId, this.#steps.highestDurability, true))
+      (lsn = this.#steps.router.record(half, true, false, from.session, receiptId, this.#durability))
     const outcome = this.#local.add(request, false, record)
     if (outcome === TransactionOutcome.unavailable) return from.fail(unavailable)
     if (outcome === TransactionOutcome.open)
-      return this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
+      return this.#steps.receipts.accept(from, message, receiptId, this.#durability, lsn)
     holdWhileConnected<TransactionOutcome>(
       from,
       (answer) => this.#local.whenRecorded(() => answer(outcome)),
@@ -227,10 +232,10 @@ export class PublishTransactional {
   }
 
   #answer(received: Received, outcome: TransactionOutcome, isSuccess: boolean): void {
-    const { from, message, packetId } = received
+    const { from, message, receiptId } = received
     if (!isSuccess) return this.#refuse(received, failures.get(outcome) ?? unavailable, outcome)
-    const lsn = this.#steps.record(from, message, packetId, this.#steps.highestDurability, false)
-    this.#steps.acknowledge(from, message, packetId, this.#steps.highestDurability, lsn)
+    const lsn = this.#steps.router.record(message, false, false, from.session, receiptId, this.#durability)
+    this.#steps.receipts.accept(from, message, receiptId, this.#durability, lsn)
   }
 
   /** Refuses a half message, after its transaction is aborted on disk. */
@@ -243,21 +248,21 @@ export class PublishTransactional {
   }
 
   /** A 3.x client gets an acknowledgement only if its commit will fail, and its address is valid. Otherwise its connection is closed. */
-  #refuse({ from, message, packetId, request }: Received, fault: MqttError, outcome?: TransactionOutcome): void {
-    const { refusals } = this.#steps
+  #refuse({ from, message, receiptId, request }: Received, fault: MqttError, outcome?: TransactionOutcome): void {
+    const { receipts } = this.#steps
     if (
       request.action === Action.add &&
       outcome !== TransactionOutcome.committed &&
       fault.reason !== Reason.messageRateTooHigh
     )
-      refusals.deny(from, message, packetId, fault)
-    else refusals.reject(from, message, packetId, fault.message, fault.reason)
+      receipts.deny(from, message, receiptId, fault)
+    else receipts.reject(from, message, receiptId, fault.message, fault.reason)
   }
 
   #deliver(half: Message, producer: Producer, note: string | undefined): Lsn {
     const message = this.#sentBy(half, producer, note).keep()
     this.#parts.observer.published?.(message, clientIdOf(producer.client))
-    return this.#steps.route(message, undefined, 0)
+    return this.#steps.router.inject(message, this.#durability, 'record')
   }
 
   /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */

@@ -178,7 +178,7 @@ export class Replica implements Peers {
     return change
   }
 
-  /** As `PublishHandler` does it. */
+  /** As `PublishPort` does it. */
   #keep(message: Message): Lsn | undefined {
     if (!this.replication.retains(message)) return undefined
     message.persistent = true

@@ -145,16 +145,15 @@ test('an incoming message is acknowledged only when it is durable', async () => 
   const remote = await scriptedRemote()
   const local = await startSite({ url: remote.url, in: 'a' })
   await local.connected()
-  const { store } = local.node.broker.parts
-  const whenDurable = store.whenDurable.bind(store)
-  const held: Parameters<typeof whenDurable>[] = []
-  store.whenDurable = (...call) => void held.push(call)
-  const before = store.next
+  const { store, gate, retained } = local.node.broker.parts
+  Object.defineProperty(store, 'durable', { value: store.next, configurable: true })
+  const before = retained.size
   remote.send(publish('a', 'x', { retain: true }))
-  await eventually(() => held.some(([lsn]) => lsn >= before)).toBe(true)
-  expect(remote.of('puback')).toEqual([])
-  store.whenDurable = whenDurable
-  for (const call of held) whenDurable(...call)
+  await eventually(() => retained.size).toBe(before + 1)
+  await new Promise<void>((written) => store.whenDurable(store.sync(), written, 'os'))
+  expect([gate.held, remote.of('puback')]).toEqual([1, []])
+  Reflect.deleteProperty(store, 'durable')
+  store.sync()
   await eventually(() => remote.of('puback').length).toBe(1)
 })
 
@@ -246,10 +245,10 @@ test.each(['local', 'both'])('with state: %s, an orderly stop acknowledges what 
   const remote = await scriptedRemote()
   const local = await startSite({ url: remote.url, in: 'a', state })
   await local.connected()
-  const { admission } = local.node.broker
-  const submit = admission.submit.bind(admission)
+  const { publishing } = local.node.broker
+  const submit = publishing.submit.bind(publishing)
   await new Promise((stopped) => {
-    admission.submit = (...call) => (queueMicrotask(() => stopped(local.node.drain())), submit(...call))
+    publishing.submit = (...call) => (queueMicrotask(() => stopped(local.node.drain())), submit(...call))
     remote.send(publish('a', 'x'))
   })
   await eventually(() => remote.of('puback').length).toBe(1)

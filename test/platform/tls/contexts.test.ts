@@ -198,7 +198,7 @@ test.each(['tls', 'wss'] as const)(
     await expect.poll(() => clients.map(({ state }) => state)).toEqual(['closed', 'connected', 'connected'])
     expect(ledger.published).toBe(0)
     // A client that cannot be checked is disconnected, and the check goes on.
-    Object.defineProperty(clients[1]!.peer, 'certificate', { get: () => expect.unreachable() })
+    Object.defineProperty(clients[1]!.transport, 'certificate', { get: () => expect.unreachable() })
     await broker.reload(asking([await first.revoke([issued[0]!]), await second.revoke([issued[2]!])], { ca }))
     await expect.poll(() => clients.map(({ state }) => state)).toEqual(['closed', 'closed', 'closed'])
   },

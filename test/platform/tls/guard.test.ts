@@ -68,7 +68,7 @@ describe.each(['auto', 'node'])('engine %s', (engine) => {
       plain.resetAndDestroy()
       await gone(plain)
       await expect.poll(() => client!.state, { interval: 1 }).toBe('closed')
-      expect(client!.peer.certificate?.subject?.['CN']).toBe(requestCert ? 'device' : undefined)
+      expect(client!.transport.certificate?.subject?.['CN']).toBe(requestCert ? 'device' : undefined)
     }
   })
 })

@@ -103,29 +103,31 @@ const rows: Record<Origin, Row> = {
   output: {
     isOfClient: false,
     prepare({ broker, prefix }) {
-      const { admission, parts } = broker.node.broker
+      const { publishing, parts } = broker.node.broker
       const message = new Message(parts.topics.named(`${prefix}door/open`), 1, false, payload)
-      return Promise.resolve(() => admission.submit('output', message))
+      return Promise.resolve(() => publishing.submit('output', message))
     },
   },
   bridge: {
     isOfClient: false,
     prepare({ broker, prefix }) {
-      const { admission, parts } = broker.node.broker
+      const { publishing, parts } = broker.node.broker
       const message = new Message(parts.topics.named(`${prefix}door/open`), 1, false, payload)
-      return Promise.resolve(() => admission.submit('bridge', message))
+      return Promise.resolve(() => publishing.submit('bridge', message))
     },
   },
 }
 
 test('each origin has a row', () => expect(Object.keys(rows)).toEqual(Object.keys(origins)))
 
-test('only the admission, and the broker for its own topics, route a message without a connection', () => {
+test('only the port, and the broker for its own topics, route a message without a connection', () => {
   const files = execFileSync('find', ['src', '-name', '*.ts'], { encoding: 'utf8' }).trim().split('\n')
   const callers = files.flatMap((file) => [...readFileSync(file, 'utf8').matchAll(/router\.inject\(/g)].map(() => file))
   expect(callers.sort()).toEqual([
     ...Array<string>(2).fill('src/broker/broker.ts'),
-    ...Array<string>(2).fill('src/publish/admission/admission.ts'),
+    'src/publish/deduplication/publish-once.ts',
+    ...Array<string>(2).fill('src/publish/publish-port.ts'),
+    'src/publish/transactions/publish-transactional.ts',
   ])
 })
 

@@ -1,0 +1,148 @@
+import { addressKey } from '../access/address.ts'
+import type { ClientInfo } from '../access/hooks.ts'
+import type { CredentialSource } from '../access/identity.ts'
+import type { ByteStream } from '../host.ts'
+import type { Allowance } from '../message/allowance.ts'
+import type { ProducerState } from '../message/producer-offset.ts'
+import { asError, type Reason } from '../message/reason.ts'
+import type { QoS } from '../message/topic.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
+import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Durability } from '../store/port.ts'
+
+/** A connected client of any protocol. The protocol implements it; the broker sets the members that are not `readonly`. */
+export interface Peer {
+  /** `connecting` from the start of the log-in, `connected` when the client was told that it is accepted. */
+  readonly state: 'opened' | 'connecting' | 'connected' | 'closed'
+  readonly remote: string
+  readonly transport: Pick<ByteStream, 'remote' | 'protocol' | 'certificate'>
+  readonly listener: ListenerRules
+  /** Of the messages that no rule covers. */
+  readonly durability: Durability
+  /** The version of MQTT. Other protocols have 5: below that, a receipt cannot carry a refusal. */
+  readonly version: ClientInfo['version']
+
+  clientId: string
+  /** What the client claims, until the log-in replaces it. */
+  username: string | undefined
+  /** That of its `PeerLogIn`. */
+  readonly authenticationMethod: string | undefined
+  /** Undefined: it has no tenant. */
+  topicPrefix: TenantTopicPrefix | undefined
+  /** Undefined until the log-in is complete. */
+  session: PeerSession | undefined
+  /** Sends a step of an exchange such as SCRAM. */
+  authenticate(reason: number, data: Uint8Array | undefined): void
+
+  /** Undefined: no rate limit. */
+  allowance: Allowance | undefined
+  /** Until each `hold` has its `release`, the peer passes nothing to the broker, not even the rest of a batch. */
+  hold(): void
+  release(): void
+  readonly isHeld: boolean
+  /** The socket has ended. What has arrived before may still be handled. */
+  readonly ended: boolean
+  endedWhileHeld: (() => void) | undefined
+  readonly unreadBytes: number
+  /** `unreadBytes` and all that waits to be sent. */
+  readonly heldBytes: number
+  readonly output: { readonly unsentBytes: number; readonly writes: number }
+  /** 0: it may be idle for ever. */
+  readonly keepAliveSeconds: number
+  readonly lastSeenMs: number
+
+  /** Undefined: it does not number its messages. */
+  readonly producer?: ProducerState | undefined
+  /** For `AckGate`; both begin with 0. */
+  heldAcks: number
+  heldSyncs: number
+  /** The answer to `PublishPort.publish`. @param reason from 0x80 on, the message is refused */
+  receipt(id: number, qos: QoS, reason: number, why?: string, durability?: Durability): void
+
+  /** `close` and `fail` set the state `closed` and call `ConnectedPeers.closed`, unless that was done before. */
+  close(reason: Reason, why?: string): void
+  fail(error: Error): void
+  /** Closes the socket, and discards what was not sent. */
+  destroy(): void
+}
+
+/** The permissions, shares and counters of a peer. It is the `publisher` of its messages. */
+export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pick<Session, OnlyOfMqtt>> {
+  readonly connection: Peer | undefined
+  published: number
+  refused: number
+}
+
+type OfEveryProtocol = 'clientId' | 'username' | 'account' | 'authName' | 'tenant' | 'owner' | 'rights' | 'mayPublish'
+type OnlyOfMqtt = 'will' | 'persistent' | 'number' | 'addIncoming'
+
+/** What hooks learn about a client. */
+export function clientInfo({ clientId: id, username, topicPrefix, remote, version }: Peer): ClientInfo {
+  return { id, username, tenant: topicPrefix?.tenant, remote, version }
+}
+
+/**
+ * Whether a client must log in, on a listener that has log-ins.
+ * @param methods those of its listener
+ * @param hasPassword its CONNECT has one
+ */
+export function needsLogIn(
+  { username, transport }: Peer,
+  { allowAnonymous, trustUserNames }: ListenerRules,
+  methods: readonly CredentialSource[],
+  hasPassword = false,
+): boolean {
+  if (!allowAnonymous) return true
+  if (!trustUserNames) return username !== undefined || hasPassword || transport.certificate !== undefined
+  return methods.some((method) => (method === 'certificate' ? transport.certificate : username) !== undefined)
+}
+
+/** Runs a step for one client. An error closes that client, and does not stop the steps for others. */
+export function checkClient(client: Peer, check: () => void): void {
+  try {
+    check()
+  } catch (error) {
+    client.fail(asError(error))
+  }
+}
+
+/** The address by which failed log-ins are counted. */
+export function addressOf({ remote }: Peer): string {
+  return addressKey(remote.slice(0, Math.max(0, remote.lastIndexOf(':'))))
+}
+
+/**
+ * Passes the answer of `ask` to `then`. Reads nothing more from the client until the answer has come, so that its packets are
+ * handled in order. An answer that comes before `ask` returns is handled before this returns.
+ */
+export function holdUntilAnswered<T>(
+  client: Peer,
+  ask: (answer: (value: T) => void) => void,
+  then: (value: T) => void,
+): void {
+  let state: 'asking' | 'answered' | 'held' = 'asking'
+  ask((value) => {
+    if (state === 'asking') {
+      state = 'answered'
+      return then(value)
+    }
+    // The connection catches errors only while it handles a packet.
+    checkClient(client, () => then(value))
+    client.release()
+  })
+  if (state !== 'asking') return
+  state = 'held'
+  client.hold()
+}
+
+/** As `holdUntilAnswered`, but `then` is not called if the client has disconnected meanwhile. */
+export function holdWhileConnected<T>(
+  client: Peer,
+  ask: (answer: (value: T) => void) => void,
+  then: (value: T) => void,
+): void {
+  holdUntilAnswered<T>(client, ask, (value) => {
+    if (client.state !== 'closed') then(value)
+  })
+}

@@ -1,0 +1,252 @@
+import type { Message } from '../message/message.ts'
+import { MqttError, Reason, assert } from '../message/reason.ts'
+import type { Peer, PeerSession } from '../clients/peer.ts'
+import type { EventLog } from '../monitoring/events.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import { type Durability, type Lsn, whyFull } from '../store/port.ts'
+import { type Address, beginsWithDollar } from './admission/address.ts'
+import {
+  Admission,
+  type AdmissionParts,
+  withoutBrokerProperties,
+  type AdmissionRules,
+  noRoom,
+} from './admission/admission.ts'
+import { publishActions, publishDenial } from './admission/permission-checks.ts'
+import { PublishOnce, type PublishOnceParts } from './deduplication/publish-once.ts'
+import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
+import { isExtension, parseExtension } from './extend-topic.ts'
+import { MessageRouter, type RouterParts } from './message-router.ts'
+import { Receipts, type ReceiptParts } from './receipts.ts'
+import { type SlowMatchParts, whenMatched } from './slow-match.ts'
+import { PublishTransactional, type TransactionalParts } from './transactions/publish-transactional.ts'
+import { isTransactional } from './transactions/topic.ts'
+import { MovableKind } from './transfer/movable.ts'
+import { MovableDeadLetters, MovableDelayed, type MovableMessagesParts } from './transfer/movable-messages.ts'
+import type { TransferParts } from './transfer/batch-receiver.ts'
+import { StateTransfer } from './transfer/state-transfer.ts'
+import type { StoredPublisher } from '../authorization/stored-publisher.ts'
+import { type Origin, origins } from './admission/origins.ts'
+
+type StepParts = RouterParts &
+  AdmissionParts &
+  ReceiptParts &
+  SlowMatchParts &
+  PublishOnceParts &
+  PublishDelayedParts &
+  TransactionalParts &
+  TransferParts &
+  MovableMessagesParts
+
+interface PublishParts extends StepParts {
+  readonly events: EventLog
+}
+
+export interface PublishRules extends AdmissionRules {
+  /** Gives a consumer more time. False: it has no messages. */
+  readonly extendDeadlines: (peer: Peer, seconds: number) => boolean
+}
+
+/** What delayed, deduplicated and transactional messages and wills use. */
+export type PublishSteps = Pick<PublishPort, 'admission' | 'router' | 'receipts' | 'publish' | 'submit'>
+
+interface SubmitOptions {
+  /** For a message that is delayed; undefined: it is not checked again. */
+  readonly publisher?: StoredPublisher | undefined
+  /** Buffers of outputs take it beyond the share of its user. */
+  readonly ignoresShares?: boolean
+}
+
+/**
+ * Where the messages of all producers enter the broker.
+ *
+ *   publish: a peer of any protocol ─▶ rate ─▶ address ─▶ allowed? ─┬─▶ room? ─▶ route, or keep it for later ─▶ receipt
+ *   submit: bridges, outputs, admin API, library ─▶ address ────────┘
+ */
+export class PublishPort {
+  readonly router: MessageRouter
+  readonly admission: Admission
+  readonly receipts: Receipts
+  readonly delayed: PublishDelayed
+  readonly transactional: PublishTransactional
+  readonly #parts: PublishParts
+  readonly #rules: PublishRules
+  // These are fields because every PUBLISH reads them.
+  #full: boolean
+  readonly #clustered: boolean
+  readonly #once: PublishOnce
+
+  constructor(parts: PublishParts, rules: PublishRules) {
+    this.#parts = parts
+    this.#rules = rules
+    this.router = new MessageRouter(parts)
+    this.#full = parts.store.full
+    this.#clustered = !parts.cluster.alone
+    this.receipts = new Receipts(parts)
+    parts.store.onProgress(() => {
+      if (parts.store.full && !this.#full) parts.events.limitReached(whyFull(parts.store))
+      this.#full = parts.store.full
+      this.receipts.releaseSlowed()
+    })
+    this.admission = new Admission(parts, rules, this.receipts)
+    this.#once = new PublishOnce(parts, this)
+    this.delayed = new PublishDelayed(parts, this, this.#once)
+    const transfer = new StateTransfer(parts)
+    this.transactional = new PublishTransactional(parts, this, this.#once, transfer)
+    transfer.register(MovableKind.delayed, new MovableDelayed(parts))
+    transfer.register(MovableKind.deadLetters, new MovableDeadLetters(parts))
+    transfer.register(MovableKind.messageIds, this.#once.deduplication.movable)
+  }
+
+  /**
+   * Publishes a message of a peer. Unless it has QoS 0, `Peer.receipt` is called when it is refused, or is durable here and on the
+   * other nodes. Receipts have the order of the messages, and may come before this returns. A closed peer gets none.
+   * @param sent its topic has the `topicPrefix` of the peer, and its `publisher` is the session of the peer
+   * @param id for the receipt: 0 to 65,535
+   */
+  publish(from: Peer, sent: Message, id: number): void {
+    assert(from.state === 'connected' && sent.publisher === from.session, 'a connected peer publishes as its session')
+    if (from.topicPrefix !== undefined) assert(from.topicPrefix.covers(sent.topic), 'a peer publishes in its tenant')
+    if (from.producer !== undefined && !this.#once.readOffset(from, sent, id)) return
+    if (from.allowance !== undefined && !from.allowance.admits(sent)) return this.#overLimit(from, sent, id, tooFast)
+    if (sent.payloadLength > this.#parts.limits.payloadBytes) return this.#overLimit(from, sent, id, payloadTooLarge)
+    const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
+    // The usual case, in which all that `Admission` checks is one cached permission.
+    const { tree, hooks } = this.#parts
+    const { topic } = message
+    if (
+      beginsWithDollar(topic, from.topicPrefix !== undefined) ||
+      hooks.authorizePublish !== undefined ||
+      tree.mayBeSlow(topic)
+    )
+      this.#admit(from, message, id)
+    else if (mayPublish(from.session!, message)) this.#accept(from, message, id)
+    else this.#deny(from, message, id)
+  }
+
+  /**
+   * Publishes a message of a producer inside the broker. It has no rate, and learns of a refusal at once, so that it can store its
+   * own progress atomically with the message. A message that a client has left must be authorized.
+   * @returns why it is refused, or as its receipt the lsn of its record, which includes the copies for other nodes; 0: it needs none
+   */
+  submit(origin: Exclude<Origin, 'publish'>, sent: Message, options?: SubmitOptions): Lsn | MqttError {
+    const { admission, router } = this
+    const address = admission.address(origin, sent.topic)
+    if (address instanceof MqttError) return address
+    const missing = admission.missingDestination(address)
+    if (missing !== undefined) return missing
+    const message =
+      origin === 'dead-letter' || origin === 'tx-check' || origin === 'output' ? sent : withoutBrokerProperties(sent)
+    const durability = router.durabilityOf(address.topic)
+    if (address.kind === 'delayed') return this.delayed.submit(message, options?.publisher, durability)
+    assert(address.kind === 'plain', 'only peers have transactions')
+    if (origins[origin].whenFull === 'skip') return this.#routePastFull(message, durability)
+    // All overdue messages arrive at the start, and they can wait.
+    if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
+      return noRoom('the shares of the buffer of an output are not counted yet')
+    const why = router.refusal(message, undefined, durability, true, options?.ignoresShares)
+    if (why !== undefined) return noRoom(why)
+    const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)
+    return router.inject(message, durability, isOnce ? 'record' : 'nobody')
+  }
+
+  #routePastFull(message: Message, durability: Durability): Lsn {
+    const { fullQueues } = this.#parts
+    fullQueues.dropsAll = true
+    try {
+      return this.router.inject(message, durability)
+    } finally {
+      fullQueues.dropsAll = false
+    }
+  }
+
+  #deny(from: Peer, message: Message, id: number): void {
+    const permitted = { rights: from.session!.rights, hasTenant: from.topicPrefix !== undefined }
+    const denied = publishDenial(
+      permitted,
+      { kind: 'plain', topic: message.topic },
+      publishActions(message.retain, false),
+    )
+    assert(denied !== undefined, 'the cached permission agrees with the rules')
+    this.receipts.deny(from, message, id, denied)
+  }
+
+  #admit(from: Peer, message: Message, id: number): void {
+    if (isExtension(message.topic)) return this.#extend(from, message, id)
+    const address = this.admission.address('publish', message.topic)
+    if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
+    else if (address instanceof MqttError) this.receipts.deny(from, message, id, address)
+    else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)
+    else if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, id, address)
+    else this.#authorize(from, message, id, address)
+  }
+
+  /** It needs no permission, because it concerns only messages that the client has. */
+  #extend(from: Peer, message: Message, id: number): void {
+    const seconds = parseExtension(message.topic)
+    if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)
+    const reason = this.#rules.extendDeadlines(from, seconds) ? Reason.success : Reason.noMatchingSubscribers
+    if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, reason, 'memory', 0)
+  }
+
+  #matchFirst(from: Peer, message: Message, id: number, address: Address): void {
+    // A denied message is not worth the match.
+    if (!mayPublish(from.session!, message)) this.#deny(from, message, id)
+    else whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, id, address))
+  }
+
+  #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {
+    if (isTransactional(message.topic)) this.transactional.publish(from, message, id, error)
+    else this.receipts.reject(from, message, id, error.message, error.reason)
+  }
+
+  #authorize(from: Peer, message: Message, id: number, address: Address): void {
+    const { admission } = this
+    admission.authorize('publish', admission.publishers.connected(from), address, message, (denied) => {
+      if (denied !== undefined) this.receipts.deny(from, message, id, denied)
+      else this.#accept(from, message, id)
+    })
+  }
+
+  /** False: the message has no id, or deduplication is off. */
+  #acceptOnce(from: Peer, message: Message, id: number): boolean {
+    const key = this.#once.keyOf(from, message)
+    if (key !== undefined) this.#once.publish(from, message, id, key)
+    return key !== undefined
+  }
+
+  #accept(from: Peer, message: Message, id: number): void {
+    if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, id)
+    if (message.properties !== undefined && this.#acceptOnce(from, message, id)) return
+    const { observer, limits, fullQueues } = this.#parts
+    const session = from.session!
+    // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
+    const isStored = message.qos > 0 || message.retain
+    const durability = isStored ? this.router.durability(message.topic, from.durability) : 'memory'
+    const mayLackRoom = this.#full || fullQueues.any || message.bytes > fullQueues.rooms.smallBytes
+    if (mayLackRoom || limits.overflow === 'reject' || this.#clustered || message.retain) {
+      const why = this.router.refusal(message, session, durability)
+      if (why !== undefined) return this.receipts.reject(from, message, id, why)
+    }
+    observer.published?.(message, clientIdOf(session.clientId))
+    session.published++
+    const { copies } = this.router
+    const awaited = this.router.route(message, session, id, durability, 'publisher')
+    const reason = this.router.copies > copies ? Reason.success : Reason.noMatchingSubscribers
+    this.receipts.accept(from, message, id, durability, awaited, reason)
+  }
+}
+
+const retaining = publishActions(true, false)
+
+function mayPublish(session: PeerSession, { topic, retain }: Message): boolean {
+  return retain ? session.rights?.may(retaining, topic) !== false : session.mayPublish(topic)
+}
+
+const tooFast = new MqttError(
+  Reason.messageRateTooHigh,
+  'MQTT-4.3.2',
+  'more messages or bytes a second than this client, its user or its tenant may send',
+)
+
+const payloadTooLarge = new MqttError(Reason.packetTooLarge, 'godwit', 'the payload is larger than limits.payloadBytes')

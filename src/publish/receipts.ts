@@ -1,0 +1,169 @@
+import { Denied } from '../access/hooks.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import type { Message } from '../message/message.ts'
+import { allowedReason, MqttError, publishReasons, Reason, assert } from '../message/reason.ts'
+import type { StoredPublisher } from '../authorization/stored-publisher.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
+import type { Origin } from './admission/origins.ts'
+import type { Peer } from '../clients/peer.ts'
+import type { BrokerServices } from '../broker-services.ts'
+import type { Durability, Lsn } from '../store/port.ts'
+import type { AwaitedStorage } from './message-router.ts'
+import type { QoS } from '../message/topic.ts'
+import type { AckSender } from '../durability/ack-gate.ts'
+import type { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
+
+export type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'>
+
+/** Answers the messages of peers in their order, and counts those that are refused. */
+export class Receipts {
+  readonly #parts: ReceiptParts
+  readonly #log: LogThrottle
+  /** Publishers that are held while too much waits for the disk. */
+  readonly #slowed: Peer[] = []
+
+  constructor(parts: ReceiptParts) {
+    this.#parts = parts
+    this.#log = new LogThrottle(parts.clock)
+  }
+
+  /** Reports success when the message is durable. Holds the peer if disk or memory require it. */
+  accept(
+    from: Peer,
+    { qos }: Message,
+    id: number,
+    durability: Durability,
+    awaited: AwaitedStorage,
+    reason: Reason = Reason.success,
+  ): void {
+    const { store, memory } = this.#parts
+    const recorded = typeof awaited === 'number' ? awaited : awaited.lsn
+    if (recorded > 0 && store.behind) this.#slow(from)
+    if (memory.slowsPublishers) memory.slow(from)
+    const wait = typeof awaited === 'number' ? undefined : awaited
+    if (qos !== 0) this.confirm(from, qos, id, reason, durability, durability === 'memory' ? 0 : recorded, wait)
+  }
+
+  /** Sends the receipt when `lsn` is durable and `wait` is over. */
+  confirm(
+    from: Peer,
+    qos: 1 | 2,
+    id: number,
+    reason: Reason,
+    durability: Durability,
+    lsn: Lsn,
+    wait?: RemoteAckCounter,
+  ): void {
+    const { gate } = this.#parts
+    if (qos === 2) from.session!.addIncoming?.(id, lsn)
+    if (wait === undefined && gate.open(from, lsn, durability)) from.receipt(id, qos, reason, undefined, durability)
+    else gate.hold(from, lsn, senders[durability][qos], id, reason, durability, wait)
+  }
+
+  #slow(from: Peer): void {
+    from.hold()
+    this.#slowed.push(from)
+  }
+
+  /** The store has made progress. */
+  releaseSlowed(): void {
+    if (this.#slowed.length === 0 || this.#parts.store.behind) return
+    for (const peer of this.#slowed.splice(0)) peer.release()
+  }
+
+  /** A v5 publisher gets the reason code; 3.x has no such code, so the connection is closed. */
+  reject(from: Peer, message: Message, id: number, why: string, reason: Reason = Reason.quotaExceeded): void {
+    this.#count(from, message, reason, problemOf(reason))
+    if (reason === Reason.topicNameInvalid) this.#warn('publish', from.clientId, message, why)
+    if (message.qos === 0) return
+    if (from.version !== 5) return from.fail(new MqttError(reason, 'MQTT-4.3.2', why))
+    this.#answer(from, message.qos, id, publishReasons.includes(reason) ? reason : Reason.quotaExceeded, why)
+  }
+
+  /** The client may not publish the message, or its address is not valid. */
+  deny(from: Peer, message: Message, id: number, denied: MqttError): void {
+    if (isInvalid(denied)) return this.reject(from, message, id, denied.message, denied.reason)
+    this.#count(from, message, denied.reason, undefined)
+    this.#parts.audit.refused(from, 'publish', message.topic.shown, denied.message)
+    // 3.x has no code for a refusal, so the message is acknowledged [MQTT-3.3.5-2 of 3.1.1].
+    const reason = allowedReason(publishReasons, denied.reason)
+    if (message.qos > 0) this.#answer(from, message.qos, id, reason, denied.message)
+  }
+
+  /** A will or a stored message is refused when it is to be published. */
+  refuseLater(
+    origin: Origin,
+    { client, username }: Pick<StoredPublisher, 'client' | 'username'>,
+    message: Message,
+    { reason, message: why }: MqttError,
+  ): void {
+    const { ledger, audit } = this.#parts
+    const problem = reason === Reason.topicNameInvalid ? 'invalid-topic' : undefined
+    // A commit is counted when its client gets the answer.
+    if (origin !== 'commit') ledger.refuse(reason, client, message, origin === 'delayed' ? 'withdrawn' : problem)
+    if (client !== '') audit.refusedLater(origin, client, username, message.topic.shown, why)
+    this.#warn(origin, clientIdOf(client), message, why)
+  }
+
+  #warn(origin: Origin, client: string, { topic }: Message, why: string): void {
+    this.#log.log(`${origin} ${client}`, (more) =>
+      this.#parts.host.log.warn({ origin, client, topic: topic.shown, why, ...more }, 'a message is not published'),
+    )
+  }
+
+  #count(from: Peer, message: Message, reason: Reason, problem: MessageProblem | undefined): void {
+    const session = from.session!
+    from.producer?.refused()
+    this.#parts.ledger.refuse(reason, from.clientId, message, problem)
+    session.published++
+    session.refused++
+    if (session.tenant) session.tenant.refused++
+  }
+
+  #answer(from: Peer, qos: QoS, id: number, reason: number, why: string): void {
+    assert(reason >= 0x80, 'a refusal has the reason code of an error')
+    // After the acknowledgements of earlier messages [MQTT-4.6.0-2, -3].
+    this.#parts.gate.sendWhenDurable(from, 0, (peer) => peer.receipt(id, qos, reason, why))
+  }
+}
+
+/** A hook may deny with any reason code, and its denials are acknowledged to clients of 3.x. */
+function isInvalid(error: MqttError): boolean {
+  return error.reason === Reason.topicNameInvalid && !(error instanceof Denied)
+}
+
+/** Undefined: the ledger knows it by the reason code. */
+function problemOf(reason: Reason): MessageProblem | undefined {
+  if (reason === Reason.topicNameInvalid) return 'invalid-topic'
+  if (reason === Reason.packetTooLarge) return 'quota-exceeded'
+  const isKnown =
+    reason === Reason.quotaExceeded || reason === Reason.messageRateTooHigh || reason === Reason.notAuthorized
+  return isKnown ? undefined : 'transaction-failed'
+}
+
+// By durability and QoS, created once: a message creates no closure.
+const senders = {
+  replicated: sendersOf('replicated'),
+  fsync: sendersOf('fsync'),
+  os: sendersOf('os'),
+  memory: sendersOf('memory'),
+}
+
+function sendersOf(durability: Durability): Record<1 | 2, AckSender<Peer>> {
+  const senderOf = (qos: QoS): AckSender<Peer> =>
+    Object.assign((peer: Peer, id: number, reason: number) => peer.receipt(id, qos, reason, undefined, durability), {
+      refuse: (peer: Peer, id: number) => refuseForFullDisk(peer, id, qos),
+    })
+  return { 1: senderOf(1), 2: senderOf(2) }
+}
+
+/**
+ * The message is recorded and will be delivered. With QoS 2, a refusal would free the packet id, and the client would send the
+ * message again as a new one. Without an acknowledgement it repeats the same packet id after it reconnects.
+ */
+function refuseForFullDisk(peer: Peer, id: number, qos: QoS): void {
+  const why = 'the disk is full'
+  if (qos === 1 && peer.version === 5) peer.receipt(id, qos, Reason.quotaExceeded, why)
+  else peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why))
+}
