@@ -21,7 +21,7 @@ export class OperatorGuide {
   constructor() {
     const bin = temporary()
     writeFileSync(join(bin, 'godwit'), `#!/bin/sh\nexec "${process.execPath}" "${main}" "$@"\n`, { mode: 0o755 })
-    this.#env = { PATH: `${bin}:${process.env['PATH']}`, XDG_CONFIG_HOME: bin, no_proxy: '*' }
+    this.#env = { PATH: `${bin}:${process.env['PATH']}`, XDG_CONFIG_HOME: this.#folder, no_proxy: '*' }
   }
 
   async follow(page: string, edit = (text: string): string => text): Promise<void> {
