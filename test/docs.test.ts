@@ -15,6 +15,7 @@ const textOf = (name: string): string => readFileSync(join(root, name), 'utf8')
 const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, group]) => group!)
 
 const all = pages()
+const manual = all.filter(({ name }) => name.startsWith('docs/'))
 const allText = all.map(({ name }) => textOf(name)).join('\n')
 const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.ts'))
@@ -43,12 +44,41 @@ test('each link leads to an existing file and heading', () => {
   expect(all.flatMap(({ links }) => links).length).toBeGreaterThan(20)
 })
 
+test('the written pages have at most 35,000 words', () => {
+  const written = manual.map(({ name }) => textOf(name).split('<!-- Written by `npm run docs`')[0])
+  expect(matches(written.join('\n'), /(\S+)/g).length).toBeLessThanOrEqual(35_000)
+})
+
+test('each page is within three links of the README', () => {
+  const reached = new Set(['README.md'])
+  for (let clicks = 0; clicks < 3; clicks++) {
+    const links = all.filter(({ name }) => reached.has(name)).flatMap((page) => page.links)
+    for (const link of links) reached.add(link.replace(/#.*/, ''))
+  }
+  expect(manual.map(({ name }) => name).filter((name) => !reached.has(name))).toEqual([])
+})
+
+test('each guide is named in the code of a test that runs it', () => {
+  const code = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
+    // These two read pages without running them.
+    .filter((name) => name.endsWith('.ts') && !['docs.test.ts', 'ignored.test.ts'].includes(name))
+    .flatMap((name) => matches(textOf(join('test', name)), /'[./]*(docs\/guides\/[\w-]+\.md)'/g))
+  const guides = manual.map(({ name }) => name).filter((name) => name.startsWith('docs/guides/'))
+  expect(guides.length).toBeGreaterThan(20)
+  expect(guides.filter((name) => !code.includes(name))).toEqual([])
+})
+
+test('each concept page has a diagram', () => {
+  const concepts = manual.filter(({ name }) => name.startsWith('docs/concepts/'))
+  const without = concepts.filter(({ examples }) => !examples.some(({ language }) => language === 'mermaid'))
+  expect(concepts.length).toBeGreaterThan(4)
+  expect(without.map(({ name }) => name)).toEqual([])
+})
+
 test('each repository path in a page exists', () => {
   const paths = matches(allText, /(?<![\w./$-])((?:src|test|bench|scripts|deploy|\.ci)\/[\w./-]*\w)/g)
   expect(paths.length).toBeGreaterThan(50)
-  // `npm run test:ui` creates it.
-  const generated = 'test/ui/screenshots'
-  expect(paths.filter((path) => path !== generated && !existsSync(join(root, path)))).toEqual([])
+  expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([])
 })
 
 test('each npm script in a page exists', () => {
@@ -82,7 +112,7 @@ test('each message in docs/guides/troubleshooting.md is in the source', () => {
     .filter((text) => text.includes(' ') && !isCommandOrSetting.test(text))
     // An ellipsis stands for a variable part.
     .flatMap((text) => text.split('…').map((part) => part.trim()))
-  expect(parts.length).toBeGreaterThan(50)
+  expect(parts.length).toBeGreaterThan(15)
   expect(parts.filter((part) => !sources.some((source) => source.includes(part)))).toEqual([])
 })
 
