@@ -5,6 +5,8 @@ import { Timer, type TimingWheel } from './wheel.ts'
 const maxHoldMs = 1000
 /** A subscriber that was still full after that time pauses nobody for this long. */
 const noHoldMs = 30_000
+/** Publishers continue only while there is room, but all of them after this time, so that each is served. */
+const maxTurnMs = 50
 
 interface PausableConnection {
   hold(): void
@@ -20,15 +22,17 @@ export interface HeldPublisher {
 class FullSubscriber extends Timer {
   /** `maxHoldMs` has passed: messages that find no room are dropped from now on. */
   timedOut = false
-  readonly #publishers: PausableConnection[] = []
+  /** Since when not all publishers have continued. */
+  sinceMs = 0
+  publishers: PausableConnection[] = []
 
   hold(publisher: PausableConnection): void {
     publisher.hold()
-    this.#publishers.push(publisher)
+    this.publishers.push(publisher)
   }
 
   release(): void {
-    for (const publisher of this.#publishers.splice(0)) publisher.release()
+    for (const publisher of this.publishers.splice(0)) publisher.release()
   }
 }
 
@@ -61,8 +65,9 @@ export class Backpressure {
     let subscriber = this.#subscribers.get(full)
     if (subscriber === undefined) {
       subscriber = new FullSubscriber(() => this.#holdEnded(full))
+      subscriber.sinceMs = this.#now()
       this.#subscribers.set(full, subscriber)
-      this.#wheel.schedule(subscriber, this.#now() + maxHoldMs)
+      this.#wheel.schedule(subscriber, subscriber.sinceMs + maxHoldMs)
     }
     if (subscriber.timedOut) return false
     subscriber.hold(connection)
@@ -82,7 +87,17 @@ export class Backpressure {
     if (subscriber === undefined || subscriber.timedOut) return
     this.#subscribers.delete(session)
     this.#wheel.cancel(subscriber)
-    subscriber.release()
+    const { publishers, sinceMs } = subscriber
+    if (this.#now() - sinceMs >= maxTurnMs) return subscriber.release()
+    for (const [at, publisher] of publishers.entries()) {
+      publisher.release()
+      const fullAgain = this.#subscribers.get(session)
+      if (fullAgain === undefined) continue
+      // Each of the others would send one message, get a write for its acknowledgement, and be paused again.
+      fullAgain.publishers = [...publishers.slice(at + 1), ...fullAgain.publishers]
+      fullAgain.sinceMs = sinceMs
+      return
+    }
   }
 
   #holdEnded(session: SessionDelivery): void {
