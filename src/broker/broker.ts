@@ -6,15 +6,7 @@ import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { Message } from '../message/message.ts'
-import {
-  type AuthPacket,
-  type ConnectPacket,
-  type DisconnectPacket,
-  PacketDecoder,
-  type SubscribeEntry,
-  type SubscribePacket,
-  type UnsubscribePacket,
-} from '../mqtt/packets.ts'
+import { type AuthPacket, type ConnectPacket, type DisconnectPacket, PacketDecoder, type SubscribeEntry, type SubscribePacket, type UnsubscribePacket } from '../mqtt/packets.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { isTenantTopic } from '../message/tenant-name.ts'
 import { parseFilter, type QoS, type Topic } from '../message/topic.ts'
@@ -31,7 +23,7 @@ import type { Durability, Lsn, Recovered } from '../store/port.ts'
 import { isReserved } from '../publish/admission/address.ts'
 import type { Admission } from '../publish/admission/admission.ts'
 import { AcknowledgementHandler } from './acknowledgement-handler.ts'
-import { ClientAuthentication, type LogInCounts } from './connect/authentication.ts'
+import { type LogInCounts, requiresLogIn } from './connect/authentication.ts'
 import type { PolicySet } from '../authorization/authorization.ts'
 import { type Client, isMqttClient } from '../clients/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
@@ -55,8 +47,8 @@ import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
 import { type Tenants, noTenants } from '../limits/tenants.ts'
 import type { Tracing } from '../monitoring/trace.ts'
 import { TrafficRates } from './monitoring/traffic-rates.ts'
-import { Watchdog } from '../limits/watchdog.ts'
 import { Wills } from './connect/wills.ts'
+import { ConnectedPeers } from './connect/connected-peers.ts'
 
 /** A message that the host program publishes. */
 export interface OwnMessage {
@@ -89,12 +81,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly consuming: ConsumerRegistry
   readonly publishing: PublishPort
   readonly admission: Admission
+  readonly peers: ConnectedPeers
   readonly bans: ClientBans
   readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
   readonly #context: ConnectionContext<Session>
-  readonly #authentication: ClientAuthentication
   readonly #handshake: ConnectHandshake
   readonly #router: MessageRouter
   readonly #subscribing: SubscribeHandler
@@ -109,7 +101,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   #lastTickMs: number
   #sysDueMs: number
   #connects = 0
-  #draining = false
 
   constructor(options: BrokerCoreOptions) {
     this.#options = options
@@ -133,7 +124,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     }
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
-    const authentication = (this.#authentication = new ClientAuthentication(parts, bans))
     const publishing = (this.publishing = new PublishPort(parts, this.#publishRules()))
     const router = (this.#router = publishing.router)
     this.admission = publishing.admission
@@ -147,7 +137,8 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options.presence)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
-    this.#handshake = new ConnectHandshake({ ...parts, authentication, bans, wills, revocation, presence, consuming })
+    const peers = (this.peers = new ConnectedPeers(parts, bans, revocation))
+    this.#handshake = new ConnectHandshake({ ...parts, peers, wills, presence, consuming })
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
@@ -214,16 +205,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @param durability of messages that no rule covers
    */
   accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
-    const { durabilityPolicy, watchdogs, wheel, limits } = this.parts
     const connection = new Connection<Session>(stream, this.#context)
-    connection.durability = durability ?? durabilityPolicy.durability
+    connection.durability = durability ?? this.parts.durabilityPolicy.durability
     connection.listener = listener
-    if (this.#draining) {
-      connection.destroy()
-      connection.closed()
-      return connection
-    }
-    watchdogs.set(connection, new Watchdog(connection, wheel, limits, stream.openedMs))
+    if (this.peers.open(connection, stream.openedMs)) return connection
+    connection.destroy()
+    connection.closed()
     return connection
   }
 
@@ -235,7 +222,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   auth(from: Client, packet: AuthPacket): void {
-    this.#authentication.auth(from, packet)
+    this.peers.authentication.auth(from, packet)
   }
 
   subscribe(from: Client, packet: SubscribePacket): void {
@@ -292,20 +279,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   closed(from: Client, error: Error | undefined): void {
-    const { watchdogs, throttle, host, events, now } = this.parts
-    watchdogs.get(from)?.connectionClosed()
-    watchdogs.delete(from)
+    const { host, events, now } = this.parts
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
-    if (from.session) this.bans.closed(from, error)
-    this.#authentication.forget(from)
-    throttle.end(from)
-    this.parts.connectionShares.closed(from)
+    this.peers.closed(from, error)
     this.consuming.closed(from, error)
-    if (error instanceof MqttError) this.ledger.refusal(error.reason)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
-    if (session === undefined) events.refused(from, error)
     if (session?.connection !== from) return
     this.sessions.detach(session, error !== undefined)
     const reason = error?.message ?? 'disconnected'
@@ -384,7 +364,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Users are verified, so a session belongs to its user. */
   get requiresLogIn(): boolean {
-    return this.#authentication.isRequired
+    return requiresLogIn(this.parts.access)
   }
 
   // ── time ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -455,7 +435,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @returns disconnects those clients. Call it after `replacePermissions`: their wills need the new permissions
    */
   reviewLogIns(judge: IdentityReview): () => void {
-    const toDisconnect = this.#authentication.review(judge, this.parts.watchdogs.keys())
+    const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect) client.close(Reason.notAuthorized, 'log in again')
       this.#context.turn.flush()
@@ -484,7 +464,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   get logIns(): LogInCounts {
-    return this.#authentication.counts
+    return this.peers.authentication.counts
   }
 
   /** Open connections, before CONNECT and after. */
@@ -509,7 +489,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Refuses new connections and disconnects all clients: v5 with 0x8B. */
   drain(): void {
-    this.#draining = true
+    this.peers.stop()
     for (const client of [...this.parts.watchdogs.keys()]) client.close(Reason.serverShuttingDown)
     this.#context.turn.flush()
   }
@@ -522,7 +502,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Stops the ticks. The caller closes the streams. */
   stop(): void {
-    this.#draining = true
+    this.peers.stop()
     this.#stopTicking()
     this.destinations.stop()
     this.parts.absentDestinations.stop()

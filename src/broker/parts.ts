@@ -19,7 +19,7 @@ import { AckGate } from '../durability/ack-gate.ts'
 import { Accounts } from '../authorization/accounts.ts'
 import { PastBans } from '../authorization/past-bans.ts'
 import { ClientAudit } from '../authorization/audit.ts'
-import type { Access } from './connect/authentication.ts'
+import { type Access, requiresLogIn } from './connect/authentication.ts'
 import { ConnectionShares } from './connect/connection-shares.ts'
 import { openToAll, SessionPermissions } from '../authorization/authorization.ts'
 import type { Peer } from '../clients/peer.ts'
@@ -118,6 +118,7 @@ export function createParts(
     ...{ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel, fullQueues },
     memoryLimitBytes: () => memory.limitBytes,
   })
+  sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
   retained.share(sessions.quotas, limits)
   const activity = new TopicActivity(clock)
   if (options.memory) activity.fitInto(options.memory.limitBytes)

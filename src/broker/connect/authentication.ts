@@ -47,6 +47,10 @@ export interface Access {
   audit: Audit | undefined
 }
 
+export function requiresLogIn({ logIns, byListener }: Access): boolean {
+  return logIns !== undefined || byListener !== undefined
+}
+
 export interface LogInSources {
   readonly chain: Pick<Chain, 'authenticate'>
   /** Those of `chain`. Default: all. */
@@ -58,6 +62,10 @@ export interface LogInSources {
   /** The entries of the users file. */
   readonly fileUsers?: ReadonlyMap<string, UserTraits> | undefined
 }
+
+/** What a client sends to log in, in any protocol. */
+export type PeerLogIn = Pick<ConnectPacket, 'clientId' | 'username' | 'password' | 'bytes'> &
+  Partial<Pick<ConnectPacket, 'authenticationMethod' | 'authenticationData'>>
 
 /** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
 const denyingSources = [...sources, 'host-program', 'nobody', 'busy'] as const
@@ -80,7 +88,7 @@ type LogInDenial = Omit<Denial, 'busy'> & {
 /** An enhanced authentication that has begun. */
 interface AuthExchange {
   /** The CONNECT that began it; undefined for a re-authentication. */
-  readonly packet: ConnectPacket | undefined
+  readonly packet: PeerLogIn | undefined
   /** Undefined: the host program decides. */
   readonly scram: ScramLogIn | undefined
   readonly then: (data: Uint8Array | undefined) => void
@@ -120,12 +128,6 @@ export class ClientAuthentication {
     this.#passwords = new PasswordQueue(parts, this.#backoff)
   }
 
-  /** Clients must log in. */
-  get isRequired(): boolean {
-    const { logIns, byListener } = this.#parts.access
-    return logIns !== undefined || byListener !== undefined
-  }
-
   /** Undefined: the client need not log in. */
   #logInsOf({ listener: { authName } }: Peer): LogInSources | undefined {
     const { logIns, byListener } = this.#parts.access
@@ -133,11 +135,6 @@ export class ClientAuthentication {
     const own = byListener?.get(authName)
     assert(own !== undefined, 'a reload keeps the log-ins of open listeners')
     return own
-  }
-
-  /** Every user name is verified, so a session can belong to a user. */
-  get verifiesUsers(): boolean {
-    return this.isRequired || this.#hostAuthenticates()
   }
 
   get counts(): LogInCounts {
@@ -148,7 +145,7 @@ export class ClientAuthentication {
   // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Calls `then` with the authentication data for CONNACK when the client is authenticated; else refuses the client. */
-  connect(client: Peer, packet: ConnectPacket, then: (data: Uint8Array | undefined) => void): void {
+  connect(client: Peer, packet: PeerLogIn, then: (data: Uint8Array | undefined) => void): void {
     const { authenticationMethod: method, authenticationData: data } = packet
     if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
     else if (this.#needsLogIn(client, packet.password !== undefined))
@@ -161,7 +158,7 @@ export class ClientAuthentication {
     return logIns !== undefined && needsLogIn(client, client.listener, logIns.methods ?? sources, hasPassword)
   }
 
-  #logIn(client: Peer, packet: ConnectPacket, then: () => void): void {
+  #logIn(client: Peer, packet: PeerLogIn, then: () => void): void {
     this.#loggingIn.add(client)
     const user = packet.username ?? ''
     const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
@@ -256,7 +253,7 @@ export class ClientAuthentication {
   #beginExchange(
     client: Peer,
     step: ExchangeStep,
-    packet: ConnectPacket | undefined,
+    packet: PeerLogIn | undefined,
     then: (data: Uint8Array | undefined) => void,
   ): void {
     const { hooks } = this.#parts
@@ -333,7 +330,7 @@ export class ClientAuthentication {
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
   #askHost(
     client: Peer,
-    { password }: ConnectPacket,
+    { password }: PeerLogIn,
     data: Uint8Array | undefined,
     then: (data: Uint8Array | undefined) => void,
   ): void {
@@ -484,7 +481,7 @@ const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
 
-function credentialsOf({ clientId, remote, transport }: Peer, packet: ConnectPacket, turn: PasswordTurn): Credentials {
+function credentialsOf({ clientId, remote, transport }: Peer, packet: PeerLogIn, turn: PasswordTurn): Credentials {
   const { username, password } = packet
   const { protocol = 'tcp', certificate } = transport
   const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}

@@ -7,22 +7,18 @@ import { retainedCopiesProperty } from '../../routing/bridge-id.ts'
 import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../message/producer-offset.ts'
 import { MqttError, Reason, reasonName } from '../../message/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../message/retained-end.ts'
-import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
-import type { ClientAuthentication, Access } from './authentication.ts'
 import type { Client } from '../../clients/client.ts'
 import { holdUntilAnswered, holdWhileConnected } from '../../clients/peer.ts'
 import type { SessionDecision } from '../../cluster-port/cluster-port.ts'
 import type { Limits } from '../../limits/limits.ts'
 import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
 import type { Presence } from '../presence/presence.ts'
-import type { ClientBans } from './client-bans.ts'
-import type { Revocation } from './revocation.ts'
-import type { ConnectionShares } from './connection-shares.ts'
 import type { BridgeMesh } from '../../publish/deduplication/bridge-mesh.ts'
 import type { Wills } from './wills.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import type { ConnectedPeers } from './connected-peers.ts'
 
 interface HandshakeParts extends Pick<
   BrokerServices,
@@ -31,24 +27,14 @@ interface HandshakeParts extends Pick<
   | 'cluster'
   | 'limits'
   | 'sessions'
-  | 'tenants'
   | 'events'
   | 'packetTrace'
   | 'watchdogs'
   | 'gate'
-  | 'permissions'
-  | 'audit'
-  | 'throttle'
-  | 'accounts'
-  | 'identities'
 > {
-  readonly access: Access
-  readonly authentication: ClientAuthentication
-  readonly bans: ClientBans
-  readonly connectionShares: ConnectionShares
+  readonly peers: ConnectedPeers
   readonly mesh: BridgeMesh
   readonly wills: Wills
-  readonly revocation: Revocation
   readonly presence: Presence
   readonly consuming: ConsumerRegistry
 }
@@ -57,7 +43,7 @@ interface HandshakeParts extends Pick<
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
  *
  *   valid, no ban?   ─▶ who is the client? ─▶ will allowed? ─▶ session free, here? ─▶ session opened ─▶ on disk ─▶ CONNACK
- *                       authentication.ts     wills.ts         tenant limits, cluster    takeover
+ *                       connected-peers.ts    wills.ts         tenant limits, cluster    takeover
  */
 export class ConnectHandshake {
   readonly #parts: HandshakeParts
@@ -66,24 +52,15 @@ export class ConnectHandshake {
 
   constructor(parts: HandshakeParts) {
     this.#parts = parts
-    parts.sessions.quotas.verifiesUsers = () => parts.authentication.verifiesUsers
     this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
   }
 
   /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
   connect(client: Client, packet: ConnectPacket): void {
-    const { authentication, host, limits } = this.#parts
-    const refusal = clientIdRefusal(packet, limits)
-    if (refusal) return client.fail(refusal)
-    if (packet.clientId === '' && client.listener.requireClientId)
-      return client.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'this listener needs a client id'))
-    if (packet.clientId === '') client.clientId = `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
-    // For Mosquitto, an empty user name is none.
-    if (client.username === '' && client.listener.trustUserNames) client.username = undefined
-    if (this.#parts.bans.refusesBeforeLogIn(client)) return
-    authentication.connect(client, packet, (authenticationData) => {
-      if (client.listener.userNameAsClientId && !this.#useNameAsClientId(client)) return
+    if (packet.clientId === '' && packet.version !== 5 && !(packet.version === 4 && packet.clean))
+      return client.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session'))
+    this.#parts.peers.identify(client, packet, (authenticationData) => {
       this.#authorizeWill(client, packet.will, (will) =>
         this.#catchUp(client, () =>
           this.#locateSession(client, packet.clean, (epoch) =>
@@ -92,18 +69,6 @@ export class ConnectHandshake {
         ),
       )
     })
-  }
-
-  /** @returns false when the client is refused */
-  #useNameAsClientId(client: Client): boolean {
-    const { username = '' } = client
-    const refusal =
-      username === ''
-        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id')
-        : clientIdRefusal({ clientId: username, version: client.version, clean: true }, this.#parts.limits)
-    if (refusal) client.fail(refusal)
-    else client.clientId = username
-    return !refusal
   }
 
   #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
@@ -128,7 +93,7 @@ export class ConnectHandshake {
    * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
    */
   #catchUp(client: Client, then: () => void): void {
-    const holderOf = (): Client | undefined => this.#parts.sessions.get(this.#sessionIdOf(client))?.connection
+    const holderOf = (): Client | undefined => this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
     const holder = holderOf()
     if (holder === undefined) return then()
     const caughtUp = (): void => {
@@ -146,12 +111,12 @@ export class ConnectHandshake {
 
   /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
   #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {
-    const { authentication, cluster } = this.#parts
-    const clientId = this.#sessionIdOf(client)
-    if (this.#refuses(client, clientId)) return
+    const { sessions, cluster, peers } = this.#parts
+    const clientId = this.#parts.peers.sessionIdOf(client)
+    if (this.#parts.peers.refuses(client, clientId)) return
     if (cluster.alone) return then(0)
     const { connectNumber, username } = client
-    const claimant = authentication.verifiesUsers ? { user: username, account: this.#accountOf(client) } : undefined
+    const claimant = sessions.quotas.verifiesUsers() ? { user: username, account: peers.accountOf(client) } : undefined
     holdWhileConnected<SessionDecision>(
       client,
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
@@ -170,78 +135,13 @@ export class ConnectHandshake {
     client.close(refused, why, serverReference)
   }
 
-  /** Client ids are separate for each tenant, and for each user if so configured. */
-  #sessionIdOf({ clientId, username, topicPrefix }: Client): string {
-    return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
-  }
-
-  #refuses(client: Client, sessionId: string): boolean {
-    if (this.#parts.bans.refuses(client)) return true
-    const session = this.#parts.sessions.get(sessionId)
-    this.#parts.revocation.review(session, session?.username === client.username ? this.#accountOf(client) : undefined)
-    const refusal =
-      userNameRefusal(client) ??
-      this.#foreignSession(client, sessionId) ??
-      this.#tenantLimit(client, sessionId) ??
-      this.#connectionShare(client, sessionId)
-    if (!refusal) return false
-    this.#parts.audit.refused(client, 'connect', '', refusal.message)
-    client.fail(refusal)
-    return true
-  }
-
-  /** The session of another user can be neither resumed nor ended, even while its client is offline. */
-  #foreignSession(client: Client, sessionId: string): MqttError | undefined {
-    const { sessions, host } = this.#parts
-    const session = sessions.get(sessionId)
-    if (!session || !this.#isForeign(client, session)) return undefined
-    // It may have expired since the last tick.
-    sessions.due(session, host.clock.now())
-    if (!this.#isForeign(client, sessions.get(sessionId))) return undefined
-    return new MqttError(
-      Reason.clientIdNotValid,
-      'MQTT-3.1.3-8',
-      'the session of this client id belongs to another user',
-    )
-  }
-
-  /** A session that began without a user name belongs to every user. */
-  #isForeign(client: Client, session: Session | undefined): boolean {
-    const { verifiesUsers } = this.#parts.authentication
-    return verifiesUsers && session?.username !== undefined && session.username !== client.username
-  }
-
-  /** A takeover needs no further connection, and a resumed session no further session. */
-  #tenantLimit(client: Client, sessionId: string): MqttError | undefined {
-    if (client.topicPrefix === undefined) return undefined
-    const { sessions, tenants } = this.#parts
-    const tenant = tenants.get(client.topicPrefix.tenant)
-    const session = sessions.get(sessionId)
-    const { limits } = tenant
-    let why: string
-    if (tenant.connections >= limits.connections && session?.connection === undefined)
-      why = `its tenant may have ${limits.connections} connections`
-    else if (tenant.sessions >= limits.sessions && session === undefined)
-      why = `its tenant may have ${limits.sessions} sessions`
-    else return undefined
-    tenant.refused++
-    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
-  }
-
-  /** A takeover needs no further connection. */
-  #connectionShare(client: Client, sessionId: string): MqttError | undefined {
-    const { sessions, connectionShares } = this.#parts
-    const why = sessions.get(sessionId)?.connection ? undefined : connectionShares.refusal(client)
-    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
-  }
-
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
 
   #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
     const { limits, sessions, store, gate, cluster, presence } = this.#parts
-    const sessionId = this.#sessionIdOf(client)
+    const sessionId = this.#parts.peers.sessionIdOf(client)
     // Checked again: another client may have connected with this client id while answers were awaited.
-    if (this.#refuses(client, sessionId)) return
+    if (this.#parts.peers.refuses(client, sessionId)) return
     const holder = sessions.get(sessionId)?.connection
     // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
     if (holder && holder.connectNumber > client.connectNumber)
@@ -275,28 +175,17 @@ export class ConnectHandshake {
 
   /** Gives the session to the client. @returns the position of its record in the store */
   #assign(session: Session, client: Client, packet: ConnectPacket, present: boolean): Lsn {
-    const { limits, permissions, throttle, sessions, cluster } = this.#parts
+    const { limits, peers, sessions, cluster } = this.#parts
     session.will = packet.will && this.#parts.wills.accepted(session, client, packet.will)
-    session.username = client.username
-    session.account = this.#accountOf(client)
-    session.authName = client.listener.authName
-    session.rights = permissions.of(client)
-    client.session = session
+    peers.attach(client, session)
     if (packet.numbersMessages) {
       client.producer = new ProducerState()
       this.#parts.mesh.addPublisher(session, session.clientId)
     }
     client.keepAliveSeconds = keepAliveOf(packet, limits)
-    throttle.begin(client)
-    this.#parts.connectionShares.connected(client)
     sessions.attach(session, client)
     if (!present) cluster.sessionBegan(session)
     return sessions.record(session)
-  }
-
-  #accountOf(client: Client): string | undefined {
-    const { accounts, identities } = this.#parts
-    return client.username === undefined ? undefined : accounts.of(identities.get(client)?.identity)
   }
 
   #reportConnected(client: Client, present: boolean): void {
@@ -317,32 +206,6 @@ export class ConnectHandshake {
     if (present) this.#parts.consuming.resume(client)
     if (client.state === 'connected') this.#parts.presence.connected(client)
   }
-}
-
-/** The reason code is 0x85, or 2 in 3.x [MQTT-3.1.3-8, -9]. */
-function clientIdRefusal(
-  { clientId, version, clean }: Pick<ConnectPacket, 'clientId' | 'version' | 'clean'>,
-  limits: Limits,
-): MqttError | undefined {
-  const bytes = Buffer.byteLength(clientId)
-  if (bytes > limits.clientIdBytes)
-    return new MqttError(
-      Reason.clientIdNotValid,
-      'MQTT-3.1.3-8',
-      `a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`,
-    )
-  if (bytes > 0 || version === 5 || (version === 4 && clean)) return undefined
-  return new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session')
-}
-
-/** The name is stored with sessions and messages. Some clients send a token as their name. */
-const maxUserNameChars = 8192
-
-/** After the log-in, which may have replaced the name of CONNECT. */
-function userNameRefusal({ username = '' }: Client): MqttError | undefined {
-  if (username.length <= maxUserNameChars) return undefined
-  const why = `the user name has more than ${maxUserNameChars} characters`
-  return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why)
 }
 
 /** Clients of 3.x cannot be told a shorter keep alive, so they keep their own; TCP finds dead connections. */

@@ -8,8 +8,9 @@ import type { Session } from '../../sessions/session.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
 import type { PublishPort } from '../../publish/publish-port.ts'
+import { TransientSession } from './transient-session.ts'
 
-type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans'>
+type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans' | 'watchdogs'>
 
 interface RevocationSteps {
   readonly publishing: PublishPort
@@ -85,13 +86,18 @@ export class Revocation {
   }
 
   *#sweepSessions(): Steps<void> {
-    const { sessions, host } = this.#parts
+    const { sessions, watchdogs, host } = this.#parts
     let [steps, ended] = [0, 0]
     for (const session of sessions.values()) {
       if (this.#hasEnded(session) || this.#endsUnknownUser(session)) {
         this.#end(session)
         ended++
       } else if (session.will && !session.connection) this.#steps.wills.review(session)
+      if (++steps % itemsPerStep === 0) yield
+    }
+    for (const peer of watchdogs.keys()) {
+      if (peer.session instanceof TransientSession && this.#hasEnded(peer.session))
+        checkClient(peer, () => peer.close(Reason.notAuthorized, 'log in again'))
       if (++steps % itemsPerStep === 0) yield
     }
     if (ended > 0) host.log.info({ sessions: ended }, 'sessions of deleted users were ended')

@@ -1,0 +1,215 @@
+import { type PeerLogIn, ClientAuthentication } from './authentication.ts'
+import { TransientSession } from './transient-session.ts'
+import type { Peer, PeerSession } from '../../clients/peer.ts'
+import { isMqttClient } from '../../clients/client.ts'
+import type { Limits } from '../../limits/limits.ts'
+import { Watchdog } from '../../limits/watchdog.ts'
+import { assert, MqttError, Reason } from '../../message/reason.ts'
+import { sessionKey } from '../../sessions/client-key.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { BrokerParts } from '../parts.ts'
+import type { ClientBans } from './client-bans.ts'
+import type { Revocation } from './revocation.ts'
+
+/**
+ * Admits the clients of all protocols, and frees what they have used.
+ *
+ *   open ─▶ identify ─▶ refuses? ─▶ attach ─▶ closed
+ *           └──────────  logIn  ─────────┘      MQTT has further steps between these: see `ConnectHandshake`
+ */
+export class ConnectedPeers {
+  readonly authentication: ClientAuthentication
+  readonly #parts: BrokerParts
+  readonly #bans: ClientBans
+  readonly #revocation: Revocation
+  #isStopped = false
+
+  constructor(parts: BrokerParts, bans: ClientBans, revocation: Revocation) {
+    this.#parts = parts
+    this.#bans = bans
+    this.#revocation = revocation
+    this.authentication = new ClientAuthentication(parts, bans)
+  }
+
+  /** A client has opened a socket. False: the broker is stopping, and the caller must close it. */
+  open(peer: Peer, openedMs?: number): boolean {
+    const { watchdogs, wheel, limits } = this.#parts
+    if (!this.#isStopped) watchdogs.set(peer, new Watchdog(peer, wheel, limits, openedMs))
+    return !this.#isStopped
+  }
+
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /**
+   * Logs a peer in whose session ends with its connection, or closes it. Several such peers may have the same client id.
+   * @param accept tells the client and sets the state `connected`. It gets the last data of an exchange such as SCRAM
+   */
+  logIn(peer: Peer, request: PeerLogIn, accept: (data: Uint8Array | undefined) => void): void {
+    const { memory, watchdogs, events, now } = this.#parts
+    assert(watchdogs.has(peer) && peer.state === 'connecting' && !peer.session, 'an open peer logs in once')
+    if (memory.refusesNew) return memory.refuse(peer)
+    this.identify(peer, request, (data) => {
+      const sessionId = this.sessionIdOf(peer)
+      if (this.refuses(peer, sessionId)) return
+      this.attach(peer, new TransientSession(sessionId, peer, this.#parts))
+      events.connected(peer)
+      accept(data)
+      watchdogs.get(peer)?.connectAccepted(now())
+    })
+  }
+
+  /** Calls `then` when client id, user and tenant of the peer are known; else closes it. */
+  identify(peer: Peer, request: PeerLogIn, then: (data: Uint8Array | undefined) => void): void {
+    const { host, limits } = this.#parts
+    const { listener } = peer
+    const refusal = clientIdRefusal(request.clientId, limits)
+    if (refusal) return peer.fail(refusal)
+    if (request.clientId === '' && listener.requireClientId)
+      return peer.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'this listener needs a client id'))
+    peer.clientId = request.clientId || `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
+    // For Mosquitto, an empty user name is none.
+    peer.username = request.username === '' && listener.trustUserNames ? undefined : request.username
+    if (this.#bans.refusesBeforeLogIn(peer)) return
+    this.authentication.connect(peer, request, (data) => {
+      if (!listener.userNameAsClientId || this.#useNameAsClientId(peer)) then(data)
+    })
+  }
+
+  /** @returns false when the client is refused */
+  #useNameAsClientId(peer: Peer): boolean {
+    const { username = '' } = peer
+    const refusal =
+      username === ''
+        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id')
+        : clientIdRefusal(username, this.#parts.limits)
+    if (refusal) peer.fail(refusal)
+    else peer.clientId = username
+    return !refusal
+  }
+
+  /** Client ids are separate for each tenant, and for each user if so configured. */
+  sessionIdOf({ clientId, username, topicPrefix }: Peer): string {
+    return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
+  }
+
+  /** Closes an identified peer that is banned or has no room. */
+  refuses(peer: Peer, sessionId: string): boolean {
+    if (this.#bans.refuses(peer)) return true
+    const session = this.#parts.sessions.get(sessionId)
+    this.#revocation.review(session, session?.username === peer.username ? this.accountOf(peer) : undefined)
+    const refusal =
+      userNameRefusal(peer) ??
+      this.#foreignSession(peer, sessionId) ??
+      this.#tenantLimit(peer, sessionId) ??
+      this.#connectionShare(peer, sessionId)
+    if (!refusal) return false
+    this.#parts.audit.refused(peer, 'connect', '', refusal.message)
+    peer.fail(refusal)
+    return true
+  }
+
+  /** The session of another user can be neither resumed nor ended, even while its client is offline. */
+  #foreignSession(peer: Peer, sessionId: string): MqttError | undefined {
+    const { sessions, host } = this.#parts
+    const session = sessions.get(sessionId)
+    if (!session || !this.#isForeign(peer, session)) return undefined
+    // It may have expired since the last tick.
+    sessions.due(session, host.clock.now())
+    if (!this.#isForeign(peer, sessions.get(sessionId))) return undefined
+    return new MqttError(
+      Reason.clientIdNotValid,
+      'MQTT-3.1.3-8',
+      'the session of this client id belongs to another user',
+    )
+  }
+
+  /** A session that began without a user name belongs to every user. */
+  #isForeign(peer: Peer, session: Session | undefined): boolean {
+    const verifiesUsers = this.#parts.sessions.quotas.verifiesUsers()
+    return verifiesUsers && session?.username !== undefined && session.username !== peer.username
+  }
+
+  /** A takeover needs no further connection, and a resumed session no further session. */
+  #tenantLimit(peer: Peer, sessionId: string): MqttError | undefined {
+    if (peer.topicPrefix === undefined) return undefined
+    const { tenants } = this.#parts
+    const tenant = tenants.get(peer.topicPrefix.tenant)
+    const session = this.#takenSession(peer, sessionId)
+    const { limits } = tenant
+    let why: string
+    if (tenant.connections >= limits.connections && session?.connection === undefined)
+      why = `its tenant may have ${limits.connections} connections`
+    else if (tenant.sessions >= limits.sessions && session === undefined)
+      why = `its tenant may have ${limits.sessions} sessions`
+    else return undefined
+    tenant.refused++
+    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+  }
+
+  /** A takeover needs no further connection. */
+  #connectionShare(peer: Peer, sessionId: string): MqttError | undefined {
+    const why = this.#takenSession(peer, sessionId)?.connection ? undefined : this.#parts.connectionShares.refusal(peer)
+    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+  }
+
+  #takenSession(peer: Peer, sessionId: string): Session | undefined {
+    return isMqttClient(peer) ? this.#parts.sessions.get(sessionId) : undefined
+  }
+
+  accountOf(peer: Peer): string | undefined {
+    const { accounts, identities } = this.#parts
+    return peer.username === undefined ? undefined : accounts.of(identities.get(peer)?.identity)
+  }
+
+  /** Gives an admitted peer its session, permissions, rate and share of the connections. */
+  attach(peer: Peer, session: PeerSession): void {
+    const { permissions, throttle, connectionShares } = this.#parts
+    session.username = peer.username
+    session.account = this.accountOf(peer)
+    session.authName = peer.listener.authName
+    session.rights = permissions.of(peer)
+    peer.session = session
+    if (session instanceof TransientSession) session.begin()
+    throttle.begin(peer)
+    connectionShares.connected(peer)
+  }
+
+  /** @param error undefined: the client has left in an orderly way. After `Peer.close` it is a `ClosedByBroker` */
+  closed(peer: Peer, error: Error | undefined): void {
+    const { watchdogs, throttle, connectionShares, ledger, events } = this.#parts
+    const { session } = peer
+    watchdogs.get(peer)?.connectionClosed()
+    watchdogs.delete(peer)
+    if (session) this.#bans.closed(peer, error)
+    this.authentication.forget(peer)
+    throttle.end(peer)
+    connectionShares.closed(peer)
+    if (error instanceof MqttError) ledger.refusal(error.reason)
+    if (session === undefined) events.refused(peer, error)
+    if (!(session instanceof TransientSession)) return
+    session.end()
+    events.disconnected(peer, error?.message ?? 'disconnected')
+  }
+}
+
+/** The reason code is 0x85, or 2 in 3.x [MQTT-3.1.3-8, -9]. */
+function clientIdRefusal(clientId: string, limits: Limits): MqttError | undefined {
+  const refusal = (why: string): MqttError => new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', why)
+  const bytes = Buffer.byteLength(clientId)
+  if (bytes > limits.clientIdBytes) return refusal(`a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`)
+  // These mark the session keys of tenants and of the broker. Not every protocol forbids them.
+  return clientId.includes('\0') || clientId.includes('\u0001') ? refusal('a control character in the id') : undefined
+}
+
+/** The name is stored with sessions and messages. Some clients send a token as their name. */
+const maxUserNameChars = 8192
+
+/** After the log-in, which may have replaced the name of CONNECT. */
+function userNameRefusal({ username = '' }: Peer): MqttError | undefined {
+  if (username.length <= maxUserNameChars) return undefined
+  const why = `the user name has more than ${maxUserNameChars} characters`
+  return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why)
+}
+

@@ -1,0 +1,48 @@
+import type { Peer, PeerSession } from '../../clients/peer.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { assert } from '../../message/reason.ts'
+import { SessionRights } from '../../sessions/session-rights.ts'
+import type { Rights } from '../../sessions/rights.ts'
+import type { Tenant } from '../../sessions/tenant.ts'
+import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
+import { ownerOf } from '../../store/quotas.ts'
+
+type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions'>
+
+/** The session of a peer whose protocol has none. It is not in `Sessions`, so no other client takes it over. */
+export class TransientSession extends SessionRights implements PeerSession {
+  readonly subscriptions = new PackedSubscriptions()
+  readonly owner: string
+  connection: Peer | undefined
+  username: string | undefined = undefined
+  account: string | undefined = undefined
+  authName: string | undefined = undefined
+  tenant: Tenant | undefined = undefined
+  published = 0
+  refused = 0
+  readonly #parts: TransientParts
+
+  constructor(readonly clientId: string, peer: Peer, parts: TransientParts) {
+    super(parts.sessions)
+    this.#parts = parts
+    this.connection = peer
+    this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
+  }
+
+  begin(): void {
+    this.tenant = this.#parts.tenants.join(this.clientId)
+    if (this.tenant) this.tenant.connections++
+  }
+
+  end(): void {
+    assert(this.connection !== undefined, 'a peer is closed once')
+    this.connection = undefined
+    if (this.tenant === undefined) return
+    this.tenant.connections--
+    this.#parts.tenants.leave(this.tenant)
+  }
+
+  protected computeRights(before: Rights | undefined): Rights | undefined {
+    return this.connection ? this.#parts.permissions.of(this.connection) : before
+  }
+}
