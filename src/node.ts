@@ -265,7 +265,7 @@ class BrokerNode implements RunningNode {
     const policySet = policySetOf(config, hooks, stored.view)
     this.#accessInUse = accessInUse(config, policySet.policies, stored)
     const broker = (this.broker = new Broker({
-      ...{ host, limits, hooks, version, heapBytes, telemetry },
+      ...{ host, limits, hooks, version, heapBytes, createMqttHandler: telemetry?.createMqttHandler },
       observer: telemetry?.observe(observer) ?? observer,
       ...{ store: parts.store, topics: parts.topics, entryPages: parts.entryPages },
       durabilityPolicy: durabilityPolicyOf(config),

@@ -6,7 +6,7 @@ import type { StoredPublisher } from './stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
-import type { Peer } from '../clients/peer.ts'
+import type { Peer, PeerSession } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
 
 /** Permissions of all users; a reload replaces it. */
@@ -76,13 +76,13 @@ export class SessionPermissions {
   }
 
   /** @param before the permissions of the session before the reload */
-  renewed(session: Session, before: Rights | undefined): Rights | undefined {
+  renewed(session: PeerSession, before: Rights | undefined): Rights | undefined {
     if (session.connection) return this.of(session.connection)
     return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
   }
 
   /** As `renewed`, but never throws: it runs while other clients are served. A failure leaves no permissions until the next log-in. */
-  renewedOrNone(session: Session, before: Rights | undefined, log: Log): Rights | undefined {
+  renewedOrNone(session: PeerSession, before: Rights | undefined, log: Log): Rights | undefined {
     try {
       return this.renewed(session, before)
     } catch (err) {
@@ -93,7 +93,7 @@ export class SessionPermissions {
     }
   }
 
-  #ofOffline({ username, clientId: key, authName }: Session): Rights | undefined {
+  #ofOffline({ username, clientId: key, authName }: PeerSession): Rights | undefined {
     const rules = this.#rules.get(authName)
     if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)

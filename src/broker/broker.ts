@@ -1,12 +1,8 @@
 import type { IdentityReview } from '../access/identity.ts'
 import { defaultReconnectLoops } from '../access/rates/reconnect-loops.ts'
 import type { ByteStream } from '../host.ts'
-import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
-import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
-import type { ConnectionEvents } from '../mqtt/connection-events.ts'
-import { LogThrottle } from '../util/log-throttle.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Message } from '../message/message.ts'
-import { type AuthPacket, type ConnectPacket, type DisconnectPacket, PacketDecoder, type SubscribeEntry, type SubscribePacket, type UnsubscribePacket } from '../mqtt/packets.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { isTenantTopic } from '../message/tenant-name.ts'
 import { parseFilter, type QoS, type Topic } from '../message/topic.ts'
@@ -22,33 +18,29 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, Recovered } from '../store/port.ts'
 import { isReserved } from '../publish/admission/address.ts'
 import type { Admission } from '../publish/admission/admission.ts'
-import { AcknowledgementHandler } from './acknowledgement-handler.ts'
 import { type LogInCounts, requiresLogIn } from './connect/authentication.ts'
 import type { PolicySet } from '../authorization/authorization.ts'
 import { type Client, isMqttClient } from '../clients/client.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
 import { ClientBans } from './connect/client-bans.ts'
-import { ConnectHandshake } from './connect/connect.ts'
 import { Revocation } from './connect/revocation.ts'
 import { DisconnectHistory } from './monitoring/disconnects.ts'
 import { readStats } from './monitoring/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
 import { Presence } from './presence/presence.ts'
-import type { MessageRouter } from '../publish/message-router.ts'
 import { PublishPort, type PublishRules } from '../publish/publish-port.ts'
 import { noRates } from '../limits/rates.ts'
 import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
 import { Destinations } from '../destinations/destinations.ts'
 import { restoreState, stateSourceOf } from './stored-state.ts'
-import { SubscribeHandler } from './subscribe-handler.ts'
 import { type SysStats, SysTopics } from './monitoring/sys.ts'
 import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
 import { type Tenants, noTenants } from '../limits/tenants.ts'
-import type { Tracing } from '../monitoring/trace.ts'
 import { TrafficRates } from './monitoring/traffic-rates.ts'
 import { Wills } from './connect/wills.ts'
 import { ConnectedPeers } from './connect/connected-peers.ts'
+import { MqttHandler } from './mqtt-handler.ts'
 
 /** A message that the host program publishes. */
 export interface OwnMessage {
@@ -58,15 +50,8 @@ export interface OwnMessage {
   readonly retain: boolean
 }
 
-/**
- * Handles the events of all connections. Each event runs to completion; everything outside comes by the constructor.
- *
- *   CONNECT      connect.ts, authentication.ts
- *   SUBSCRIBE    subscribe-handler.ts
- *   PUBACK …     acknowledgement-handler.ts
- *   PUBLISH ─▶ allowed? ─▶ tree.match ─▶ session.deliver … ─▶ store ─▶ acknowledgement, once on disk     publish-port.ts, ack-gate.ts
- */
-export class Broker implements ConnectionEvents<Session>, BrokerSide {
+/** Builds the parts of a broker, and gives them the time and the settings. Everything outside comes by the constructor. */
+export class Broker implements BrokerSide {
   readonly parts: BrokerParts
   readonly sessions: Sessions
   readonly stored: StoredSessions
@@ -81,69 +66,51 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   readonly consuming: ConsumerRegistry
   readonly publishing: PublishPort
   readonly admission: Admission
+  readonly mqtt: MqttHandler
   readonly peers: ConnectedPeers
   readonly bans: ClientBans
   readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
-  readonly #context: ConnectionContext<Session>
-  readonly #handshake: ConnectHandshake
-  readonly #router: MessageRouter
-  readonly #subscribing: SubscribeHandler
-  readonly #acknowledgements: AcknowledgementHandler
   readonly #wills: Wills
   readonly #presence: Presence
   readonly #sys: SysTopics
-  readonly #packetTrace: Tracing
   readonly #options: BrokerCoreOptions
   readonly #stopTicking: () => void
   readonly #startedMs: number
   #lastTickMs: number
   #sysDueMs: number
-  #connects = 0
 
   constructor(options: BrokerCoreOptions) {
     this.#options = options
-    const parts = (this.parts = createParts(options, this.#sessionEffects(options), () => this.publishing))
-    const { clock, store, sessions, limits, topics, turn, pace, wheel } = parts
+    const parts = (this.parts = createParts(options, this.#sessionEffects(options), this))
+    const { clock, store, sessions, limits, topics, wheel } = parts
     this.sessions = sessions
     this.stored = parts.stored
     this.tree = parts.tree
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
-    this.#packetTrace = parts.packetTrace
     this.rates = new TrafficRates(parts)
-    this.#context = {
-      events: options.telemetry?.around(this) ?? this,
-      createSender: options.telemetry?.createSender,
-      decoder: new PacketDecoder(limits),
-      wrongProtocolLog: new LogThrottle(clock),
-      limits: options.limits,
-      ...{ topics, turn, pace, clock, log: parts.host.log },
-    }
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
     const publishing = (this.publishing = new PublishPort(parts, this.#publishRules()))
-    const router = (this.#router = publishing.router)
     this.admission = publishing.admission
     parts.deadLetters.policy = options.deadLetters
     const wills = (this.#wills = new Wills(parts, publishing))
-    const destinations = (this.destinations = new Destinations(parts, options.destinations))
-    parts.absentDestinations.destinations = destinations
+    this.destinations = new Destinations(parts, options.destinations)
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
-    this.#subscribing = new SubscribeHandler(parts, consuming)
-    this.#acknowledgements = new AcknowledgementHandler(parts, consuming)
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options.presence)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
     const peers = (this.peers = new ConnectedPeers(parts, bans, revocation))
-    this.#handshake = new ConnectHandshake({ ...parts, peers, wills, presence, consuming })
+    const mqttParts = { ...parts, peers, wills, presence, consuming, publishing, disconnects: this.disconnects }
+    this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // Not stored: after a restart the figures begin again.
     this.#sys = new SysTopics((topic, payload) =>
-      router.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
+      publishing.router.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
     )
     store.setStateSource(stateSourceOf(parts))
     parts.cluster.setBroker(this)
@@ -180,8 +147,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
       publishWill: (session, will) => this.#wills.publish(session, will),
       canRouteWills: () => this.#wills.canRoute,
       sessionEnded: (session) => this.#ended(session),
-      redeliver: (message, options, filter, from) => this.#router.redeliver(message, options, filter, from),
-      deliverRetained: (session, message, delivery) => this.#packetTrace.deliverRetained(session, message, delivery),
+      redeliver: (message, options, filter, from) => this.publishing.router.redeliver(message, options, filter, from),
+      deliverRetained: (session, message, delivery) =>
+        this.parts.packetTrace.deliverRetained(session, message, delivery),
       persistenceChanged: (session) => cluster.persistenceChanged(session),
       // The cluster's own sessions are not limited: the receiving node checks the permissions of its clients.
       computeRights: (session, before) =>
@@ -198,101 +166,9 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     restoreState(this.parts, recovered)
   }
 
-  // ── a connection, from its begin to its end ────────────────────────────────────────────────────────────────────
-
-  /**
-   * A client has opened a stream. Pass its bytes to the returned connection.
-   * @param durability of messages that no rule covers
-   */
-  accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
-    const connection = new Connection<Session>(stream, this.#context)
-    connection.durability = durability ?? this.parts.durabilityPolicy.durability
-    connection.listener = listener
-    if (this.peers.open(connection, stream.openedMs)) return connection
-    connection.destroy()
-    connection.closed()
-    return connection
-  }
-
-  connect(from: Client, packet: ConnectPacket): void {
-    if (this.parts.memory.refusesNew) return this.parts.memory.refuse(from)
-    from.connectNumber = ++this.#connects
-    if (this.#packetTrace.active) this.#packetTrace.connect(from, packet)
-    this.#handshake.connect(from, packet)
-  }
-
-  auth(from: Client, packet: AuthPacket): void {
-    this.peers.authentication.auth(from, packet)
-  }
-
-  subscribe(from: Client, packet: SubscribePacket): void {
-    if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
-    const { maxQos } = from.listener
-    const limited = (entry: SubscribeEntry): SubscribeEntry => (entry.qos > maxQos ? { ...entry, qos: maxQos } : entry)
-    this.#subscribing.subscribe(from, maxQos === 2 ? packet : { ...packet, entries: packet.entries.map(limited) })
-  }
-
-  unsubscribe(from: Client, packet: UnsubscribePacket): void {
-    if (this.#packetTrace.active) this.#packetTrace.unsubscribe(from, packet)
-    this.#subscribing.unsubscribe(from, packet)
-  }
-
-  publish(from: Client, message: Message, packetId: number): void {
-    if (message.qos === 2 && this.#acknowledgements.answerDuplicate(from, message, packetId)) return
-    this.publishing.publish(from, message, packetId)
-  }
-
-  pubrel(from: Client, packetId: number): void {
-    this.#acknowledgements.pubrel(from, packetId)
-  }
-
-  puback(from: Client, packetId: number, reason: number): void {
-    this.#acknowledgements.puback(from, packetId, reason)
-  }
-
-  pubrec(from: Client, packetId: number, reason: number): void {
-    this.#acknowledgements.pubrec(from, packetId, reason)
-  }
-
-  pubcomp(from: Client, packetId: number): void {
-    this.#acknowledgements.pubcomp(from, packetId)
-  }
-
-  disconnect(from: Client, packet: DisconnectPacket): void {
-    const session = from.session!
-    const { sessionExpirySeconds } = packet
-    this.consuming.feedsOf(from)?.disconnected(packet.reason)
-    if (sessionExpirySeconds === undefined) return
-    if (sessionExpirySeconds > 0 && !session.persistent)
-      throw new MqttError(
-        Reason.protocolError,
-        'MQTT-3.14.2.2.2',
-        'a session expiry in DISCONNECT after none in CONNECT',
-      )
-    session.setExpiry(Math.min(sessionExpirySeconds, this.parts.limits.sessionExpirySeconds))
-    this.sessions.record(session)
-  }
-
-  drained(from: Client): void {
-    from.session?.drained()
-    this.consuming.feedsOf(from)?.wake()
-  }
-
-  closed(from: Client, error: Error | undefined): void {
-    const { host, events, now } = this.parts
-    // Computes the permissions for the will while the identity of the client is still known.
-    void from.session?.rights
-    this.peers.closed(from, error)
-    this.consuming.closed(from, error)
-    const session = from.session
-    if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
-    if (session?.connection !== from) return
-    this.sessions.detach(session, error !== undefined)
-    const reason = error?.message ?? 'disconnected'
-    this.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
-    host.log.debug({ client: from.clientId, remote: from.remote }, reason)
-    events.disconnected(from, reason)
-    this.#presence.closed(session.clientId, error)
+  /** See `MqttHandler.accept`. */
+  accept(stream: ByteStream, durability?: Durability, listener?: ListenerRules): Client {
+    return this.mqtt.accept(stream, durability, listener)
   }
 
   /** A session has ended: removes its subscriptions. */
@@ -310,7 +186,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
    * @throws MqttError 0x90 for an invalid topic, and for a topic of a tenant that its clients cannot have
    */
   inject({ topic, payload, qos, retain }: OwnMessage): boolean {
-    const message = new Message(this.#context.topics.named(topic), qos, retain, payload).keep()
+    const message = new Message(this.parts.topics.named(topic), qos, retain, payload).keep()
     const address = this.admission.address('library', message.topic)
     if (address instanceof MqttError) throw address
     const { name, hiddenBytes, shown } = address.topic
@@ -328,7 +204,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
   clearRetained(topic: Topic): Lsn {
-    return this.#router.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
+    return this.publishing.router.inject(clearingMessage(topic, undefined).keep(), this.durabilityOf(topic))
   }
 
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
@@ -337,7 +213,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     // The node of the publisher counts the message. This one lists the topic for its subscribers.
     if (activity.active) activity.list(topic.name, true)
     if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
-    return this.#router.deliverForwarded(forwardedMessage, unserved)
+    return this.publishing.router.deliverForwarded(forwardedMessage, unserved)
   }
 
   get backlog(): BrokerSide['backlog'] {
@@ -345,11 +221,11 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   }
 
   deliverToGroup(message: Message, group: string, durability: Durability): Lsn | undefined {
-    return this.#router.deliverToGroup(message, group, durability)
+    return this.publishing.router.deliverToGroup(message, group, durability)
   }
 
   durabilityOf(topic: Topic): Durability {
-    return this.#router.durabilityOf(topic)
+    return this.publishing.router.durabilityOf(topic)
   }
 
   /** For messages from a connection; undefined: from a publisher that is not connected. */
@@ -359,7 +235,12 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   /** Why a message would be refused because it cannot be stored for all recipients. Changes nothing. */
   refusalOf(message: Message, publisher: Session): string | undefined {
-    return this.#router.refusal(message, publisher, this.durabilityFor(message.topic, publisher.connection), false)
+    return this.publishing.router.refusal(
+      message,
+      publisher,
+      this.durabilityFor(message.topic, publisher.connection),
+      false,
+    )
   }
 
   /** Users are verified, so a session belongs to its user. */
@@ -380,7 +261,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     if (sinceMs > 10 * wheel.resolutionMs) return
     permissions.tick()
     events.tick()
-    this.#packetTrace.tick(nowMs)
+    this.parts.packetTrace.tick(nowMs)
     this.rates.tick(nowMs)
     this.parts.activity.tick(nowMs)
     wheel.advance(nowMs)
@@ -405,7 +286,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const { limits, durabilityPolicy = parts.durabilityPolicy, rates = noRates, tenants = noTenants } = settings
     Object.assign(parts.durabilityPolicy, durabilityPolicy)
     Object.assign(parts.limits, limits, { overflow: durabilityPolicy.overflow })
-    this.#context.limits = limits
+    this.mqtt.context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
@@ -438,7 +319,7 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
     const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect) client.close(Reason.notAuthorized, 'log in again')
-      this.#context.turn.flush()
+      this.parts.turn.flush()
     }
   }
 
@@ -452,11 +333,6 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
 
   get uptimeSeconds(): number {
     return (this.parts.now() - this.#startedMs) / 1000
-  }
-
-  /** CONNECT packets since the start. */
-  get connects(): number {
-    return this.#connects
   }
 
   tenantStats(): TenantReport {
@@ -491,13 +367,13 @@ export class Broker implements ConnectionEvents<Session>, BrokerSide {
   drain(): void {
     this.peers.stop()
     for (const client of [...this.parts.watchdogs.keys()]) client.close(Reason.serverShuttingDown)
-    this.#context.turn.flush()
+    this.parts.turn.flush()
   }
 
   /** Handles all received packets and ended connections now. */
   settle(): void {
-    this.#context.pace.runAll()
-    this.#context.turn.flush()
+    this.parts.pace.runAll()
+    this.parts.turn.flush()
   }
 
   /** Stops the ticks. The caller closes the streams. */

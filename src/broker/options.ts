@@ -15,7 +15,7 @@ import type { Limits } from '../limits/limits.ts'
 import type { Observer } from '../monitoring/observer.ts'
 import type { Rates } from '../limits/rates.ts'
 import type { ConfiguredTenants } from '../limits/tenants.ts'
-import type { SpanTracing } from './monitoring/tracing/traced-events.ts'
+import type { MqttHandler, MqttParts } from './mqtt-handler.ts'
 
 export interface BrokerCoreOptions {
   readonly host: Host
@@ -48,8 +48,8 @@ export interface BrokerCoreOptions {
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
-  /** Default: messages are not traced. */
-  readonly telemetry?: SpanTracing | undefined
+  /** For tracing and the faults of tests. Default: creates an `MqttHandler`. */
+  readonly createMqttHandler?: ((parts: MqttParts) => MqttHandler) | undefined
   readonly version: string
   /** Default: memory is not limited. */
   readonly memory?: { readonly gauge: MemoryGauge; readonly limitBytes: number } | undefined

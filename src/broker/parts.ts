@@ -40,7 +40,7 @@ import { TopicActivity } from '../monitoring/topic-activity.ts'
 import { Tracing } from '../monitoring/trace.ts'
 import type { Watchdog } from '../limits/watchdog.ts'
 import type { BrokerServices } from '../broker-services.ts'
-import type { PublishPort } from '../publish/publish-port.ts'
+import type { Broker } from './broker.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -67,12 +67,12 @@ function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy
 /**
  * Creates the parts in the order of their dependencies.
  * @param effects what changes of a session cause in other parts
- * @param publishing for stored messages that are due; it is built from the parts
+ * @param later what is built from the parts; it is not read before the first message
  */
 export function createParts(
   options: BrokerCoreOptions,
   effects: SessionEffects,
-  publishing: () => PublishPort,
+  later: Pick<Broker, 'publishing' | 'destinations'>,
 ): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
@@ -133,9 +133,9 @@ export function createParts(
     limits,
     tenants,
     quotas: sessions.quotas,
-    target: () => publishing().delayed,
+    target: () => later.publishing.delayed,
   })
-  const publish = (letter: Message): void => void publishing().submit('dead-letter', letter)
+  const publish = (letter: Message): void => void later.publishing.submit('dead-letter', letter)
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
@@ -160,7 +160,7 @@ export function createParts(
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
     senders: new Senders(),
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
-    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }),
+    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }, later),
     tree,
     retained,
     topics,

@@ -70,10 +70,9 @@ const retryMs = 5000
  *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
  */
 export class AbsentDestinations implements DestinationBacklog {
-  /** Set before the first message. */
-  destinations!: DestinationLocations
   /** Counts the copies that `keepPublished` has kept. The ledger counts them only when their destination gets them. */
   keptCopies = 0
+  readonly #broker: { readonly destinations: DestinationLocations }
   readonly #context: AbsenceContext
   /** By address. */
   readonly #backlogs = new Map<string, Backlog>()
@@ -86,7 +85,8 @@ export class AbsentDestinations implements DestinationBacklog {
   #pendingVersion = -1
   #configured: Definitions | undefined = undefined
 
-  constructor(context: AbsenceContext) {
+  constructor(context: AbsenceContext, broker: { readonly destinations: DestinationLocations }) {
+    this.#broker = broker
     this.#context = context
     this.#log = new LogThrottle(context.clock)
     this.#tasks = new Tasks(context.clock)
@@ -160,13 +160,13 @@ export class AbsentDestinations implements DestinationBacklog {
    */
   keepForwarded(message: Message, awaited: boolean | undefined): boolean {
     const absences = this.#current()
-    const { formerFilters } = this.destinations
+    const { formerFilters } = this.#broker.destinations
     const isKept = absences.length > 0 && message.qos > 0 && this.#keepForOwn(absences, message)
     return (formerFilters.holders.size > 0 && formerFilters.deliver(message, awaited)) || isKept
   }
 
   #keepForOwn(absences: readonly Absence[], message: Message): boolean {
-    const { self, earlyMessages } = this.destinations
+    const { self, earlyMessages } = this.#broker.destinations
     return absences
       .filter(({ filters, node, exists }) => !exists && node === self && takes(filters, message.topic))
       .filter(({ address }) => !earlyMessages.keepersOf(address).includes(message.origin!))
@@ -189,15 +189,15 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   keptInsteadOf(node: string, key: string): void {
-    if (this.has(clientIdOf(key))) this.destinations.earlyMessages.tellKept(node, clientIdOf(key))
+    if (this.has(clientIdOf(key))) this.#broker.destinations.earlyMessages.tellKept(node, clientIdOf(key))
   }
 
   nodeOf(key: string): string | undefined {
-    return this.destinations.directory.nodesOf(clientIdOf(key))[0]
+    return this.#broker.destinations.directory.nodesOf(clientIdOf(key))[0]
   }
 
   configuredOn(node: string): ReturnType<DestinationBacklog['configuredOn']> {
-    const { configured, directory } = this.destinations
+    const { configured, directory } = this.#broker.destinations
     return [...configured]
       .filter(([address]) => directory.nodesOf(address).includes(node) && !directory.isCopied(address))
       .map(([address, definition]) => ({
@@ -209,7 +209,7 @@ export class AbsentDestinations implements DestinationBacklog {
 
   /** The subscription of a destination on this node, if it takes messages. */
   hosted(key: string): Delivery<LocalSubscriber> | undefined {
-    const hosted = this.destinations.hosted.get(clientIdOf(key))
+    const hosted = this.#broker.destinations.hosted.get(clientIdOf(key))
     // A move relies on both nodes getting each message.
     return hosted === undefined || hosted.isMoving || hosted.state.isRetired ? undefined : hosted.delivery
   }
@@ -227,14 +227,14 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   #current(): readonly Absence[] {
-    const { configured, directory, pending } = this.destinations
+    const { configured, directory, pending } = this.#broker.destinations
     const isCurrent = directory.version === this.#version && pending.version === this.#pendingVersion
     if (!isCurrent || configured !== this.#configured) this.#findAbsences()
     return this.#absences
   }
 
   #findAbsences(): void {
-    const { configured, directory, pending } = this.destinations
+    const { configured, directory, pending } = this.#broker.destinations
     this.#version = directory.version
     this.#pendingVersion = pending.version
     this.#configured = configured
@@ -266,7 +266,7 @@ export class AbsentDestinations implements DestinationBacklog {
 
   /** A filter that was added while the node of the destination is not reachable has no subscription yet. */
   #unknownFilters(address: string): Absence[] {
-    const { configured, directory } = this.destinations
+    const { configured, directory } = this.#broker.destinations
     const definition = configured.get(address)
     const filters = definition === undefined ? [] : filtersOf(address, definition)
     const node = directory.nodesOf(address)[0]!
@@ -316,7 +316,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const { store } = queues
     for (const [address, backlog] of this.#backlogs) {
       if (store.full || store.behind || clock.now() < backlog.retryMs) continue
-      if (!this.destinations.directory.takesMessages(address)) continue
+      if (!this.#broker.destinations.directory.takesMessages(address)) continue
       // After a crash, each message is in one of the two places.
       if (!store.atomically(() => this.#sendOldest(address, backlog))) continue
       this.#version = -1
@@ -346,7 +346,7 @@ export class AbsentDestinations implements DestinationBacklog {
 
   #deliver(key: string, message: Message): boolean {
     const { store, ledger } = this.#context.queues
-    if (this.nodeOf(key) !== this.destinations.self)
+    if (this.nodeOf(key) !== this.#broker.destinations.self)
       return this.#context.cluster.redeliver(message, store.highestDurability, key)
     const delivery = this.hosted(key)
     if (delivery === undefined) return false

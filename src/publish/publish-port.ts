@@ -1,46 +1,27 @@
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason, assert } from '../message/reason.ts'
 import type { Peer, PeerSession } from '../clients/peer.ts'
-import type { EventLog } from '../monitoring/events.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
-import {
-  Admission,
-  type AdmissionParts,
-  withoutBrokerProperties,
-  type AdmissionRules,
-  noRoom,
-} from './admission/admission.ts'
+import { Admission, withoutBrokerProperties, type AdmissionRules, noRoom } from './admission/admission.ts'
 import { publishActions, publishDenial } from './admission/permission-checks.ts'
-import { PublishOnce, type PublishOnceParts } from './deduplication/publish-once.ts'
+import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
 import { MessageRouter, type RouterParts } from './message-router.ts'
-import { Receipts, type ReceiptParts } from './receipts.ts'
-import { type SlowMatchParts, whenMatched } from './slow-match.ts'
-import { PublishTransactional, type TransactionalParts } from './transactions/publish-transactional.ts'
+import { Receipts } from './receipts.ts'
+import { whenMatched } from './slow-match.ts'
+import { PublishTransactional } from './transactions/publish-transactional.ts'
 import { isTransactional } from './transactions/topic.ts'
 import { MovableKind } from './transfer/movable.ts'
-import { MovableDeadLetters, MovableDelayed, type MovableMessagesParts } from './transfer/movable-messages.ts'
-import type { TransferParts } from './transfer/batch-receiver.ts'
+import { MovableDeadLetters, MovableDelayed } from './transfer/movable-messages.ts'
 import { StateTransfer } from './transfer/state-transfer.ts'
 import type { StoredPublisher } from '../authorization/stored-publisher.ts'
 import { type Origin, origins } from './admission/origins.ts'
+import type { BrokerServices } from '../broker-services.ts'
 
-type StepParts = RouterParts &
-  AdmissionParts &
-  ReceiptParts &
-  SlowMatchParts &
-  PublishOnceParts &
-  PublishDelayedParts &
-  TransactionalParts &
-  TransferParts &
-  MovableMessagesParts
-
-interface PublishParts extends StepParts {
-  readonly events: EventLog
-}
+type PublishParts = BrokerServices & RouterParts & PublishDelayedParts
 
 export interface PublishRules extends AdmissionRules {
   /** Gives a consumer more time. False: it has no messages. */
@@ -208,16 +189,10 @@ export class PublishPort {
     })
   }
 
-  /** False: the message has no id, or deduplication is off. */
-  #acceptOnce(from: Peer, message: Message, id: number): boolean {
-    const key = this.#once.keyOf(from, message)
-    if (key !== undefined) this.#once.publish(from, message, id, key)
-    return key !== undefined
-  }
-
   #accept(from: Peer, message: Message, id: number): void {
     if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, id)
-    if (message.properties !== undefined && this.#acceptOnce(from, message, id)) return
+    const key = message.properties && this.#once.keyOf(from, message)
+    if (key !== undefined) return this.#once.publish(from, message, id, key)
     const { observer, limits, fullQueues } = this.#parts
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.

@@ -14,7 +14,7 @@ import type { QoS } from '../message/topic.ts'
 import type { AckSender } from '../durability/ack-gate.ts'
 import type { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 
-export type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'>
+type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'>
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {

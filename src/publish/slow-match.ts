@@ -3,7 +3,7 @@ import type { Topic } from '../message/topic.ts'
 import type { Peer } from '../clients/peer.ts'
 import type { BrokerServices } from '../broker-services.ts'
 
-export type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
+type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>
 
 /**
  * Finds the recipients of a topic in steps, between which other clients are served. The publisher waits.

@@ -1,13 +1,12 @@
-import { Broker } from '../broker/broker.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import type { Client } from '../clients/client.ts'
-import type { BrokerCoreOptions } from '../broker/options.ts'
 import type { ByteStream } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'
 import { connectReasons, MqttError, publishReasons, type Reason, subscribeReasons } from '../message/reason.ts'
 import type { Durability } from '../store/port.ts'
 import { DelayedStream, type Delays } from './delayed-stream.ts'
+import { MqttHandler, type MqttParts } from '../broker/mqtt-handler.ts'
 
 export type RefusablePacket = 'connect' | 'subscribe' | 'publish'
 
@@ -56,13 +55,13 @@ export class Faults implements Delays {
   }
 }
 
-/** A broker that applies the faults. */
-export class FaultyBroker extends Broker {
+/** Applies the faults. */
+export class FaultyHandler extends MqttHandler {
   readonly #faults: Faults
   readonly #streams = new WeakMap<Client, DelayedStream>()
 
-  constructor(options: BrokerCoreOptions, faults: Faults) {
-    super(options)
+  constructor(parts: MqttParts, faults: Faults) {
+    super(parts)
     this.#faults = faults
   }
 

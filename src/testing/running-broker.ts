@@ -1,5 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
-import type { Broker } from '../broker/broker.ts'
+import { Broker } from '../broker/broker.ts'
 import { defaultLimits, type Limits } from '../limits/limits.ts'
 import type { Observer } from '../monitoring/observer.ts'
 import { alone } from '../cluster/alone.ts'
@@ -14,7 +14,7 @@ import { openDiskStore } from '../store/disk-store.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import { version } from '../version.ts'
 import type { TestClock } from './clock.ts'
-import { FaultyBroker, type Faults } from './faults.ts'
+import { type Faults, FaultyHandler } from './faults.ts'
 
 export interface RunningBrokerOptions {
   readonly disk: Disk
@@ -54,7 +54,7 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   // A client that must stay connected while time advances can have the keep alive 0.
   const limits = { ...defaultLimits, sysSeconds: 0, keepAliveSeconds: 0xffff, ...options.limits }
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
-  const broker = new FaultyBroker(parts, faults)
+  const broker = new Broker({ ...parts, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
   broker.restore(recovered)
   const pending = new PendingConnections({ clock, log, admission: unlimited, limits, maxSockets: Infinity })
   const listeners = new ClientListeners({ broker, host, pending, config: { threads: 0, listeners: [] } })

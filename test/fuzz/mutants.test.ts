@@ -2,7 +2,6 @@ import { expect, test } from 'vitest'
 import { MessageRate } from '../../src/access/rates/message-rates.ts'
 import { ClientPermissions } from '../../src/access/rules/permissions.ts'
 import { Act } from '../../src/access/rules/rules.ts'
-import { Broker } from '../../src/broker/broker.ts'
 import { HookRunner } from '../../src/clients/hook-runner.ts'
 import { Connection } from '../../src/mqtt/connection.ts'
 import { PacketDecoder } from '../../src/mqtt/packets.ts'
@@ -15,6 +14,7 @@ import { DiskStore } from '../../src/store/disk-store.ts'
 import { patch } from '../sim/patch.ts'
 import { campaign } from './campaign.ts'
 import { brokerSetups } from './broker-setups.ts'
+import { MqttHandler } from '../../src/broker/mqtt-handler.ts'
 
 // Mutation tests of the fuzzer: each bug replaces a method of the broker at run time, and the fuzzer must detect it.
 
@@ -79,10 +79,10 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
     /leak: \d+ connections/,
     () =>
       patch(
-        Broker.prototype,
+        MqttHandler.prototype,
         'closed',
         (closed) =>
-          function (this: Broker, from, fault) {
+          function (this: MqttHandler, from, fault) {
             if (from.session !== undefined) closed.call(this, from, fault)
           },
       ),

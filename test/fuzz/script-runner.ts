@@ -96,8 +96,8 @@ export class ScriptRunner {
       version: 'fuzz',
       heapBytes: () => 0,
     })
-    const closed = this.broker.closed.bind(this.broker)
-    this.broker.closed = (from, fault) => {
+    const closed = this.broker.mqtt.closed.bind(this.broker.mqtt)
+    this.broker.mqtt.closed = (from, fault) => {
       this.#closed(from, fault)
       closed(from, fault)
     }

@@ -39,7 +39,12 @@ class BatchPeer implements Peer {
   #holds = 0
   #sent = 0
 
-  constructor(readonly broker: Broker, username?: string, password?: Uint8Array, clientId = 'batch') {
+  constructor(
+    readonly broker: Broker,
+    username?: string,
+    password?: Uint8Array,
+    clientId = 'batch',
+  ) {
     this.lastSeenMs = broker.parts.now()
     broker.peers.open(this)
     broker.peers.logIn(this, { clientId, username, password, bytes: 100 }, () => (this.state = 'connected'))
@@ -48,7 +53,11 @@ class BatchPeer implements Peer {
   send(...topics: string[]): this {
     this.#unsent.push(...topics)
     while (this.state === 'connected' && !this.isHeld && this.#unsent.length > 0)
-      this.broker.publishing.publish(this, this.message((this.topicPrefix?.text ?? '') + this.#unsent.shift()), this.#sent++)
+      this.broker.publishing.publish(
+        this,
+        this.message((this.topicPrefix?.text ?? '') + this.#unsent.shift()),
+        this.#sent++,
+      )
     return this
   }
 
@@ -107,7 +116,14 @@ test.each(schemes)('a peer has the current permissions of its user, with %s', as
   const site = await new Site(scheme).start()
   const door = await site.connect('door')
   await door.subscribe('door/#')
-  const peer = (await logIn(site)).send('door/1', 'window', '$SYS/a', '$tx/1/door/2', '$tx/1/$commit', '$delayed/9/door/3')
+  const peer = (await logIn(site)).send(
+    'door/1',
+    'window',
+    '$SYS/a',
+    '$tx/1/door/2',
+    '$tx/1/$commit',
+    '$delayed/9/door/3',
+  )
   await expect.poll(() => peer.receipts).toEqual([success, notAuthorized, notAuthorized, success, success, success])
   await site.revoke()
   peer.send('door/1')
@@ -119,7 +135,10 @@ test.each(schemes)('a peer has the current permissions of its user, with %s', as
 test('a peer needs the password, and is closed when its user is removed', async () => {
   const site = await new Site('rules').start()
   const peer = await logIn(site)
-  expect([peer.state, (await logIn(site, Buffer.from('wrong'))).closedWith]).toEqual(['connected', Reason.badUserNameOrPassword])
+  expect([peer.state, (await logIn(site, Buffer.from('wrong'))).closedWith]).toEqual([
+    'connected',
+    Reason.badUserNameOrPassword,
+  ])
   await site.writeUsers(['door'])
   await site.reload()
   await expect.poll(() => peer.closedWith).toBe(notAuthorized)
@@ -137,7 +156,10 @@ test('a ban closes a peer, and refuses its next log-in', () => {
   const peer = new BatchPeer(server.broker)
   server.broker.bans.add({ client: 'batch', reason: 'test', createdMs: 0 })
   server.runTurns()
-  expect([peer.closedWith, new BatchPeer(server.broker).closedWith]).toEqual([Reason.administrativeAction, Reason.banned])
+  expect([peer.closedWith, new BatchPeer(server.broker).closedWith]).toEqual([
+    Reason.administrativeAction,
+    Reason.banned,
+  ])
   expect(server.broker.connections).toBe(0)
 })
 

@@ -49,7 +49,8 @@ export async function scrape(node: ScrapedNode): Promise<string> {
   const { broker, control, refusals, measured, alarms, replica, outputs } = node
   const { MetricsText } = await loadRegistry()
   const answer = new MetricsText()
-  const { tenants, retained, ledger, connections, connects, bans } = broker
+  const { tenants, retained, ledger, connections, bans } = broker
+  const { connects } = broker.mqtt
   answer.add(nodeMetrics, {
     ...{ ledger, connections, connects, bans },
     process: measured.process(),

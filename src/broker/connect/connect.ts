@@ -13,31 +13,7 @@ import type { Client } from '../../clients/client.ts'
 import { holdUntilAnswered, holdWhileConnected } from '../../clients/peer.ts'
 import type { SessionDecision } from '../../cluster-port/cluster-port.ts'
 import type { Limits } from '../../limits/limits.ts'
-import type { ConsumerRegistry } from '../../destinations/consumers/consumer-registry.ts'
-import type { Presence } from '../presence/presence.ts'
-import type { BridgeMesh } from '../../publish/deduplication/bridge-mesh.ts'
-import type { Wills } from './wills.ts'
-import type { BrokerServices } from '../../broker-services.ts'
-import type { ConnectedPeers } from './connected-peers.ts'
-
-interface HandshakeParts extends Pick<
-  BrokerServices,
-  | 'host'
-  | 'store'
-  | 'cluster'
-  | 'limits'
-  | 'sessions'
-  | 'events'
-  | 'packetTrace'
-  | 'watchdogs'
-  | 'gate'
-> {
-  readonly peers: ConnectedPeers
-  readonly mesh: BridgeMesh
-  readonly wills: Wills
-  readonly presence: Presence
-  readonly consuming: ConsumerRegistry
-}
+import type { MqttParts } from '../mqtt-handler.ts'
 
 /**
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
@@ -46,11 +22,11 @@ interface HandshakeParts extends Pick<
  *                       connected-peers.ts    wills.ts         tenant limits, cluster    takeover
  */
 export class ConnectHandshake {
-  readonly #parts: HandshakeParts
+  readonly #parts: MqttParts
   readonly #takeoverLoops: TakeoverLoops
   readonly #refusalLog: LogThrottle
 
-  constructor(parts: HandshakeParts) {
+  constructor(parts: MqttParts) {
     this.#parts = parts
     this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
@@ -59,7 +35,9 @@ export class ConnectHandshake {
   /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
   connect(client: Client, packet: ConnectPacket): void {
     if (packet.clientId === '' && packet.version !== 5 && !(packet.version === 4 && packet.clean))
-      return client.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session'))
+      return client.fail(
+        new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session'),
+      )
     this.#parts.peers.identify(client, packet, (authenticationData) => {
       this.#authorizeWill(client, packet.will, (will) =>
         this.#catchUp(client, () =>
@@ -93,7 +71,8 @@ export class ConnectHandshake {
    * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
    */
   #catchUp(client: Client, then: () => void): void {
-    const holderOf = (): Client | undefined => this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
+    const holderOf = (): Client | undefined =>
+      this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
     const holder = holderOf()
     if (holder === undefined) return then()
     const caughtUp = (): void => {

@@ -212,4 +212,3 @@ function userNameRefusal({ username = '' }: Peer): MqttError | undefined {
   const why = `the user name has more than ${maxUserNameChars} characters`
   return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why)
 }
-

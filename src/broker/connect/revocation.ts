@@ -10,7 +10,10 @@ import type { Wills } from './wills.ts'
 import type { PublishPort } from '../../publish/publish-port.ts'
 import { TransientSession } from './transient-session.ts'
 
-type RevocationParts = Pick<BrokerServices, 'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans' | 'watchdogs'>
+type RevocationParts = Pick<
+  BrokerServices,
+  'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans' | 'watchdogs'
+>
 
 interface RevocationSteps {
   readonly publishing: PublishPort

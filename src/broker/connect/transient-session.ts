@@ -7,7 +7,7 @@ import type { Tenant } from '../../sessions/tenant.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
 import { ownerOf } from '../../store/quotas.ts'
 
-type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions'>
+type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions' | 'host'>
 
 /** The session of a peer whose protocol has none. It is not in `Sessions`, so no other client takes it over. */
 export class TransientSession extends SessionRights implements PeerSession {
@@ -22,7 +22,11 @@ export class TransientSession extends SessionRights implements PeerSession {
   refused = 0
   readonly #parts: TransientParts
 
-  constructor(readonly clientId: string, peer: Peer, parts: TransientParts) {
+  constructor(
+    readonly clientId: string,
+    peer: Peer,
+    parts: TransientParts,
+  ) {
     super(parts.sessions)
     this.#parts = parts
     this.connection = peer
@@ -43,6 +47,6 @@ export class TransientSession extends SessionRights implements PeerSession {
   }
 
   protected computeRights(before: Rights | undefined): Rights | undefined {
-    return this.connection ? this.#parts.permissions.of(this.connection) : before
+    return this.#parts.permissions.renewedOrNone(this, before, this.#parts.host.log)
   }
 }

@@ -1,35 +1,17 @@
-import type { RetainedStore } from '../../retain/retained.ts'
-import type { SubscriptionTree } from '../../routing/tree.ts'
-import type { Peer } from '../../clients/peer.ts'
-import type { HeldMemory, MemoryGuard } from '../../limits/memory.ts'
-import type { Watchdog } from '../../limits/watchdog.ts'
-import type { Ledger } from '../../sessions/ledger.ts'
-import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
-import type { Sessions } from '../../sessions/sessions.ts'
+import type { HeldMemory } from '../../limits/memory.ts'
 import type { BrokerCoreOptions } from '../options.ts'
 import type { SysStats } from './sys.ts'
-import { totalTraffic, type TrafficParts } from './traffic-rates.ts'
+import { totalTraffic } from './traffic-rates.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 
-interface FigureParts extends TrafficParts {
-  readonly sessions: Sessions
-  readonly retained: RetainedStore
-  readonly tree: SubscriptionTree<LocalSubscriber>
-  readonly watchdogs: ReadonlyMap<Peer, Watchdog>
-  readonly ledger: Ledger
-  readonly memory: MemoryGuard
-}
+type HoldingParts = Pick<BrokerServices, 'sessions' | 'retained' | 'tree' | 'watchdogs'>
 
 // Estimated memory use.
 const bytesOfSession = 1000
 const bytesOfSubscription = 300
 
 /** Visits every connection: about 6 ms for 100,000. */
-export function heldMemory({
-  sessions,
-  retained,
-  tree,
-  watchdogs,
-}: Pick<FigureParts, 'sessions' | 'retained' | 'tree' | 'watchdogs'>): HeldMemory {
+export function heldMemory({ sessions, retained, tree, watchdogs }: HoldingParts): HeldMemory {
   let unsentBytes = 0
   let unreadBytes = 0
   for (const client of watchdogs.keys()) {
@@ -47,7 +29,7 @@ export function heldMemory({
 
 /** Counts and sizes for `$SYS` and metrics. */
 export function readStats(
-  parts: FigureParts,
+  parts: BrokerServices,
   options: BrokerCoreOptions,
 ): Omit<SysStats, 'uptimeSeconds' | 'logInsDenied'> {
   const { sessions, ledger, retained, memory } = parts

@@ -1,7 +1,7 @@
 import { Traffic } from '../../mqtt/output.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type TrafficParts = Pick<BrokerServices, 'now' | 'turn' | 'tenants'>
+type TrafficParts = Pick<BrokerServices, 'now' | 'turn' | 'tenants'>
 
 /** Per second. */
 export interface TrafficPerSecond {

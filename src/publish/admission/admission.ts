@@ -16,8 +16,7 @@ import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type AdmissionParts = PublisherParts &
-  Pick<BrokerServices, 'cluster' | 'hooks' | 'tree' | 'topics' | 'collections'>
+type AdmissionParts = PublisherParts & Pick<BrokerServices, 'cluster' | 'hooks' | 'tree' | 'topics' | 'collections'>
 
 /** What the layers above decide. */
 export interface AdmissionRules {
@@ -87,7 +86,7 @@ export class Admission {
     const { qos, retain } = message
     const will = origin === 'will'
     const denial = (): MqttError | undefined =>
-      this.eventDenial(address) ?? publishDenial(publisher, address, publishActions(retain, will))
+      this.eventDenial(address) ?? publishDenial(publisher.permitted(), address, publishActions(retain, will))
     const denied = denial()
     // After the permissions, so that a client learns nothing about queues that it may not use.
     const missing = denied ?? this.missingDestination(address)

@@ -11,8 +11,10 @@ import type { BrokerServices } from '../../broker-services.ts'
 
 export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner' | 'pastBans'>
 
-/** The client that a message is published for. Its `rights` are always the current ones. */
-export interface MessagePublisher extends Permitted {
+/** The client that a message is published for. */
+export interface MessagePublisher {
+  /** Its current permissions. */
+  permitted(): Permitted
   /** What hooks learn about it. */
   info(): ClientInfo
   /** Calls a hook. `then` is not called if a client that waits for the answer disconnects. */
@@ -30,12 +32,12 @@ export class Publishers {
   /** A client that is connected, or has logged in and waits for CONNACK. */
   connected(client: Peer): MessagePublisher {
     const { permissions, hookRunner } = this.#parts
-    return new CurrentPublisher(
-      client.topicPrefix !== undefined,
-      () => (client.session ? client.session.rights : permissions.of(client)),
-      () => clientInfo(client),
-      (hook, then) => hookRunner.run(client, hook, then),
-    )
+    const hasTenant = client.topicPrefix !== undefined
+    return {
+      permitted: () => ({ hasTenant, rights: client.session ? client.session.rights : permissions.of(client) }),
+      info: () => clientInfo(client),
+      ask: (hook, then) => hookRunner.run(client, hook, then),
+    }
   }
 
   /** The session of a will. */
@@ -108,24 +110,10 @@ export class Publishers {
     rights: () => Rights | undefined,
   ): MessagePublisher {
     const tenant = tenantOf(client)
-    return new CurrentPublisher(
-      tenant !== undefined,
-      rights,
-      () => ({ id: clientIdOf(client), username, tenant, remote, version }),
-      (hook, then) => this.#parts.hookRunner.runDetached(hook, then),
-    )
-  }
-}
-
-class CurrentPublisher implements MessagePublisher {
-  constructor(
-    readonly hasTenant: boolean,
-    readonly currentRights: () => Rights | undefined,
-    readonly info: MessagePublisher['info'],
-    readonly ask: MessagePublisher['ask'],
-  ) {}
-
-  get rights(): Rights | undefined {
-    return this.currentRights()
+    return {
+      permitted: () => ({ hasTenant: tenant !== undefined, rights: rights() }),
+      info: () => ({ id: clientIdOf(client), username, tenant, remote, version }),
+      ask: (hook, then) => this.#parts.hookRunner.runDetached(hook, then),
+    }
   }
 }

@@ -10,7 +10,7 @@ import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type PublishOnceParts = Pick<
+type PublishOnceParts = Pick<
   BrokerServices,
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
 > & { readonly mesh: BridgeMesh }

@@ -22,7 +22,7 @@ import type { Senders } from '../../destinations/output/senders.ts'
 import { parsePublisher, userDeleted } from '../../authorization/stored-publisher.ts'
 import type { Steps } from '../../access/steps.ts'
 
-export type TransactionalParts = Pick<
+type TransactionalParts = Pick<
   BrokerServices,
   | 'clock'
   | 'store'

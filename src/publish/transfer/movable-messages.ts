@@ -14,7 +14,7 @@ import {
   writeNoted,
 } from './movable.ts'
 
-export interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
+interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
   readonly delayed: DelayedMessages
   readonly deadLetters: DeadLetters
 }

@@ -1,22 +1,14 @@
 import type { Client } from '../../../clients/client.ts'
-import type { ConnectionEvents } from '../../../mqtt/connection-events.ts'
 import type { Message } from '../../../message/message.ts'
-import type {
-  AuthPacket,
-  ConnectPacket,
-  DisconnectPacket,
-  SubscribePacket,
-  UnsubscribePacket,
-} from '../../../mqtt/packets.ts'
 import { PacketSender } from '../../../mqtt/sender.ts'
 import type { QoS } from '../../../message/topic.ts'
-import type { Session } from '../../../sessions/session.ts'
 import type { Observer } from '../../../monitoring/observer.ts'
 import { errorOf, type OpenSpan, type Tracer } from './tracer.ts'
+import { MqttHandler, type MqttParts } from '../../mqtt-handler.ts'
 
 // Without tracing, the broker gets packets and sends them without these classes, so that tracing costs nothing then.
 //
-//   packet ─▶ TracedEvents ─▶ Broker ─▶ TracedSender ─▶ packet
+//   packet ─▶ TracedHandler ─▶ broker ─▶ TracedSender ─▶ packet
 
 /** What a broker needs for tracing. */
 export class SpanTracing {
@@ -26,12 +18,7 @@ export class SpanTracing {
     this.#tracer = tracer
   }
 
-  around(events: ConnectionEvents<Session>): ConnectionEvents<Session> {
-    return new TracedEvents(events, this.#tracer)
-  }
-
-  readonly createSender = (client: Client, ...options: ConstructorParameters<typeof PacketSender>): PacketSender =>
-    new TracedSender(client, this.#tracer, options)
+  readonly createMqttHandler = (parts: MqttParts): MqttHandler => new TracedHandler(parts, this.#tracer)
 
   observe(observer: Observer): Observer {
     return {
@@ -44,71 +31,41 @@ export class SpanTracing {
   }
 }
 
-/** Passes all packets of clients on to the broker. */
-class TracedEvents implements ConnectionEvents<Session> {
-  readonly #events: ConnectionEvents<Session>
+class TracedHandler extends MqttHandler {
   readonly #tracer: Tracer
 
-  constructor(events: ConnectionEvents<Session>, tracer: Tracer) {
-    this.#events = events
+  constructor(parts: MqttParts, tracer: Tracer) {
+    super(parts, (client, ...options) => new TracedSender(client, tracer, options))
     this.#tracer = tracer
   }
 
-  publish(from: Client, message: Message, packetId: number): void {
+  override publish(from: Client, message: Message, packetId: number): void {
     const isTraced = this.#tracer.published(message, from.clientId)
     if (isTraced && packetId > 0) senderOf(from).published.set(packetId, message)
-    this.#events.publish(from, message, packetId)
+    super.publish(from, message, packetId)
     if (!isTraced) return
     this.#tracer.routed(message)
     if (packetId === 0) this.#tracer.answered(message, undefined)
   }
 
-  puback(from: Client, packetId: number, reason: number): void {
-    this.#events.puback(from, packetId, reason)
+  override puback(from: Client, packetId: number, reason: number): void {
+    super.puback(from, packetId, reason)
     senderOf(from).delivered(packetId, reason)
   }
 
-  pubrec(from: Client, packetId: number, reason: number): void {
-    this.#events.pubrec(from, packetId, reason)
+  override pubrec(from: Client, packetId: number, reason: number): void {
+    super.pubrec(from, packetId, reason)
     if (reason >= 0x80) senderOf(from).delivered(packetId, reason)
   }
 
-  pubcomp(from: Client, packetId: number): void {
-    this.#events.pubcomp(from, packetId)
+  override pubcomp(from: Client, packetId: number): void {
+    super.pubcomp(from, packetId)
     senderOf(from).delivered(packetId, 0)
   }
 
-  closed(from: Client, error: Error | undefined): void {
-    this.#events.closed(from, error)
+  override closed(from: Client, error: Error | undefined): void {
+    super.closed(from, error)
     senderOf(from).closed()
-  }
-
-  connect(from: Client, packet: ConnectPacket): void {
-    this.#events.connect(from, packet)
-  }
-
-  auth(from: Client, packet: AuthPacket): void {
-    this.#events.auth(from, packet)
-  }
-
-  pubrel(from: Client, packetId: number): void {
-    this.#events.pubrel(from, packetId)
-  }
-
-  subscribe(from: Client, packet: SubscribePacket): void {
-    this.#events.subscribe(from, packet)
-  }
-
-  unsubscribe(from: Client, packet: UnsubscribePacket): void {
-    this.#events.unsubscribe(from, packet)
-  }
-
-  drained(from: Client): void {
-    this.#events.drained(from)
-  }
-
-  disconnect(from: Client, packet: DisconnectPacket): void {
-    this.#events.disconnect(from, packet)
   }
 }
 

@@ -1,0 +1,210 @@
+import type { ByteStream } from '../host.ts'
+import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
+import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
+import type { ConnectionEvents } from '../mqtt/connection-events.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import type { Message } from '../message/message.ts'
+import {
+  type AuthPacket,
+  type ConnectPacket,
+  type DisconnectPacket,
+  PacketDecoder,
+  type SubscribeEntry,
+  type SubscribePacket,
+  type UnsubscribePacket,
+} from '../mqtt/packets.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { Session } from '../sessions/session.ts'
+import type { Durability } from '../store/port.ts'
+import type { Client } from '../clients/client.ts'
+import { ConnectHandshake } from './connect/connect.ts'
+import type { BrokerParts } from './parts.ts'
+import type { Presence } from './presence/presence.ts'
+import type { PublishPort } from '../publish/publish-port.ts'
+import type { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
+import { SubscribeHandler } from './subscribe-handler.ts'
+import type { Tracing } from '../monitoring/trace.ts'
+import type { Wills } from './connect/wills.ts'
+import type { Broker } from './broker.ts'
+
+export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishing' | 'consuming' | 'disconnects'> {
+  readonly wills: Wills
+  readonly presence: Presence
+}
+
+/**
+ * Handles the events of all MQTT connections. Each event runs to completion.
+ *
+ *   CONNECT ─▶ `ConnectHandshake`     SUBSCRIBE ─▶ `SubscribeHandler`     PUBLISH ─▶ `PublishPort`
+ *   PUBACK, PUBREC ─▶ the queue or stream that has sent the message, or else the session
+ */
+export class MqttHandler implements ConnectionEvents<Session> {
+  readonly context: ConnectionContext<Session>
+  /** CONNECT packets since the start. */
+  connects = 0
+  protected readonly parts: MqttParts
+  readonly #handshake: ConnectHandshake
+  readonly #subscribing: SubscribeHandler
+  // These are fields because every PUBLISH or PUBACK reads them.
+  readonly #publishing: PublishPort
+  readonly #packetTrace: Tracing
+  readonly #consuming: ConsumerRegistry
+
+  constructor(parts: MqttParts, createSender?: ConnectionContext<Session>['createSender']) {
+    const { limits, topics, turn, pace, clock } = (this.parts = parts)
+    this.#handshake = new ConnectHandshake(parts)
+    this.#subscribing = new SubscribeHandler(parts, parts.consuming)
+    this.#publishing = parts.publishing
+    this.#packetTrace = parts.packetTrace
+    this.#consuming = parts.consuming
+    this.context = {
+      events: this,
+      createSender,
+      decoder: new PacketDecoder(limits),
+      wrongProtocolLog: new LogThrottle(clock),
+      limits: { ...limits },
+      topics,
+      turn,
+      pace,
+      clock,
+      log: parts.host.log,
+    }
+  }
+
+  /**
+   * A client has opened a stream. Pass its bytes to the returned connection.
+   * @param durability of messages that no rule covers
+   */
+  accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
+    const connection = new Connection<Session>(stream, this.context)
+    connection.durability = durability ?? this.parts.durabilityPolicy.durability
+    connection.listener = listener
+    if (this.parts.peers.open(connection, stream.openedMs)) return connection
+    connection.destroy()
+    connection.closed()
+    return connection
+  }
+
+  connect(from: Client, packet: ConnectPacket): void {
+    if (this.parts.memory.refusesNew) return this.parts.memory.refuse(from)
+    from.connectNumber = ++this.connects
+    if (this.#packetTrace.active) this.#packetTrace.connect(from, packet)
+    this.#handshake.connect(from, packet)
+  }
+
+  auth(from: Client, packet: AuthPacket): void {
+    this.parts.peers.authentication.auth(from, packet)
+  }
+
+  subscribe(from: Client, packet: SubscribePacket): void {
+    if (this.#packetTrace.active) this.#packetTrace.subscribe(from, packet)
+    const { maxQos } = from.listener
+    const limited = (entry: SubscribeEntry): SubscribeEntry => (entry.qos > maxQos ? { ...entry, qos: maxQos } : entry)
+    this.#subscribing.subscribe(from, maxQos === 2 ? packet : { ...packet, entries: packet.entries.map(limited) })
+  }
+
+  unsubscribe(from: Client, packet: UnsubscribePacket): void {
+    if (this.#packetTrace.active) this.#packetTrace.unsubscribe(from, packet)
+    this.#subscribing.unsubscribe(from, packet)
+  }
+
+  publish(from: Client, message: Message, packetId: number): void {
+    if (message.qos === 2 && this.#answerDuplicate(from, message, packetId)) return
+    this.#publishing.publish(from, message, packetId)
+  }
+
+  /** A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10]. False: it is new. */
+  #answerDuplicate(from: Client, message: Message, packetId: number): boolean {
+    this.parts.cluster.receivedQos2(from.session!, packetId, message, from.isRepeated)
+    const lsn = from.session!.incomingLsn(packetId)
+    if (lsn === undefined) return false
+    from.allowance?.admits(message)
+    this.parts.gate.sendWhenDurable(from, lsn, pubrecAgain, packetId)
+    return true
+  }
+
+  pubrel(from: Client, packetId: number): void {
+    const { store, gate } = this.parts
+    const session = from.session!
+    const reason = session.releaseIncoming(packetId) ? Reason.success : Reason.packetIdNotFound
+    // Recorded even if the id is free already: that may not be on disk yet, and after a crash a new message with this id would be
+    // taken for a duplicate.
+    const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
+    this.parts.cluster.releasedQos2(session, packetId)
+    if (gate.open(from, lsn)) from.pubcomp(packetId, reason)
+    else gate.hold(from, lsn, pubcomp, packetId, reason)
+  }
+
+  puback(from: Client, packetId: number, reason: number): void {
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
+    if (this.#consuming.feedsOf(from)?.puback(packetId, reason) === true) return
+    from.session!.puback(packetId, reason)
+  }
+
+  pubrec(from: Client, packetId: number, reason: number): void {
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBREC', packetId, reason)
+    if (this.#consuming.feedsOf(from)?.pubrec(packetId, reason) === true) return
+    // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
+    const lsn = from.session!.pubrec(packetId, reason)
+    if (reason >= 0x80) return
+    // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
+    const answer = lsn < 0 ? Reason.packetIdNotFound : Reason.success
+    if (lsn === 0 && from.heldAcks === 0) from.sender.pubrel(packetId)
+    else this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
+  }
+
+  pubcomp(from: Client, packetId: number): void {
+    if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
+    from.session!.pubcomp(packetId)
+    this.#consuming.feedsOf(from)?.wake()
+  }
+
+  disconnect(from: Client, packet: DisconnectPacket): void {
+    const session = from.session!
+    const { sessionExpirySeconds } = packet
+    this.#consuming.feedsOf(from)?.disconnected(packet.reason)
+    if (sessionExpirySeconds === undefined) return
+    if (sessionExpirySeconds > 0 && !session.persistent)
+      throw new MqttError(
+        Reason.protocolError,
+        'MQTT-3.14.2.2.2',
+        'a session expiry in DISCONNECT after none in CONNECT',
+      )
+    session.setExpiry(Math.min(sessionExpirySeconds, this.parts.limits.sessionExpirySeconds))
+    this.parts.sessions.record(session)
+  }
+
+  drained(from: Client): void {
+    from.session?.drained()
+    this.#consuming.feedsOf(from)?.wake()
+  }
+
+  closed(from: Client, error: Error | undefined): void {
+    const { host, events, now } = this.parts
+    // Computes the permissions for the will while the identity of the client is still known.
+    void from.session?.rights
+    this.parts.peers.closed(from, error)
+    this.#consuming.closed(from, error)
+    const session = from.session
+    if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
+    if (session?.connection !== from) return
+    this.parts.sessions.detach(session, error !== undefined)
+    const reason = error?.message ?? 'disconnected'
+    this.parts.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
+    host.log.debug({ client: from.clientId, remote: from.remote }, reason)
+    events.disconnected(from, reason)
+    this.parts.presence.closed(session.clientId, error)
+  }
+}
+
+function pubrel(client: Client, packetId: number, reason: number): void {
+  client.sender.pubrel(packetId, reason)
+}
+
+function pubrecAgain(client: Client, packetId: number): void {
+  client.pubrecAgain(packetId)
+}
+
+function pubcomp(client: Client, packetId: number, reason: number): void {
+  client.pubcomp(packetId, reason)
+}
