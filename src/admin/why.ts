@@ -127,7 +127,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       result: 'note',
       found: `it would be delivered but not retained: ${refusal.limit} is reached`,
     }
-  const durability = broker.durabilityFor(topic, connection)
+  const durability = broker.publishing.router.durabilityOf(topic, connection?.durability)
   if (qos > 0 && store.hasDisk)
     yield { check: 'durability', result: 'ok', found: `${durability}: ${acknowledged[durability]}` }
 }
@@ -142,7 +142,9 @@ const acknowledged = {
 /** A message that cannot be stored for one of its recipients is refused for all. */
 function* roomChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
   const { tree } = broker.parts
-  const why = broker.refusalOf(message, publisher)
+  const { router } = broker.publishing
+  const durability = router.durabilityOf(message.topic, publisher.connection?.durability)
+  const why = router.refusal(message, publisher, durability, false)
   if (why === undefined) return
   const { deliveries, groups } = tree.match(message.topic)
   const recipients = [...deliveries, ...groups.flatMap((group) => group.peek(message.topic) ?? [])]
@@ -160,7 +162,7 @@ function* roomChecks(broker: Broker, publisher: Session, message: Message): Gene
 /** As `Message.persistent` will be. */
 function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
   const connection = (publisher as Session | undefined)?.connection
-  return broker.parts.store.hasDisk && broker.durabilityFor(topic, connection) !== 'memory'
+  return broker.parts.store.hasDisk && broker.publishing.router.durabilityOf(topic, connection?.durability) !== 'memory'
 }
 
 /** The value of a limit that a queue has reached. */

@@ -35,7 +35,6 @@ import { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts
 import { Destinations } from '../destinations/destinations.ts'
 import { restoreState, stateSourceOf } from './stored-state.ts'
 import { type SysStats, SysTopics } from './monitoring/sys.ts'
-import { tenantStats, type TenantReport } from './monitoring/tenant-stats.ts'
 import { type Tenants, noTenants } from '../limits/tenants.ts'
 import { TrafficRates } from './monitoring/traffic-rates.ts'
 import { Wills } from './connect/wills.ts'
@@ -228,21 +227,6 @@ export class Broker implements BrokerSide {
     return this.publishing.router.durabilityOf(topic)
   }
 
-  /** For messages from a connection; undefined: from a publisher that is not connected. */
-  durabilityFor(topic: Topic, connection: Client | undefined): Durability {
-    return this.parts.durabilityPolicy.rules.of(topic, connection?.durability ?? this.parts.durabilityPolicy.durability)
-  }
-
-  /** Why a message would be refused because it cannot be stored for all recipients. Changes nothing. */
-  refusalOf(message: Message, publisher: Session): string | undefined {
-    return this.publishing.router.refusal(
-      message,
-      publisher,
-      this.durabilityFor(message.topic, publisher.connection),
-      false,
-    )
-  }
-
   /** Users are verified, so a session belongs to its user. */
   get requiresLogIn(): boolean {
     return requiresLogIn(this.parts.access)
@@ -333,10 +317,6 @@ export class Broker implements BrokerSide {
 
   get uptimeSeconds(): number {
     return (this.parts.now() - this.#startedMs) / 1000
-  }
-
-  tenantStats(): TenantReport {
-    return tenantStats(this.tenants, this.retained)
   }
 
   get logIns(): LogInCounts {

@@ -131,8 +131,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     // taken for a duplicate.
     const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
     this.parts.cluster.releasedQos2(session, packetId)
-    if (gate.open(from, lsn)) from.pubcomp(packetId, reason)
-    else gate.hold(from, lsn, pubcomp, packetId, reason)
+    gate.sendWhenDurable(from, lsn, pubcomp, packetId, reason)
   }
 
   puback(from: Client, packetId: number, reason: number): void {
@@ -149,8 +148,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     if (reason >= 0x80) return
     // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
     const answer = lsn < 0 ? Reason.packetIdNotFound : Reason.success
-    if (lsn === 0 && from.heldAcks === 0) from.sender.pubrel(packetId)
-    else this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
+    this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
   }
 
   pubcomp(from: Client, packetId: number): void {

@@ -67,23 +67,6 @@ export class AckGate {
     return lsn === 0 || lsn < acknowledgedTo(this.#store, durability)
   }
 
-  /**
-   * Sends an acknowledgement once `lsn` is on disk, `wait` is over and all earlier ones to this client are sent: at once if
-   * possible.
-   */
-  sendWhenDurable<To extends AckRecipient>(
-    client: To,
-    lsn: Lsn,
-    send: AckSender<To>,
-    packetId = 0,
-    reason = 0,
-    durability = this.#changeDurability,
-    wait?: RemoteAckCounter,
-  ): void {
-    if (wait === undefined && this.open(client, lsn, durability)) send(client, packetId, reason)
-    else this.hold(client, lsn, send, packetId, reason, durability, wait)
-  }
-
   /** `sendWhenDurable` for a packet other than the acknowledgement of a message, which may also wait for other nodes. */
   sendWhenConfirmed<To extends AckRecipient>(
     client: To,
@@ -94,8 +77,11 @@ export class AckGate {
     this.sendWhenDurable(client, lsn, send, 0, 0, this.#changeDurability, wait)
   }
 
-  /** The second half of `sendWhenDurable`, for callers that have checked `open` themselves. */
-  hold<To extends AckRecipient>(
+  /**
+   * Sends an acknowledgement once `lsn` is on disk, `wait` is over and all earlier ones to this client are sent: at once if
+   * possible.
+   */
+  sendWhenDurable<To extends AckRecipient>(
     client: To,
     lsn: Lsn,
     sender: AckSender<To>,
@@ -104,6 +90,7 @@ export class AckGate {
     durability = this.#changeDurability,
     wait?: RemoteAckCounter,
   ): void {
+    if (wait === undefined && this.open(client, lsn, durability)) return sender(client, packetId, reason)
     assert(packetId >>> 16 === 0 && reason >>> 8 === 0, 'a held acknowledgement has 16 bits of id and 8 of reason')
     // The queues keep each sender together with its recipient.
     const send = sender as AckSender
@@ -201,6 +188,7 @@ class AckQueue implements RemoteAckListener {
     const client = this.#client
     for (let held = this.#head; held !== undefined; held = this.#head) {
       if (held.wait?.over === false) return
+      assert(client.heldAcks >= this.length, 'each held acknowledgement is counted')
       // Earlier acknowledgements are still in the shared queues.
       if (client.heldAcks > this.length) return this.#stopped(this)
       const answer = this.#kept(held) ? held.send : this.#store.stalled ? held.send.refuse : undefined

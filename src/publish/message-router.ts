@@ -159,13 +159,8 @@ export class MessageRouter {
     return true
   }
 
-  /** For messages that come through no listener. */
-  durabilityOf(topic: Topic): Durability {
-    return this.durability(topic, this.#parts.durabilityPolicy.durability)
-  }
-
-  /** The durability of the rule for the topic, if there is one. */
-  durability(topic: Topic, otherwise: Durability): Durability {
+  /** The durability of the rule for the topic, if there is one. @param otherwise that of the listener */
+  durabilityOf(topic: Topic, otherwise = this.#parts.durabilityPolicy.durability): Durability {
     const { rules } = this.#parts.durabilityPolicy
     return rules.none ? otherwise : rules.of(topic, otherwise)
   }

@@ -197,7 +197,7 @@ export class PublishPort {
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
-    const durability = isStored ? this.router.durability(message.topic, from.durability) : 'memory'
+    const durability = isStored ? this.router.durabilityOf(message.topic, from.durability) : 'memory'
     const mayLackRoom = this.#full || fullQueues.any || message.bytes > fullQueues.rooms.smallBytes
     if (mayLackRoom || limits.overflow === 'reject' || this.#clustered || message.retain) {
       const why = this.router.refusal(message, session, durability)

@@ -58,7 +58,7 @@ export class Receipts {
     const { gate } = this.#parts
     if (qos === 2) from.session!.addIncoming?.(id, lsn)
     if (wait === undefined && gate.open(from, lsn, durability)) from.receipt(id, qos, reason, undefined, durability)
-    else gate.hold(from, lsn, senders[durability][qos], id, reason, durability, wait)
+    else gate.sendWhenDurable(from, lsn, senders[durability][qos], id, reason, durability, wait)
   }
 
   #slow(from: Peer): void {

@@ -31,6 +31,7 @@ import { workQueueRoutes } from './destinations.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
 import type { OverviewParts } from '../status.ts'
+import { tenantStats } from '../../broker/monitoring/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
 export interface AdminParts extends ScrapedNode, OverviewParts {
@@ -59,7 +60,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
     ...traceRoutes(broker.parts.packetTrace, node.name),
-    ...bind(statsContract, { tenants: () => broker.tenantStats(), refusals }),
+    ...bind(statsContract, { tenants: () => tenantStats(broker.tenants, broker.retained), refusals }),
     ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),

@@ -12,7 +12,7 @@ import type { StoredPublisher, PublishVerdict } from '../../authorization/stored
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../access/steps.ts'
 
-export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'durabilityPolicy' | 'collections'> {
+export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections'> {
   readonly delayed: DelayedMessages
 }
 
@@ -38,12 +38,12 @@ export class PublishDelayed implements DueTarget {
   }
 
   #accept(from: Peer, message: Message, target: Message, id: number): void {
-    const { delayed, durabilityPolicy, store } = this.#parts
+    const { delayed, store } = this.#parts
     const steps = this.#steps
     const key = this.#once.keyOf(from, target)
     if (key !== undefined && this.#once.answerDuplicate(from, target, id, key)) return
     const durability =
-      key === undefined ? durabilityPolicy.rules.of(target.topic, from.durability) : store.highestDurability
+      key === undefined ? steps.router.durabilityOf(target.topic, from.durability) : store.highestDurability
     const publisher = steps.admission.publishers.remember(from, target.topic)
     const stored = this.#delayable(message, publisher, durability)
     if (stored instanceof MqttError) return steps.receipts.reject(from, target, id, stored.message, stored.reason)

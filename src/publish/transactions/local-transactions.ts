@@ -22,6 +22,7 @@ import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { keyOf, outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+import { assert } from '../../message/reason.ts'
 
 interface TransactionContext extends RecentKeysContext, StoredContext {
   readonly topics: TopicTable
@@ -257,6 +258,7 @@ export class LocalTransactions {
   }
 
   #create(key: string, state: TransactionState): Transaction {
+    assert(!this.byKey.has(key), 'a transaction begins once')
     const transaction = new Transaction(key, state, this.#states, this.#context, this.#timedOut)
     this.byKey.set(key, transaction)
     this.byScope.add(state.scope)
@@ -310,7 +312,8 @@ export class LocalTransactions {
 
   #publishAll(transaction: Transaction): void {
     if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
-    const { published, messages } = transaction.current
+    const { phase, published, messages } = transaction.current
+    assert(phase === 'publishing', 'only what was committed is published')
     for (let seq = published; seq < messages; seq++)
       this.#context.store.atomically(() => {
         transaction.change({ published: seq + 1 })

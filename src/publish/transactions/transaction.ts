@@ -5,6 +5,7 @@ import type { Lsn } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
+import { assert } from '../../message/reason.ts'
 
 /** A row of the table `transactions`. */
 export interface TransactionState {
@@ -67,6 +68,7 @@ export class Transaction extends StoredMessages implements Timed {
 
   /** True: the caller must complete the store's record. */
   add(message: Message, publisher: string | undefined): boolean {
+    assert(this.current.phase === 'open', 'a committed transaction takes no messages')
     message.persistent = this.context.store.hasDisk
     return this.addMessage(message, 0, publisher)
   }
