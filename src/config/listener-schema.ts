@@ -131,7 +131,7 @@ export const listenerSchema = object(
     retainAvailable: flag
       .optional()
       .describe('`false` disconnects clients that publish a retained message. Default: true.'),
-    maxConnections: maxConnections.optional().describe('Most open connections of this listener. Default: no limit.'),
+    maxConnections: maxConnections.optional().describe('Most connected clients of this listener. Default: no limit.'),
     socketMode: socketMode.optional().describe('Permissions of a Unix socket, such as `660`. Default: by the umask.'),
     durability: durability
       .optional()

@@ -344,7 +344,7 @@ export const fileSchema = object(
       .describe('User of the system as which `godwit start` continues if root has started it. Changes need a restart.'),
     maxConnections: maxConnections
       .optional()
-      .describe('Most open connections of all listeners together. Default: what the limit of open files allows.'),
+      .describe('Most connected clients of all listeners together. Default: what the limit of open files allows.'),
     allowPublic: fields.allowPublic.optional(),
     durability: fields.durability.optional(),
     durabilityByTopic: z
