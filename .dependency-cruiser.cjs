@@ -57,6 +57,13 @@ module.exports = {
       to: { path: '^src/', pathNot: [path('dashboard'), withoutSchemas], dependencyTypesNot: ['type-only'] },
     },
     {
+      name: 'client-loads-nothing',
+      comment: 'godwit/client runs in the programs of users, with their copy of mqtt.js',
+      severity: 'error',
+      from: { path: path('client') },
+      to: { pathNot: [path('client'), 'node_modules/mqtt/'] },
+    },
+    {
       name: 'no-circular',
       severity: 'error',
       from: {},

@@ -19,11 +19,11 @@ test('each type name is declared once, apart from the dashboard, which is a sepa
   expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([])
 })
 
-const exempt = /^src[/\\](platform|cli|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
+const exempt = /^src[/\\](platform|cli|client|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
   /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date(?!\([^)])|Math\.random|crypto\.\w+)\b/
 
-test('only platform, cli, dashboard, testing and main use clocks, timers, random numbers and the process', () => {
+test('only platform, cli, client, dashboard, testing and main use clocks, timers, random numbers and the process', () => {
   expect(files.length).toBeGreaterThan(40)
   const found = files
     .filter((file) => !exempt.test(file))

@@ -59,6 +59,7 @@ interface RequestedFilter {
   /** It reads a queue or stream. */
   readonly destination?: DestinationFilter
   readonly start?: StreamStart | undefined
+  readonly fixedPrefetch?: number | undefined
   /** Its filter may create the queue or stream. */
   mayCreate?: boolean
 }
@@ -75,6 +76,7 @@ interface HookFilter {
 interface SubscribeAnswer {
   readonly codes: number[]
   why: string | undefined
+  userProperties?: Record<string, string> | undefined
   lsn: Lsn
   /** Counts the queues and streams that have not answered yet. */
   wait: RemoteAckCounter | undefined
@@ -163,8 +165,9 @@ export class SubscribeHandler {
     session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
     const confirmation = this.#markRetainedEnd(from, packet)
+    if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
     const suback = (client: Client) => {
-      client.suback(packet.packetId, answer.codes, answer.why, confirmation)
+      client.suback(packet.packetId, answer.codes, answer.why, answer.userProperties)
       session.releaseRetained()
       for (const start of answer.starts) start()
     }
@@ -215,7 +218,7 @@ export class SubscribeHandler {
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
   #consume(
     from: Client,
-    { entry, filter, destination, start, mayCreate }: RequestedFilter,
+    { entry, filter, destination, start, fixedPrefetch, mayCreate }: RequestedFilter,
     existed: boolean,
     answer: SubscribeAnswer,
   ): void {
@@ -224,11 +227,15 @@ export class SubscribeHandler {
     const { address, filter: named, routesByFilter } = destination!
     const options = {
       start,
+      fixedPrefetch,
       resets: start !== undefined || !existed,
       create: mayCreate ? named : undefined,
       expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter },
     }
-    const opened = (refusal: MqttError | undefined): void => {
+    const opened = (refusal: MqttError | undefined, offset?: number): void => {
+      // With it, a reader that loses its connection before the first message can continue without a gap.
+      if (start === 'latest' && offset !== undefined && answer.codes.length === 1)
+        answer.userProperties = { ...answer.userProperties, 'stream-offset': String(offset) }
       if (refusal) {
         answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
         answer.codes[at] = this.#refuse(from, entry.filter, refusal)
@@ -369,7 +376,11 @@ function withOptions(request: RequestedFilter, { userProperties = [] }: Subscrib
   const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
   const start = offset === undefined ? undefined : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
-  return { ...request, conditions, destination, start, mayCreate: true }
+  const prefetch = userProperties.find(([name]) => name === 'consumer-prefetch')?.[1]
+  if (prefetch !== undefined && !/^[1-9]\d{0,4}$/.test(prefetch))
+    return invalid('consumer-prefetch must be from 1 to 99999')
+  const fixedPrefetch = prefetch === undefined ? undefined : Number(prefetch)
+  return { ...request, conditions, destination, start, fixedPrefetch, mayCreate: true }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */

@@ -80,6 +80,8 @@ export interface AttachRequest {
   readonly node: string
   /** Most messages that are not settled. */
   readonly prefetch: number
+  /** The consumer asks for exactly so many, unless the destination sets fewer. */
+  readonly fixedPrefetch?: number | undefined
   /** Creates the destination with this filter if it does not exist. */
   readonly create?: string | undefined
   /** The filter in a new subscription, which is compared with that of the destination. */

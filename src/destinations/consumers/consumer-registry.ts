@@ -12,7 +12,7 @@ import type { Client } from '../../clients/client.ts'
 import { checkClient } from '../../clients/peer.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
 import { type ConsumerFilterParts, ConsumerFilters } from './consumer-filters.ts'
-import { Feed } from './feed.ts'
+import { Feed, type FeedOpened } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
 import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -53,8 +53,8 @@ export class ConsumerRegistry {
   subscribe(
     client: Client,
     filter: string,
-    options: Pick<AttachRequest, 'start' | 'resets' | 'create' | 'expects'>,
-    opened: (refusal: MqttError | undefined) => void,
+    options: Pick<AttachRequest, 'start' | 'resets' | 'create' | 'expects' | 'fixedPrefetch'>,
+    opened: FeedOpened,
   ): () => void {
     const session = client.session!
     const feeds = this.#open(client)

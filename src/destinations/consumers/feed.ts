@@ -20,6 +20,9 @@ export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'take
   isBehind?(link: FeedLink): boolean
 }
 
+/** @param offset where reading begins, if exactly one node has the stream and has answered */
+export type FeedOpened = (refusal: MqttError | undefined, offset?: number) => void
+
 /** A subscription to a destination. It attaches to each node that has it, and again when such a node returns. */
 export class Feed {
   readonly links: FeedLink[] = []
@@ -32,7 +35,7 @@ export class Feed {
   #hasBegun = false
   /** See `AttachRequest.positions`. */
   readonly #positions: Record<string, number> = {}
-  #opened: ((refusal: MqttError | undefined) => void) | undefined = undefined
+  #opened: FeedOpened | undefined = undefined
 
   constructor(destinations: Destinations, target: FeedTarget, request: AttachRequest) {
     this.#destinations = destinations
@@ -44,7 +47,7 @@ export class Feed {
    * @param opened called once, perhaps at once: all reachable nodes have answered
    * @param before the feed whose positions it continues
    */
-  open(opened: (refusal: MqttError | undefined) => void, before?: Feed): void {
+  open(opened: FeedOpened, before?: Feed): void {
     const destinations = this.#destinations
     const { address, create } = this.#request
     const nodes = destinations.directory.nodesOf(address)
@@ -119,7 +122,8 @@ export class Feed {
   #report(refusal: MqttError | undefined): void {
     const opened = this.#opened
     this.#opened = undefined
-    opened?.(refusal)
+    const [link, second] = this.links
+    opened?.(refusal, link?.streamId === undefined || second ? undefined : link.next)
   }
 }
 

@@ -371,7 +371,8 @@ export class Dispatcher {
   #updateWindow({ window, request, inFlight }: Member, nowMs: number): void {
     const { redelivery } = this.#policy
     const before = window.size
-    window.fixed = redelivery === undefined ? Math.max(1, request.prefetch) : redelivery.prefetch
+    const most = redelivery === undefined ? Math.max(1, request.prefetch) : redelivery.prefetch
+    window.fixed = request.fixedPrefetch === undefined ? most : Math.min(request.fixedPrefetch, most ?? Infinity)
     window.advance(nowMs)
     window.batch.tick(nowMs, inFlight, inFlight > 0 && this.#hasBacklog())
     if (window.size > before) this.wake()

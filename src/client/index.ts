@@ -1,0 +1,7 @@
+// `godwit/client`: queues, streams and transactions on a client of mqtt.js. It imports only types from outside this folder.
+
+export { consume, type ConsumeOptions, type GroupOfStream, type QueueJob, type QueueWorker } from './consume.ts'
+export { RefusedError } from './mqtt-client.ts'
+export { readStream, type ReadStreamOptions, type StreamIterator, type StreamedMessage } from './read-stream.ts'
+export type { ConsumedMessage, ReadFrom } from './subscription.ts'
+export { transaction, TransactionError, type TransactionMessage } from './transaction.ts'

@@ -1,0 +1,115 @@
+import type { IPubackPacket, IPublishPacket, MqttClient } from 'mqtt'
+import { unspecifiedError } from './mqtt-client.ts'
+
+// mqtt.js has no manual acknowledgements. All that depends on its internals is in this file. It handles a QoS 1 message so:
+//
+//   customHandleAcks ─▶ event `message`, unless there is a reason code ─▶ handleMessage ─▶ PUBACK, unless there is an error
+//
+// It reads no further packet until both hooks have answered, so a job that waited in one of them could not await a publish.
+
+interface MqttInternals {
+  readonly _resubscribeTopics: Record<string, unknown>
+  _sendPacket(packet: IPubackPacket): void
+}
+
+/** A message that the broker holds until it is answered. */
+export interface UnansweredMessage {
+  readonly topic: string
+  readonly packet: IPublishPacket
+  /** Sends PUBACK. Does nothing after the end of its connection, because the next one uses the same packet ids. */
+  answer(reasonCode: number): void
+}
+
+/** Identifiers count down from the highest one, so they differ from those that a program chooses. */
+const highestId = 268_435_455
+const noPuback = new Error('mqtt.js must not acknowledge this message')
+const byClient = new WeakMap<MqttClient, ManualAcks>()
+
+/** Takes the messages of some subscriptions from a client, by their subscription identifiers. */
+export class ManualAcks {
+  readonly #client: MqttClient
+  readonly #internals: MqttInternals
+  readonly #routes = new Map<number, { filter: string; receive: (message: UnansweredMessage) => void }>()
+  #nextId = highestId
+
+  static of(client: MqttClient): ManualAcks {
+    const acks = byClient.get(client) ?? new ManualAcks(client)
+    byClient.set(client, acks)
+    return acks
+  }
+
+  private constructor(client: MqttClient) {
+    if (!('_sendPacket' in client && '_resubscribeTopics' in client))
+      throw new TypeError('godwit/client needs a client of mqtt.js 5')
+    this.#client = client
+    this.#internals = client as unknown as MqttInternals
+    this.#intercept()
+    // mqtt.js would subscribe again with the first offset of a stream, and would ignore a refusal.
+    client.prependListener('close', () => {
+      for (const { filter } of this.#routes.values()) delete this.#internals._resubscribeTopics[filter]
+    })
+  }
+
+  /** @returns the identifier to subscribe with */
+  add(filter: string, receive: (message: UnansweredMessage) => void): number {
+    // A second subscription would replace the first [MQTT-3.8.4-3].
+    if (filter in this.#internals._resubscribeTopics || [...this.#routes.values()].some((one) => one.filter === filter))
+      throw new Error(`this client already reads ${filter}`)
+    this.#routes.set(this.#nextId, { filter, receive })
+    return this.#nextId--
+  }
+
+  /** Messages that still come with this identifier are not acknowledged. */
+  remove(id: number): void {
+    const route = this.#routes.get(id)
+    if (route !== undefined) delete this.#internals._resubscribeTopics[route.filter]
+    this.#routes.delete(id)
+  }
+
+  #intercept(): void {
+    const client = this.#client
+    const handleOthers = client.options.customHandleAcks!
+    client.options.customHandleAcks = (topic, payload, packet: IPublishPacket, done) => {
+      const { stream } = client
+      const isOpen = (): boolean => client.connected && client.stream === stream && stream.writable
+      const id = packet.properties?.subscriptionIdentifier
+      if (typeof id !== 'number' || id <= this.#nextId)
+        return handleOthers(topic, payload, packet, (...result) => {
+          const handle = client.handleMessage.bind(client)
+          // After a slow hook, mqtt.js would send PUBACK on the next connection, where the packet id may be that of a job.
+          this.#withHandler(
+            (_, next) => handle(packet, (error) => next(isOpen() ? error : noPuback)),
+            () => done(...result),
+          )
+        })
+      const answer = (reasonCode: number): void => {
+        if (isOpen()) this.#internals._sendPacket({ cmd: 'puback', messageId: packet.messageId!, reasonCode })
+      }
+      if (isOpen()) this.#routes.get(id)?.receive({ topic, packet, answer })
+      this.#withHandler(
+        (_, next) => next(noPuback),
+        () => done(unspecifiedError),
+      )
+    }
+  }
+
+  /** Replaces `handleMessage` for one message, so the program can set its own at any time. */
+  #withHandler(handler: MqttClient['handleMessage'], run: () => void): void {
+    const client: { handleMessage: MqttClient['handleMessage'] } = this.#client
+    const own = client.handleMessage
+    const restore = (): void => {
+      if (client.handleMessage === once) client.handleMessage = own
+    }
+    const once: typeof handler = (packet, next) => {
+      // First, because `next` can handle the following packet before it returns.
+      restore()
+      handler(packet, next)
+    }
+    client.handleMessage = once
+    try {
+      run()
+    } finally {
+      restore()
+    }
+  }
+}

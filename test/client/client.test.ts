@@ -1,0 +1,311 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import type { MqttClient } from 'mqtt'
+import { describe, expect, test } from 'vitest'
+import { Denied, type Hooks } from '../../src/access/hooks.ts'
+import {
+  consume,
+  type ConsumeOptions,
+  type QueueJob,
+  readStream,
+  type StreamIterator,
+  transaction,
+} from '../../src/client/index.ts'
+import { type Definition, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
+import { Reason } from '../../src/message/reason.ts'
+import { Client, type JoinOptions, told } from '../clients/kit.ts'
+import { startBroker } from '../support/broker.ts'
+import { Condition } from '../support/condition.ts'
+import { run } from '../support/program.ts'
+
+const destinations = new Map<string, Definition>([
+  ['$queue/jobs', { ...queueDefaults, filter: 'job/#', retrySeconds: 0 }],
+  ['$queue/single', { ...queueDefaults, prefetch: 1, maxMessages: 2 }],
+  ['$stream/history', { ...streamDefaults, filter: 'job/#' }],
+])
+
+async function start(options: JoinOptions = {}, hooks: Hooks = {}) {
+  const broker = await startBroker({ config: { destinations }, hooks })
+  const other = await Client.join(broker)
+  const own = await Client.join(broker, 5, { reconnectPeriod: 5, ...options })
+  const publish = (...payloads: string[]) =>
+    Promise.all(payloads.map((payload) => other.mqtt.publishAsync('job/a', payload, { qos: 1 })))
+  /** The queue, after the broker has handled all that the client has sent. */
+  const queue = async (name = 'jobs') => {
+    for (let trip = 0; trip < 2; trip++) await own.mqtt.publishAsync('nobody', '', { qos: 1 })
+    return broker.node.broker.destinations.hosted.get(`$queue/${name}`)!.destination
+  }
+  const count = (type: string) => own.received.filter(({ cmd }) => cmd === type).length
+  return { broker, own, other, client: own.mqtt, publish, queue, count }
+}
+
+/** A worker whose jobs end when the test says so. */
+async function manualWorker(
+  client: MqttClient,
+  options?: ConsumeOptions,
+  source: Parameters<typeof consume>[1] = 'jobs',
+) {
+  const jobs: (QueueJob & { finish(): void; fail(error: Error): void })[] = []
+  const errors: unknown[] = []
+  const started = new Condition()
+  const handle = (job: QueueJob) =>
+    new Promise<void>((finish, fail) => {
+      jobs.push({ ...job, finish, fail })
+      started.notifyAll()
+    })
+  const worker = await consume(client, source, handle, { onError: (error) => errors.push(error), ...options })
+  const job = async (at: number) => {
+    await started.until(
+      () => at < jobs.length,
+      () => `job ${at}`,
+    )
+    return jobs[at]!
+  }
+  return { worker, jobs, job, errors }
+}
+
+async function take(stream: StreamIterator, count: number): Promise<string[]> {
+  const results = await Promise.all(Array.from({ length: count }, () => stream.next()))
+  return results.map((result) => (result.done ? 'end' : `${result.value.offset}=${result.value.payload.toString()}`))
+}
+
+test('godwit/client loads only its own files', () => {
+  const imported = readdirSync('src/client').flatMap((file) => {
+    const text = readFileSync(`src/client/${file}`, 'utf8').replace(/^import type .* from 'mqtt'$/m, '')
+    return text.match(/(?<=\b(from |import ?\(?)')[^']+/g) ?? []
+  })
+  expect(imported).toContain('./consume.ts')
+  expect(imported.filter((path) => !/^\.\/[\w-]+\.ts$/.test(path))).toEqual([])
+})
+
+test('the example of the guide runs with the built package, and ends by itself', async () => {
+  const { port } = await startBroker()
+  const example = /```js\n(.*?)```/s.exec(readFileSync('docs/guides/workers.md', 'utf8'))![1]!
+  const result = await run(process.execPath, ['--input-type=module'], { input: example.replace('1883', String(port)) })
+  expect(result).toEqual({ code: 0, out: 'resized cat.png\n', err: '' })
+})
+
+describe('consume', () => {
+  test.each(['tcp', 'ws'] as const)('%s: a throw retries, and a return acknowledges', async (transport) => {
+    const { client, publish, queue } = await start({ transport, properties: { topicAliasMaximum: 5 } })
+    const { job, errors } = await manualWorker(client)
+    await publish('a')
+    ;(await job(0)).fail(new Error('no'))
+    expect(await job(1)).toMatchObject({ topic: 'job/a', payload: Buffer.from('a'), attempt: 2 })
+    expect((await queue()).messages).toBe(1)
+    ;(await job(1)).finish()
+    expect([(await queue()).messages, errors]).toEqual([0, [new Error('no')]])
+  })
+
+  test('runs as many jobs as asked for, and a stop completes them and leaves the others', async () => {
+    const { client, publish, queue, count } = await start()
+    await publish('a', 'b', 'c', 'd', 'e')
+    const { worker, job, jobs } = await manualWorker(client, { concurrency: 3 })
+    await job(2)
+    expect(await Promise.race([worker.stop(), queue().then(() => 'waits')])).toBe('waits')
+    for (const one of jobs.toReversed()) one.finish()
+    await worker.stop()
+    expect([(await queue()).messages, count('publish')]).toEqual([2, 3])
+    expect(await (await manualWorker(client)).job(0)).toMatchObject({ payload: Buffer.from('d'), attempt: 1 })
+  })
+
+  test('the prefetch of the queue limits the concurrency', async () => {
+    const { client, queue, count } = await start()
+    for (const payload of 'ab') await client.publishAsync('$queue/single', payload, { qos: 1 })
+    await (await manualWorker(client, { concurrency: 2 }, 'single')).job(0)
+    expect([(await queue('single')).messages, count('publish')]).toEqual([2, 1])
+  })
+
+  test.each(['finish', 'fail'] as const)(
+    'a job of a lost connection does not %s the next one with its packet id',
+    async (end) => {
+      const { own, client, publish, queue, count } = await start()
+      const { job, jobs } = await manualWorker(client)
+      await publish('a')
+      const first = await job(0)
+      await own.cut()
+      await own.until(() => count('publish') === 2, 'the repetition')
+      await queue()
+      expect(new Set(own.received.flatMap((one) => (one.cmd === 'publish' ? one.messageId : []))).size).toBe(1)
+      expect([first.signal.aborted, jobs.length, count('suback')]).toEqual([true, 1, 2])
+      first[end](new Error('late'))
+      const second = await job(1)
+      expect(own.sent.filter(({ cmd }) => cmd === 'puback')).toEqual([])
+      second.finish()
+      expect((await queue()).messages).toBe(0)
+    },
+  )
+
+  test('a slow handleMessage of a lost connection does not acknowledge a job', async () => {
+    const { own, client, publish, queue } = await start()
+    const { job } = await manualWorker(client)
+    const handled = new Promise<() => void>((resolve) => (client.handleMessage = (_, next) => resolve(next)))
+    await client.subscribeAsync('news', { qos: 1 })
+    const news = client.publishAsync('news', '', { qos: 1 })
+    const next = await handled
+    client.unsubscribe('news', () => {})
+    await own.cut()
+    await Promise.all([news, publish('a'), job(0)])
+    next()
+    expect((await queue()).messages).toBe(1)
+  })
+
+  test('a queue, a group, a reader and an ordinary subscription share a client', async () => {
+    const { own, client, publish, queue } = await start()
+    const worker = await manualWorker(client)
+    const group = await manualWorker(client, {}, { stream: 'history', group: 'g' })
+    const stream = await readStream(client, 'history')
+    await client.subscribeAsync('job/#', { qos: 1, properties: { subscriptionIdentifier: 1 } })
+    await expect(manualWorker(client)).rejects.toThrow('already reads $queue/jobs')
+    await publish('a')
+    await worker.job(0)
+    ;(await group.job(0)).finish()
+    expect(await take(stream, 1)).toEqual(['0=a'])
+    expect([(await queue()).messages, own.inbox.map(told)]).toEqual([1, ['job/a=a q1']])
+    expect(own.sent.filter(({ cmd }) => cmd === 'puback')).toHaveLength(3)
+  })
+
+  test('extends the deadline of a long job', async () => {
+    const { own, client, publish, queue, count } = await start()
+    await manualWorker(client)
+    await publish('a')
+    await own.until(() => count('puback') === 1, 'an extension')
+    const [open] = (await queue()).dispatchers[0]!.select(() => true)
+    expect(open!.dueMs - open!.member!.sinceMs).toBeGreaterThanOrEqual(30_000)
+  })
+
+  test('a job fails at its timeout, and a throw of onError stops the worker', async () => {
+    const { client, publish } = await start()
+    const onError = (error: unknown) => {
+      throw error
+    }
+    const { worker, jobs } = await manualWorker(client, { timeoutSeconds: 0.001, onError })
+    await Promise.all([expect(worker.done).rejects.toThrow('more than 0.001 seconds'), publish('a')])
+    expect(jobs[0]!.signal.aborted).toBe(true)
+  })
+
+  test('after a reconnect, it subscribes again after a temporary refusal, and fails after another one', async () => {
+    const answers = [undefined, Reason.unspecifiedError, Reason.notAuthorized]
+    const authorizeSubscribe = () => {
+      const reason = answers.shift()
+      if (reason !== undefined) throw new Denied(reason)
+    }
+    const { own, client } = await start({}, { authorizeSubscribe })
+    const { worker } = await manualWorker(client)
+    await own.cut()
+    await expect(worker.done).rejects.toMatchObject({ name: 'RefusedError', code: Reason.notAuthorized })
+  })
+
+  test('a worker that was stopped offline does not subscribe again, and one that began offline does', async () => {
+    const { own, client, queue, count } = await start()
+    const { worker } = await manualWorker(client)
+    await own.cut()
+    await worker.stop()
+    await manualWorker(client, {}, 'single')
+    await queue()
+    expect(count('suback')).toBe(2)
+  })
+
+  test.each([
+    ['leave', 'fulfilled'],
+    ['cut', 'rejected'],
+  ] as const)('without reconnects, workers and readers end after %s', async (end, status) => {
+    const { own, client } = await start({ reconnectPeriod: 0 })
+    const { worker } = await manualWorker(client)
+    const results = Promise.allSettled([worker.done, (await readStream(client, 'history')).next()])
+    await own[end]()
+    expect(await results).toMatchObject([{ status }, { status }])
+    await expect(manualWorker(client)).rejects.toThrow('the client has ended')
+  })
+
+  test.each<[string, JoinOptions, string, ConsumeOptions]>([
+    ['needs MQTT 5', { protocolVersion: 4 }, 'jobs', {}],
+    ['clean: false', { clean: false, clientId: 'a' }, 'jobs', {}],
+    ['0x8f: $queue/none does not exist', {}, 'none', {}],
+    ['the name of a queue', {}, '$queue/jobs', {}],
+    ['no topic filter', {}, 'new', { filter: 'a/#/b' }],
+    ['concurrency', {}, 'jobs', { concurrency: 0 }],
+    ['timeoutSeconds', {}, 'jobs', { timeoutSeconds: Infinity }],
+  ])('refuses each time: %s', async (text, connect, name, options) => {
+    const { client } = await start(connect)
+    for (let time = 0; time < 2; time++) await expect(manualWorker(client, options, name)).rejects.toThrow(text)
+  })
+})
+
+describe('readStream', () => {
+  test('holds only its prefetch, continues after a reconnect, and frees the window at its end', async () => {
+    const { own, client, publish, queue, count } = await start({ properties: { receiveMaximum: 3 } })
+    await publish(...'abcdefghijk'.split(''))
+    const stream = await readStream(client, 'history', { from: 1, prefetch: 2 })
+    expect(await take(stream, 1)).toEqual(['1=b'])
+    await queue()
+    expect(count('publish')).toBe(3)
+    await own.cut()
+    expect(await take(stream, 4)).toEqual(['2=c', '3=d', '4=e', '5=f'])
+    await queue()
+    await stream.stop()
+    expect(await take(stream, 1)).toEqual(['end'])
+    await (await manualWorker(client, { concurrency: 3 })).job(2)
+  })
+
+  test('misses nothing if the connection is lost before the first message', async () => {
+    const { own, client, publish } = await start({ reconnectPeriod: 1e6 })
+    await publish('old')
+    const stream = await readStream(client, 'history')
+    await own.cut()
+    await publish('new')
+    client.reconnect()
+    expect(await take(stream, 1)).toEqual(['1=new'])
+  })
+
+  test('fails instead if the broker has not named the position', async () => {
+    const { own, client } = await start()
+    client.on('packetreceive', (packet) => packet.cmd === 'suback' && delete packet.properties)
+    const stream = await readStream(client, 'history')
+    await own.cut()
+    await expect(stream.next()).rejects.toThrow('before the position in history was known')
+  })
+})
+
+describe('transaction', () => {
+  const messages = (count: number) => Array.from({ length: count }, (_, at) => ({ topic: 'job/a', payload: `${at}` }))
+
+  test('publishes in order, or nothing if a message is refused', async () => {
+    const { client, queue } = await start()
+    const stream = await readStream(client, 'history')
+    const refused = transaction(client, [...messages(2), { topic: '$SYS/x', payload: '' }])
+    await expect(refused).rejects.toMatchObject({ outcome: 'aborted', cause: { name: 'RefusedError' } })
+    await expect(transaction(client, [...messages(1), { topic: '$commit', payload: '' }])).rejects.toThrow(TypeError)
+    await transaction(client, [])
+    await transaction(client, messages(40))
+    expect(await take(stream, 40)).toEqual(messages(40).map(({ payload }) => `${payload}=${payload}`))
+    expect((await queue()).messages).toBe(40)
+  })
+
+  test.each([
+    ['a message', 1, 5, 'aborted', 0],
+    ['the commit', 2, 5, 'committed', 1],
+    ['the commit, without a reconnect', 2, 0, 'unknown', 1],
+  ])('the connection is lost with the answer to %s', async (_, lostAck, reconnectPeriod, outcome, published) => {
+    const { client, queue } = await start({ reconnectPeriod })
+    const jobs = await queue()
+    let acks = 0
+    client.on('packetreceive', (packet) => {
+      if (packet.cmd !== 'puback' || ++acks !== lostAck) return
+      packet.messageId = 0
+      client.stream.destroy()
+    })
+    const result = await transaction(client, messages(1)).catch((error: unknown) => error)
+    expect([result ?? { outcome: 'committed' }, jobs.messages]).toMatchObject([{ outcome }, published])
+  })
+
+  test('repeats a commit that a full queue has refused', async () => {
+    const { own, client } = await start()
+    for (const payload of 'ab') await client.publishAsync('$queue/single', payload, { qos: 1 })
+    const committed = transaction(client, [{ topic: '$queue/single', payload: 'c' }])
+    await own.until(() => own.received.some((one) => one.cmd === 'puback' && one.reasonCode === 0x97), 'a refusal')
+    const { job } = await manualWorker(client, {}, 'single')
+    for (const at of [0, 1]) (await job(at)).finish()
+    await committed
+    expect((await job(2)).payload.toString()).toBe('c')
+  })
+})
