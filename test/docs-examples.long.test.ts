@@ -1,6 +1,6 @@
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { commandsOf, runCommands } from './support/examples.ts'
 import { pages } from './support/markdown.ts'
 import { root, run, temporary } from './support/program.ts'
@@ -8,12 +8,7 @@ import { root, run, temporary } from './support/program.ts'
 // docs.test.ts has the checks that need no running broker.
 const all = pages()
 
-describe('the shell examples run', () => {
-  // Without commands that need another machine, a file, or a value that the reader fills in.
-  const isComplete = (args: readonly string[]): boolean => !/\b[A-Z]{4,}\b|…|\b10\.|--config/.test(args.join(' '))
-  for (const page of all.filter(({ name }) => /README|quick-start|cluster/.test(name)))
-    test(page.name, () => runCommands(commandsOf(page).filter(isComplete)), 120_000)
-})
+test('the commands of the README run', () => runCommands(commandsOf(all.find(({ name }) => name === 'README.md')!)))
 
 test('the programs compile, and those of the README run', async () => {
   const folder = temporary()

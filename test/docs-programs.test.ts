@@ -20,12 +20,12 @@ async function runExample(page: string, part: string, file: string, ...options: 
   return run(process.execPath, [...options, file], { cwd: folder })
 }
 
-test('the tests in docs/testing.md pass', async () => {
-  const { code, out, err } = await runExample('docs/testing.md', 'createTestBroker', 'sensor.test.mjs', '--test')
+test('the tests in docs/guides/testing.md pass', async () => {
+  const { code, out, err } = await runExample('docs/guides/testing.md', 'createTestBroker', 'sensor.test.mjs', '--test')
   expect([code, err, /^\S+ (?:pass|fail) \d+$/gm.exec(out)?.[0]]).toEqual([0, '', expect.stringContaining('pass 2')])
 })
 
-test('the administration example in docs/library.md runs', async () => {
-  const { code, out, err } = await runExample('docs/library.md', 'broker.sessions', 'administration.mjs')
+test('the administration example in docs/guides/library.md runs', async () => {
+  const { code, out, err } = await runExample('docs/guides/library.md', 'broker.sessions', 'administration.mjs')
   expect([code, err, out]).toEqual([0, '', 'sensor-1 has 1 subscriptions\n'])
 })

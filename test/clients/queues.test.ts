@@ -48,7 +48,7 @@ for (const version of [4, 5] as const) {
   })
 }
 
-test('customHandleAcks, as in docs/queues.md, repeats a job that fails', async () => {
+test('customHandleAcks repeats a job that fails', async () => {
   const { broker, publish } = await start()
   let attempts = 0
   const work = () => (++attempts < 3 ? Promise.reject(new Error('failed')) : Promise.resolve())

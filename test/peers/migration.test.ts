@@ -5,14 +5,14 @@ import { expect, onTestFinished, test } from 'vitest'
 import { freePort, godwit, Program, readListeners, root, temporary } from '../support/program.ts'
 import { certificateFiles, succeeds } from './kit.ts'
 
-// Follows docs/mosquitto-migration.md with Debian's mosquitto.
+// Follows docs/guides/mosquitto.md with Debian's mosquitto.
 
 const devices = Array.from({ length: 1000 }, (_, at) => `device-${at}`)
 const eventually = <T>(value: () => T) => expect.poll(value, { timeout: 60_000, interval: 20 })
 
 /** The arguments of the commands in the steps of the page. */
 function commandsOfPage(file: string): string[][] {
-  const [steps] = readFileSync(join(root, 'docs/mosquitto-migration.md'), 'utf8').split(/^## /m)
+  const [steps] = readFileSync(join(root, 'docs/guides/mosquitto.md'), 'utf8').split(/^## /m)
   return [...steps!.matchAll(/```sh\n\s*godwit (.*)/g)].map(([, line]) =>
     line!.split(' ').map((word) => (word === '/etc/mosquitto/mosquitto.conf' ? file : word)),
   )

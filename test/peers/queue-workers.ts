@@ -6,11 +6,11 @@ import { createBroker } from '../../src/index.ts'
 import { pages } from '../support/markdown.ts'
 import { Program, root, temporary } from '../support/program.ts'
 
-// The consumers of docs/queues.md as programs, and a broker for them.
+// The consumers of docs/guides/queues.md as programs, and a broker for them.
 
 export const untilDone = { timeout: 200_000, interval: 100 }
 
-const { examples } = pages().find(({ name }) => name === 'docs/queues.md')!
+const { examples } = pages().find(({ name }) => name === 'docs/guides/queues.md')!
 
 /** The first example in a language, with each text replaced that it must contain. */
 function example(language: string, replacements: Readonly<Record<string, string>>): string {

@@ -9,13 +9,13 @@ import { receiver } from '../support/http-outputs.ts'
 import { freePort, startGodwit, temporary } from '../support/program.ts'
 import { Influxd, type Row } from './influxd.ts'
 
-// Runs docs/recipes.md as it is written. Only the addresses are replaced.
+// Runs docs/guides/recipes.md as it is written. Only the addresses are replaced.
 
 type Sections = Record<'outputs' | 'bridges', Record<string, Record<string, unknown>> | undefined>
 
 const patience = { timeout: 30_000 }
 
-const recipes = readFileSync('docs/recipes.md', 'utf8')
+const recipes = readFileSync('docs/guides/recipes.md', 'utf8')
   .split(/^## /m)
   .slice(1)
   .map((section) => {

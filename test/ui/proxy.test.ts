@@ -11,7 +11,7 @@ import { Dashboard, press, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
-const { examples } = pages().find(({ name }) => name === 'docs/dashboard.md')!
+const { examples } = pages().find(({ name }) => name === 'docs/guides/dashboard.md')!
 /** Chromium resolves this name to loopback, and the broker does not know it without `admin.publicUrl`. */
 const host = 'dashboard.localhost'
 
