@@ -13,7 +13,9 @@ test.each([
   'docs/guides/device-import.md',
   'docs/guides/bans.md',
   'docs/guides/tenants.md',
-])('%s works as printed', (page) => new OperatorGuide().follow(page, (text) => text.replaceAll('PASSWORD', "'a password'")))
+])('%s works as printed', (page) =>
+  new OperatorGuide().follow(page, (text) => text.replaceAll('PASSWORD', "'a password'")),
+)
 
 // test/process/install.long.test.ts installs the package.
 test('the quick start works after the installation', () =>

@@ -8,5 +8,7 @@ test('the guide to PostgreSQL stores its row, and the preview stores none', asyn
   const postgres = await startPostgres()
   await postgres.query(page.examples.find(({ language }) => language === 'sql')!.text)
   await new OperatorGuide().follow(page.name, (text) => text.replace(/postgres:\/\/\S+/, postgres.url))
-  await expect.poll(() => postgres.query('select device, temperature from readings')).toEqual([{ device: '7', temperature: 21.5 }])
+  await expect
+    .poll(() => postgres.query('select device, temperature from readings'))
+    .toEqual([{ device: '7', temperature: 21.5 }])
 })

@@ -23,7 +23,9 @@ export interface Page {
 
 /** README.md and everything in docs/. */
 export function pages(): readonly Page[] {
-  const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.md'))
+  const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.md'),
+  )
   return ['README.md', ...docs.map((name) => `docs/${name}`)].map(read)
 }
 
