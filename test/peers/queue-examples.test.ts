@@ -4,7 +4,7 @@ import { mqttJsWorker, nodeRedWorker, numberedJobs, pahoWorker, startJobs, until
 const jobs = numberedJobs(0, 20)
 const done = jobs.map((job) => `done ${job}`).sort()
 
-test('the mqtt.js example runs jobs concurrently, lets them publish, and retries one that fails', async () => {
+test('a plain mqtt.js worker runs jobs concurrently, lets them publish, and retries one that fails', async () => {
   const { broker, port, results, publish, untilQueue } = await startJobs('prefetch: 5, retrySeconds: 0')
   await publish([...jobs, 'bad'])
   const work = `

@@ -46,9 +46,24 @@ export function numberedJobs(from: number, end: number): string[] {
   return Array.from({ length: end - from }, (_, at) => String(from + at))
 }
 
-/** @param work source that defines `work` */
+/**
+ * Writes PUBACK itself, like workers that predate `godwit/client` or use MQTT 3.1.1.
+ * @param work source that defines `work`
+ */
 export function mqttJsWorker(port: number, version: 4 | 5, work: string): Program {
-  const worker = example('js', { 'protocolVersion: 5': `protocolVersion: ${version}` })
+  const worker = `
+    const client = mqtt.connect(url, { protocolVersion: ${version} })
+    client.handleMessage = ({ payload, messageId }, next) => {
+      const { stream } = client // a packet id is valid only on this connection
+      const send = (...packet) => stream.writable && stream.write(Uint8Array.from(packet))
+      const id = [messageId >> 8, messageId & 255]
+      next(new Error('acknowledged later')) // with an error, mqtt.js sends no PUBACK
+      work(payload).then(
+        () => send(0x40, 2, ...id),
+        () => send(0x40, 3, ...id, 0x80), // the job is retried
+      )
+    }
+    client.subscribe('$queue/jobs', { qos: 1 })`
   const source = `const mqtt = require('mqtt'), url = 'mqtt://127.0.0.1:${port}'\n${work}\n${worker}`
   return new Program(process.execPath, ['-e', source])
 }
