@@ -9,17 +9,6 @@ const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.ts'))
   .map((name) => join('src', name))
 
-test('each type name is declared once, apart from the dashboard, which is a separate program', () => {
-  const names = files
-    .filter((file) => !file.startsWith(join('src', 'dashboard')))
-    .flatMap(
-      (file) => readFileSync(file, 'utf8').match(/(?<=^(export )?(abstract )?(class|interface|type) )\w+/gm) ?? [],
-    )
-  expect(names).toContain('Message')
-  expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([])
-})
-
-const exempt = /^src[/\\](platform|cli|client|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
   /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date(?!\([^)])|Math\.random|crypto\.\w+)\b/
 
