@@ -102,7 +102,7 @@ export class Broker implements BrokerSide {
     const presence = (this.#presence = new Presence(parts, publishing))
     presence.configure(options.presence)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
-    const peers = (this.peers = new ConnectedPeers(parts, bans, revocation))
+    const peers = (this.peers = new ConnectedPeers(parts, bans, revocation, consuming.port))
     const mqttParts = { ...parts, peers, wills, presence, consuming, publishing, disconnects: this.disconnects }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.#startedMs = this.#lastTickMs = clock.now()
@@ -291,7 +291,7 @@ export class Broker implements BrokerSide {
   /** The users or rules behind the current policies have changed. */
   renewPermissions(): void {
     this.replacePermissions(this.parts.permissions.policySet)
-    this.consuming.reviewPermissions()
+    this.consuming.port.reviewPermissions()
   }
 
   /**

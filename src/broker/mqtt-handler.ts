@@ -181,8 +181,8 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const { host, events, now } = this.parts
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
-    this.parts.peers.closed(from, error)
     this.#consuming.closed(from, error)
+    this.parts.peers.closed(from, error)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
     if (session?.connection !== from) return

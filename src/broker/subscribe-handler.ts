@@ -2,14 +2,8 @@ import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersio
 import { Message } from '../message/message.ts'
 import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../message/retained-end.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons } from '../message/reason.ts'
-import { isAboutDeadLetters, originalOf } from '../message/dead-letter-topic.ts'
-import { maxTopicBytes, parseFilter, type ParsedFilter } from '../message/topic.ts'
-import {
-  type DestinationFilter,
-  parseDestinationFilter,
-  shownAddress,
-  whyNoDestination,
-} from '../destinations/address.ts'
+import { maxTopicBytes, parseFilter } from '../message/topic.ts'
+import { parseDestinationFilter, shownAddress, whyNoDestination } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
@@ -21,8 +15,12 @@ import type { Session } from '../sessions/session.ts'
 import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import type { Client } from '../clients/client.ts'
-import { clientInfo } from '../clients/peer.ts'
-import { neededFilters, subscribeDenial } from '../publish/admission/permission-checks.ts'
+import {
+  authorizeFilters,
+  countRefusedFilter,
+  type FilterToCheck,
+  maxGroupChars,
+} from '../destinations/consumers/subscribe-checks.ts'
 import { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../broker-services.ts'
@@ -48,28 +46,13 @@ type SubscribeParts = Pick<
 >
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
-interface RequestedFilter {
-  /** As the client sent it. */
+interface RequestedFilter extends FilterToCheck {
   readonly entry: SubscribeEntry
   /** With the topic prefix of the client's tenant. */
   readonly filter: string
-  readonly parsed: ParsedFilter | undefined
-  denied: MqttError | undefined
   readonly conditions?: Conditions | undefined
-  /** It reads a queue or stream. */
-  readonly destination?: DestinationFilter
   readonly start?: StreamStart | undefined
   readonly fixedPrefetch?: number | undefined
-  /** Its filter may create the queue or stream. */
-  mayCreate?: boolean
-}
-
-/** What the hook `authorizeSubscribe` is asked. */
-interface HookFilter {
-  readonly filter: string
-  readonly group: string | undefined
-  /** A denial only keeps the subscription from creating a queue or stream. */
-  readonly isForCreation: boolean
 }
 
 /** A SUBACK while it is put together. */
@@ -97,44 +80,7 @@ export class SubscribeHandler {
   subscribe(from: Client, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
     const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet))
-    checkPermissions(from, requests)
-    if (!this.#parts.hooks.authorizeSubscribe) return this.#grant(from, packet, requests)
-    this.#authorize(from, requests, () => {
-      // A reload may have changed the permissions meanwhile.
-      checkPermissions(from, requests)
-      this.#grant(from, packet, requests)
-    })
-  }
-
-  /**
-   * Asks the host program about each filter, in order, as if each had come in its own packet [MQTT-3.8.4-5]. Hooks that answer at once
-   * run in a loop: a packet can have thousands of filters, too many for recursion.
-   */
-  #authorize(from: Client, requests: readonly RequestedFilter[], then: () => void): void {
-    const { hooks, hookRunner } = this.#parts
-    const info = clientInfo(from)
-    const questions = requests.flatMap((request) => hookFilters(request, from).map((asked) => ({ request, ...asked })))
-    let at = 0
-    const proceed = (): void => {
-      while (at < questions.length) {
-        const { request, filter, group, isForCreation } = questions[at++]!
-        if (request.denied || (isForCreation && !request.mayCreate)) continue
-        let state: 'asking' | 'answered' | 'later' = 'asking'
-        hookRunner.run(
-          from,
-          () => hooks.authorizeSubscribe!(info, { filter, group, qos: request.entry.qos }),
-          (result) => {
-            if ('denied' in result && isForCreation) request.mayCreate = false
-            else if ('denied' in result) request.denied = result.denied
-            if (state === 'later') proceed()
-            else state = 'answered'
-          },
-        )
-        if (state === 'asking') return void (state = 'later')
-      }
-      then()
-    }
-    proceed()
+    authorizeFilters(this.#parts, from, requests, () => this.#grant(from, packet, requests))
   }
 
   unsubscribe(from: Client, packet: UnsubscribePacket): void {
@@ -249,12 +195,7 @@ export class SubscribeHandler {
 
   /** Counts a refused filter. @returns its reason code */
   #refuse(from: Client, filter: string, denied: MqttError | undefined): number {
-    const { ledger, audit, events } = this.#parts
-    const { tenant } = from.session!
-    events.subscriptionRefused(from, filter, denied?.message ?? 'the filter is not valid')
-    if (tenant) tenant.refused++
-    if (denied?.reason === Reason.notAuthorized) audit.refused(from, 'subscribe', filter, denied.message)
-    ledger.refusal(denied?.reason ?? Reason.topicFilterInvalid)
+    countRefusedFilter(this.#parts, from, filter, denied)
     return from.version === 5 && denied ? allowedReason(subscribeReasons, denied.reason) : 0x80
   }
 
@@ -263,7 +204,7 @@ export class SubscribeHandler {
     const session = from.session!
     session.unsubscribe(filter)
     tree.unsubscribe(session, parseFilter(filter))
-    this.#consuming.unsubscribe(from, filter)
+    this.#consuming.port.unsubscribe(from, filter)
     const lsn = sessions.recordSubscription(session, filter)
     observer.unsubscribed?.(clientIdOf(session.clientId), filter)
     return lsn
@@ -297,37 +238,11 @@ export class SubscribeHandler {
   }
 }
 
-const maxGroupChars = 1024
 const groupTooLong = new MqttError(
   Reason.topicFilterInvalid,
   'MQTT-3.9.3',
   `the name of the group has more than ${maxGroupChars} characters`,
 )
-
-function checkPermissions({ session, topicPrefix }: Client, requests: readonly RequestedFilter[]): void {
-  const { rights } = session!
-  const permitted = { rights, hasTenant: topicPrefix !== undefined }
-  for (const request of requests) {
-    if (!request.parsed || request.denied) continue
-    const asSent = topicPrefix ? parseFilter(request.entry.filter) : request.parsed
-    request.denied = subscribeDenial(permitted, asSent)
-    if (request.destination?.routesByFilter && rights?.mayConsume(asSent.filter, undefined) === false)
-      request.mayCreate = false
-  }
-}
-
-/** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
-function hookFilters({ entry, parsed, denied, destination }: RequestedFilter, { topicPrefix }: Client): HookFilter[] {
-  if (parsed === undefined || denied) return []
-  const prefix = topicPrefix?.text ?? ''
-  const withOriginals = (filter: string): string[] =>
-    isAboutDeadLetters(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
-  const questions = ({ filter, group }: ParsedFilter, isForCreation: boolean): HookFilter[] =>
-    withOriginals(filter).map((one) => ({ filter: prefix + one, group, isForCreation }))
-  const asSent = topicPrefix ? parseFilter(entry.filter) : parsed
-  const needed = neededFilters(asSent).flatMap((one) => questions(one, false))
-  return destination?.routesByFilter ? [...needed, ...questions({ filter: asSent.filter }, true)] : needed
-}
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
   return { qos, noLocal, retainAsPublished, subscriptionId }

@@ -1,5 +1,5 @@
-import type { IPubackPacket, IPublishPacket, MqttClient } from 'mqtt'
-import { unspecifiedError } from './mqtt-client.ts'
+import type { IPublishPacket, MqttClient } from 'mqtt'
+import { type IPubackPacket, unspecifiedError } from './mqtt-client.ts'
 
 // mqtt.js has no manual acknowledgements. All that depends on its internals is in this file. It handles a QoS 1 message so:
 //

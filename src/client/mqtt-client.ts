@@ -1,4 +1,7 @@
-import type { MqttClient } from 'mqtt'
+import type { MqttClient, Packet } from 'mqtt'
+
+export type IPubackPacket = Extract<Packet, { cmd: 'puback' }>
+export type ISubackPacket = Extract<Packet, { cmd: 'suback' }>
 
 export const unspecifiedError = 0x80
 const quotaExceeded = 0x97

@@ -1,6 +1,6 @@
-import type { IPublishPacket, ISubackPacket, MqttClient } from 'mqtt'
+import type { IPublishPacket, MqttClient } from 'mqtt'
 import { ManualAcks, type UnansweredMessage } from './manual-acks.ts'
-import { checkUsable, clientEnded, RefusedError, watch } from './mqtt-client.ts'
+import { checkUsable, clientEnded, type ISubackPacket, RefusedError, watch } from './mqtt-client.ts'
 
 /** A message of a queue or stream. */
 export interface ConsumedMessage {

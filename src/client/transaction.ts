@@ -1,5 +1,5 @@
-import type { IClientPublishOptions, IPubackPacket, MqttClient } from 'mqtt'
-import { checkUsable, clientEnded, RefusedError, unspecifiedError, watch } from './mqtt-client.ts'
+import type { IClientPublishOptions, MqttClient } from 'mqtt'
+import { checkUsable, clientEnded, type IPubackPacket, RefusedError, unspecifiedError, watch } from './mqtt-client.ts'
 
 export interface TransactionMessage extends Pick<IClientPublishOptions, 'retain' | 'properties'> {
   readonly topic: string

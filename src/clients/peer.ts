@@ -72,6 +72,7 @@ export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pic
   readonly connection: Peer | undefined
   published: number
   refused: number
+  copies: number
 }
 
 type OfEveryProtocol = 'clientId' | 'username' | 'account' | 'authName' | 'tenant' | 'owner' | 'rights' | 'mayPublish'

@@ -1,7 +1,7 @@
 import { MqttError, Reason } from '../message/reason.ts'
 import { hiddenPrefixLength, isTenantName } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import type { ParsedFilter } from '../message/topic.ts'
+import { type ParsedFilter, parseFilter } from '../message/topic.ts'
 import type { ClientDefinition, Definition } from './definition.ts'
 
 // An address names a queue or stream in the store, between nodes and for operators.
@@ -54,6 +54,15 @@ export function parseDestinationFilter({ filter, group }: ParsedFilter): Destina
   if (match === null) return undefined
   const named = namesOf(match[1] as ClientDefinition['kind'], match[2]!, prefix)
   return { ...named, group, filter: match[3] && prefix + match[3], routesByFilter: false }
+}
+
+export function destinationOf(subscription: string): DestinationFilter | undefined {
+  return parseDestinationFilter(parseFilter(subscription))
+}
+
+/** Whether other consumers can get a message that this subscription does not. */
+export function isShared({ kind, group }: DestinationFilter): boolean {
+  return kind === 'queue' || group !== undefined
 }
 
 /** For an ordinary filter that looks like a subscription to a queue or stream: why it is none. */

@@ -7,6 +7,7 @@ import { OutputNodes } from './output/output-nodes.ts'
 import type { Senders } from './output/senders.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
+import { checkTenantLimit, ConsumerFilters } from './consumers/consumer-filters.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerHosts } from './creation/former-hosts.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
@@ -53,7 +54,7 @@ import type { BrokerServices } from '../broker-services.ts'
 interface DestinationParts
   extends
     HostedDestinationParts,
-    Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events'> {
+    Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants'> {
   readonly deadLetters: DeadLetters
   readonly senders: Senders
   readonly absentDestinations: { has(address: string): boolean }
@@ -69,6 +70,7 @@ export class Destinations {
   /** By address. */
   readonly hosted = new Map<string, HostedDestination>()
   readonly directory: Directory
+  readonly consumerFilters: ConsumerFilters
   readonly moves: Moves
   readonly pending: PendingStreams
   readonly formerHosts: FormerHosts
@@ -82,8 +84,6 @@ export class Destinations {
   onTick = (): void => {}
   /** Configured destinations may have been created or changed. */
   onConfigured = (): void => {}
-  /** Called on the node of a destination, before it is created or gets a consumer. @throws MqttError */
-  checkRequest = (_request: AttachRequest): void => {}
   readonly #parts: DestinationParts
   readonly #context: HostContext
   readonly #channel: Channel
@@ -100,6 +100,7 @@ export class Destinations {
   constructor(parts: DestinationParts, configured: Definitions = new Map()) {
     this.#parts = parts
     this.configured = configured
+    this.consumerFilters = new ConsumerFilters(parts)
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
       frame: (from, reader) => {
         const type = reader.u8()
@@ -300,7 +301,7 @@ export class Destinations {
     const { address } = request
     if (this.hosted.has(address) || this.moves.has(address) || this.#parts.cluster.alone)
       return this.#attachNow(consumer, request, attached)
-    this.checkRequest(request)
+    this.#check(request)
     this.#definitionFor(request)
     const later = new LaterAttachment(attached)
     this.#parts.clock.endOfTurn(() =>
@@ -317,7 +318,7 @@ export class Destinations {
   /** @throws MqttError */
   #attachNow(consumer: Consumer, request: AttachRequest, attached: Attached): Attachment {
     const { address } = request
-    this.checkRequest(request)
+    this.#check(request)
     const known = this.hosted.get(address)
     if (known?.isLeaving ?? this.moves.has(address)) return this.#postpone(consumer)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
@@ -334,6 +335,13 @@ export class Destinations {
     if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset, id))
     else this.whenEffective(hosted, () => attached(offset, id))
     return hosted.attachments.add(consumer, attachment)
+  }
+
+  /** Before a destination is created or gets a consumer. @throws MqttError */
+  #check(request: AttachRequest): void {
+    const definition = this.hosted.get(request.address)?.state.definition ?? this.configured.get(request.address)
+    if (definition !== undefined) this.consumerFilters.check(request, definition)
+    else if (request.create !== undefined) checkTenantLimit(this.#parts, this.hosted, request)
   }
 
   /** During a move, a consumer tries again with each tick. */

@@ -61,7 +61,7 @@ export class LimitWarnings {
   }
 
   /** The client never sees the message, so only the broker's log can say why a queue or stream does not go on. */
-  notConsumed({ clientId }: Session, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
+  notConsumed({ clientId }: Pick<Session, 'clientId'>, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
     this.#consumers.log(clientId, (more) => {
       const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, ...more }
       this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')

@@ -17,3 +17,10 @@ export interface Rights {
   /** True when every topic that the filter matches is allowed. When false, each message must be checked. */
   receivesAll(filter: TopicFilter): boolean
 }
+
+/** The permissions that are checked. */
+export interface Permitted {
+  /** Undefined: everything. */
+  readonly rights: Rights | undefined
+  readonly hasTenant: boolean
+}

@@ -294,8 +294,9 @@ describe('transaction', () => {
       packet.messageId = 0
       client.stream.destroy()
     })
-    const result = await transaction(client, messages(1)).catch((error: unknown) => error)
-    expect([result ?? { outcome: 'committed' }, jobs.messages]).toMatchObject([{ outcome }, published])
+    const result: unknown = await transaction(client, messages(1)).catch((error: unknown) => error)
+    expect<unknown>(result ?? { outcome: 'committed' }).toHaveProperty('outcome', outcome)
+    expect(jobs.messages).toBe(published)
   })
 
   test('repeats a commit that a full queue has refused', async () => {

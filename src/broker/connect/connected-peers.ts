@@ -2,6 +2,8 @@ import { type PeerLogIn, ClientAuthentication } from './authentication.ts'
 import { TransientSession } from './transient-session.ts'
 import type { Peer, PeerSession } from '../../clients/peer.ts'
 import { isMqttClient } from '../../clients/client.ts'
+import type { ConsumePort } from '../../destinations/consumers/consume-port.ts'
+import { ClosedByBroker } from '../../mqtt/connection.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { Watchdog } from '../../limits/watchdog.ts'
 import { assert, MqttError, Reason } from '../../message/reason.ts'
@@ -22,9 +24,11 @@ export class ConnectedPeers {
   readonly #parts: BrokerParts
   readonly #bans: ClientBans
   readonly #revocation: Revocation
+  readonly #consumers: ConsumePort
   #isStopped = false
 
-  constructor(parts: BrokerParts, bans: ClientBans, revocation: Revocation) {
+  constructor(parts: BrokerParts, bans: ClientBans, revocation: Revocation, consumers: ConsumePort) {
+    this.#consumers = consumers
     this.#parts = parts
     this.#bans = bans
     this.#revocation = revocation
@@ -189,6 +193,7 @@ export class ConnectedPeers {
     if (error instanceof MqttError) ledger.refusal(error.reason)
     if (session === undefined) events.refused(peer, error)
     if (!(session instanceof TransientSession)) return
+    this.#consumers.closed(peer, error !== undefined && !(error instanceof ClosedByBroker))
     session.end()
     events.disconnected(peer, error?.message ?? 'disconnected')
   }

@@ -20,6 +20,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   tenant: Tenant | undefined = undefined
   published = 0
   refused = 0
+  copies = 0
   readonly #parts: TransientParts
 
   constructor(

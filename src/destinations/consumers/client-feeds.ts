@@ -10,21 +10,21 @@ import type { Outbox } from '../../sessions/outbox.ts'
 import type { Client } from '../../clients/client.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import { Deliveries } from './deliveries.ts'
-import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+import type { FeedLink } from './feed.ts'
+import type { ConsumePort } from './consume-port.ts'
+import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from './peer-feeds.ts'
 import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'ledger' | 'gate' | 'warnings'>
+export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate' | 'warnings'>
 
 /** How the messages of one subscription are sent. */
-export class ClientTarget implements FeedTarget, DeliveryOptions {
+export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   /** SUBACK was sent. */
   isStarted = false
-  /** Undefined: all messages are wanted. */
   selects: ((message: Message) => boolean) | undefined = undefined
   /** Gives the message as the client gets it, or undefined if it must not get it. */
   adapt: ((message: Message) => Message | undefined) | undefined = undefined
-  #hasRefusedRun = false
 
   /** @param competes other consumers can get a message that this one does not */
   constructor(
@@ -39,17 +39,14 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
   }
 
   get takesRuns(): boolean {
-    const isPlain = !this.subscriptionIds && !this.selects && !this.adapt
-    return this.qos === 0 && !this.competes && isPlain && !this.#hasRefusedRun
+    return this.qos === 0 && !this.subscriptionIds && !this.adapt
   }
 
   takeRun(run: PacketRun): boolean {
-    this.#hasRefusedRun = !this.feeds.sendRun(run)
-    return !this.#hasRefusedRun
+    return this.feeds.sendRun(run)
   }
 
-  take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
-    if (this.selects?.(message) === false) return Outcome.acknowledged
+  send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
     return this.feeds.send(message, this, ticket, link)
   }
 
@@ -63,27 +60,22 @@ export class ClientTarget implements FeedTarget, DeliveryOptions {
  * session, but stay in their destination: when the connection ends, they are not kept for this client.
  */
 export class ClientFeeds {
-  /** By the filter of the SUBSCRIBE packet. */
-  readonly feeds = new Map<string, Feed>()
-  /** The version of the rules with which the subscriptions were checked. Nothing is sent while there are newer ones. */
-  rulesVersion: number
+  readonly #feeds: PeerFeeds
   readonly #client: Client
   readonly #session: Session
   readonly #outbox: Outbox
   readonly #parts: ClientFeedParts
   readonly #unsettled = new Deliveries()
   readonly #pace: Qos0Pace
-  /** A feed has found that nothing can be sent, and waits for `wake`. */
-  #isAwaited = false
   #isClosing = false
   /** The client has sent DISCONNECT without an error. */
   #isLeaving = false
 
-  constructor(client: Client, parts: ClientFeedParts) {
+  constructor(client: Client, feeds: PeerFeeds, parts: ClientFeedParts) {
     this.#client = client
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()
-    this.rulesVersion = parts.sessions.rulesVersion
+    this.#feeds = feeds
     this.#parts = parts
     this.#pace = new Qos0Pace(parts.clock)
   }
@@ -94,70 +86,43 @@ export class ClientFeeds {
   }
 
   canSend({ qos, competes }: ClientTarget): boolean {
-    const { state, sender } = this.#client
     const { hasUnsent, unacked, window, head, next } = this.#outbox
     const hasRoom =
       qos === 0 ? !competes || this.#pace.allowsMore : unacked < window && !hasUnsent && next - head < packetIdCount - 1
-    const isPermitted = this.rulesVersion === this.#parts.sessions.rulesVersion
-    if (hasRoom && isPermitted && state === 'connected' && !sender.congested && !this.#isClosing) return true
-    this.#isAwaited = true
-    return false
+    return hasRoom && !this.#client.sender.congested && !this.#isClosing
   }
 
-  send(stored: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): Outcome | undefined {
-    const { ledger, sessions } = this.#parts
+  send(stored: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): ConsumerResult {
     const { sender } = this.#client
     const { qos, subscriptionIds } = target
     const session = this.#session
-    if (session.rights?.receives(stored.topic) === false) return this.#refuse('not-allowed', stored, target)
     const message = target.adapt === undefined ? stored : target.adapt(stored)
-    if (message === undefined) return this.#refuse('not-allowed', stored, target)
-    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, qos, subscriptionIds))
-      return this.#refuse('too-large', message, target)
-    ledger.copies++
-    session.copies++
-    ledger.topics.of(message.topic).copies++
+    if (message === undefined) return 'not-allowed'
+    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, qos, subscriptionIds)) return 'too-large'
     if (qos === 0) {
       sender.send(message, 0, false, false, 0, subscriptionIds)
-      ledger.delivered++
       if (target.competes) this.#countUnacknowledged(link)
-      return Outcome.acknowledged
+      return 'settled'
     }
     const outbox = this.#outbox
-    if (outbox.unacked === 0) session.lastAckSeconds = sessions.seconds
+    if (outbox.unacked === 0) session.lastAckSeconds = this.#parts.sessions.seconds
     this.#unsettled.add(packetIdOf(outbox.next), ticket, link)
     outbox.keepUntilAcked = false
     outbox.sendNow(message, qos, false, target, false, sender)
     outbox.keepUntilAcked = session.persistent
-    return undefined
+    return 'in-outbox'
   }
 
   /** False: the client cannot get all packets as they are. */
-  sendRun(run: PacketRun): boolean {
-    const { ledger } = this.#parts
+  sendRun({ packets, count }: PacketRun): boolean {
     const { version, sender, output, topicPrefix } = this.#client
-    const { rights } = this.#session
-    const { packets, count } = run
     if (version !== 5 || topicPrefix !== undefined || packets.length > sender.maximumPacketBytes) return false
-    for (let at = 0; rights !== undefined && at < count; at++) if (!rights.receives(run.topicOf(at))) return false
     output.publishPackets(packets, count)
-    ledger.copies += count
-    ledger.delivered += count
-    this.#session.copies += count
-    // The accounts are by the first levels of topics, which the messages of a stream usually share.
-    ledger.topics.of(run.topicOf(0)).copies += count
     return true
   }
 
-  /** There may be room for more messages. The feeds take turns to be first. */
   wake(): void {
-    if (!this.#isAwaited) return
-    this.#isAwaited = false
-    for (const feed of this.feeds.values()) feed.wake()
-    if (this.feeds.size < 2) return
-    const [filter, first] = this.feeds.entries().next().value!
-    this.feeds.delete(filter)
-    this.feeds.set(filter, first)
+    this.#feeds.wake()
   }
 
   /** Handles PUBACK. False: the message belongs to the session. */
@@ -200,12 +165,9 @@ export class ClientFeeds {
   }
 
   /** The connection has ended. No message is the cause if the client or the broker has ended it on purpose. */
-  close(error: Error | undefined): void {
-    const hasCrashed = !this.#isLeaving && !(error instanceof ClosedByBroker)
-    const unsettled = this.#unsettled.all()
-    for (const feed of this.feeds.values()) feed.close(hasCrashed)
-    for (const [, , link] of unsettled) link.close(hasCrashed)
-    for (const [packetId] of unsettled) {
+  close(port: ConsumePort, error: Error | undefined): void {
+    port.closed(this.#client, !this.#isLeaving && !(error instanceof ClosedByBroker))
+    for (const [packetId] of this.#unsettled.all()) {
       if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
     }
   }
@@ -228,16 +190,6 @@ export class ClientFeeds {
       mayRelease = isAccepted
       wait.release()
     }
-  }
-
-  #refuse(loss: 'not-allowed' | 'too-large', message: Message, { competes }: ClientTarget): Outcome {
-    const { ledger, warnings } = this.#parts
-    warnings.notConsumed(this.#session, message, loss)
-    if (competes) return loss === 'not-allowed' ? Outcome.notAllowed : Outcome.tooLarge
-    ledger.copies++
-    this.#session.copies++
-    ledger.lose(loss, this.#session, undefined)
-    return Outcome.failed
   }
 
   /** After the current delivery. */

@@ -6,11 +6,13 @@ import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { type TopicFilter, topicMatches } from '../../message/topic.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type DestinationFilter, shownAddress, topicOfAddress } from '../address.ts'
+import { type DestinationFilter, shownAddress, topicOfAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
 import type { Definition } from '../definition.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import { anonymous, shareUsedUp } from '../../store/quotas.ts'
 
-export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics'>
+export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics' | 'tenants' | 'sessions'>
 
 /** It tests for "#" before it removes the group. Other libraries can use the filter, so it is not refused. */
 const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to "#" alone: write "+/#" there'
@@ -75,6 +77,30 @@ export class ConsumerFilters {
       ),
     )
   }
+}
+
+/** For a subscription that creates a destination. @throws MqttError 0x97 */
+export function checkTenantLimit(
+  { tenants, events, sessions }: ConsumerFilterParts,
+  hosted: ReadonlyMap<string, HostedDestination>,
+  { address, client, owner = anonymous }: AttachRequest,
+): void {
+  const tenant = topicPrefixOf(address)?.tenant
+  const most = tenant === undefined ? undefined : tenants.get(tenant).limits.queues
+  if (most === undefined) return
+  const isOwn = ([other, { state }]: [string, HostedDestination]) =>
+    state.origin === 'client' && other.endsWith(`@${tenant}`)
+  const created = [...hosted].filter(isOwn)
+  const ofUser = created.filter(([, { shareOwner }]) => shareOwner === owner).length
+  if (ofUser < sessions.quotas.shareInTenant(most, created.length, ofUser)) return
+  events.limitReached(`${tenants.keyOf(tenant!)}.queues`, clientIdOf(client), address)
+  throw new MqttError(
+    Reason.quotaExceeded,
+    'MQTT-3.9.3',
+    created.length < most
+      ? shareUsedUp(owner, `tenants.${tenant}.queues`)
+      : `the clients of its tenant may create ${most} queues and streams`,
+  )
 }
 
 /** The topic under which a subscription that routes by filter gets the messages that are published to the address. */

@@ -1,43 +1,32 @@
-import { MqttError, Reason } from '../../message/reason.ts'
-import { parseFilter, type QoS } from '../../message/topic.ts'
-import type { Tenants } from '../../limits/tenants.ts'
-import type { Limits } from '../../limits/limits.ts'
-import { type DestinationFilter, parseDestinationFilter, shownAddress, topicPrefixOf } from '../address.ts'
+import type { QoS } from '../../message/topic.ts'
+import { destinationOf, isShared } from '../address.ts'
 import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
-import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
-import { anonymous, shareUsedUp } from '../../store/quotas.ts'
 import type { Client } from '../../clients/client.ts'
-import { checkClient } from '../../clients/peer.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
-import { type ConsumerFilterParts, ConsumerFilters } from './consumer-filters.ts'
+import { ConsumePort, type ConsumePortParts } from './consume-port.ts'
 import { Feed, type FeedOpened } from './feed.ts'
 import { type ReplayResult, SessionReplay, type SessionReplayParts } from './replay.ts'
 import type { Destinations } from '../destinations.ts'
-import type { HostedDestination } from '../hosted-destination.ts'
 
-interface ConsumerParts extends ClientFeedParts, SessionReplayParts, ConsumerFilterParts {
-  readonly limits: Limits
-  readonly tenants: Tenants
-}
+type ConsumerParts = ClientFeedParts & SessionReplayParts & ConsumePortParts
 
 /** JSON has no Infinity. */
 const maxKeepSeconds = 0xffff_ffff
 
-/** Connects the subscriptions of clients to queues and streams. */
+/** Connects the subscriptions of MQTT sessions to the port for consumers. */
 export class ConsumerRegistry {
+  readonly port: ConsumePort
   readonly #parts: ConsumerParts
   readonly #destinations: Destinations
-  readonly #filters: ConsumerFilters
   readonly #clients = new Map<Client, ClientFeeds>()
   readonly #replays = new Set<SessionReplay>()
 
   constructor(parts: ConsumerParts, destinations: Destinations) {
     this.#parts = parts
     this.#destinations = destinations
-    this.#filters = new ConsumerFilters(parts)
-    destinations.checkRequest = (request) => this.#check(request)
+    this.port = new ConsumePort(parts, destinations)
   }
 
   /** Undefined: the client has not subscribed to a destination. */
@@ -57,41 +46,21 @@ export class ConsumerRegistry {
     opened: FeedOpened,
   ): () => void {
     const session = client.session!
-    const feeds = this.#open(client)
+    const feeds = this.#clients.get(client) ?? new ClientFeeds(client, this.port.feedsOf(client), this.#parts)
+    this.#clients.set(client, feeds)
     const destination = destinationOf(filter)!
-    const { kind, address, group } = destination
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]
-    const target = new ClientTarget(
-      feeds,
-      grantedQos(session, filter, qos),
-      ids,
-      kind === 'queue' || group !== undefined,
-    )
+    const target = new ClientTarget(feeds, grantedQos(session, filter, qos), ids, isShared(destination))
     target.selects = session.propertyFilters?.of(filter)
-    if (destination.routesByFilter) target.adapt = this.#filters.adapterFor(session.clientId, destination)
+    if (destination.routesByFilter)
+      target.adapt = this.#destinations.consumerFilters.adapterFor(session.clientId, destination)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
-    const before = feeds.feeds.get(filter)
-    const feed = new Feed(this.#destinations, target, {
-      ...this.#requestOf(session, address),
-      ...options,
-      group,
-      keepSeconds,
-    })
-    before?.cancel()
-    feeds.feeds.set(filter, feed)
-    // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
-    feed.open(opened, options.start === undefined ? before : undefined)
+    const feed = this.port.open(client, filter, { ...options, prefetch: session.window, keepSeconds }, target, opened)
     return () => {
       target.isStarted = true
-      feed.wake()
+      feed?.wake()
     }
-  }
-
-  unsubscribe(client: Client, filter: string): void {
-    const feeds = this.feedsOf(client)?.feeds
-    feeds?.get(filter)?.cancel()
-    feeds?.delete(filter)
   }
 
   /**
@@ -99,23 +68,25 @@ export class ConsumerRegistry {
    * subscription.
    */
   resume(client: Client, filters: Iterable<string> = client.session!.subscriptions.keys()): void {
-    const session = client.session!
     for (const filter of filters) {
-      if (!filter.startsWith('$') || !destinationOf(filter) || !mayConsume(session, filter)) continue
-      const isRunning = this.feedsOf(client)?.feeds.has(filter) === true
+      if (!filter.startsWith('$') || !destinationOf(filter)) continue
+      const isRunning = this.port.feedsOf(client).feeds.has(filter)
       this.subscribe(client, filter, isRunning ? {} : { start: 'earliest' }, () => {})()
     }
   }
 
   closed(client: Client, error: Error | undefined): void {
-    this.feedsOf(client)?.close(error)
+    this.feedsOf(client)?.close(this.port, error)
     this.#clients.delete(client)
   }
 
   /** Sends a session the messages of a stream again that match its subscriptions, from `start` up to now. */
   replay(session: Session, address: string, start: StreamStart, done: (result: ReplayResult) => void): void {
     const request = {
-      ...this.#requestOf(session, address),
+      address,
+      client: session.clientId,
+      owner: session.owner,
+      node: this.#destinations.self,
       prefetch: this.#parts.limits.inflightMessages,
       start,
       isFinite: true,
@@ -127,72 +98,7 @@ export class ConsumerRegistry {
 
   tick(): void {
     for (const replay of this.#replays) if (replay.tick()) this.#replays.delete(replay)
-    for (const [client, feeds] of this.#clients) {
-      feeds.wake()
-      for (const feed of feeds.feeds.values()) feed.refresh()
-      this.#review(client, feeds)
-    }
-  }
-
-  /** After a change of the rules, consumers get nothing until this call or the next tick. */
-  reviewPermissions(): void {
-    for (const [client, feeds] of this.#clients) this.#review(client, feeds)
-  }
-
-  #review(client: Client, feeds: ClientFeeds): void {
-    const { rulesVersion } = this.#parts.sessions
-    if (feeds.rulesVersion === rulesVersion) return
-    checkClient(client, () => {
-      if ([...feeds.feeds.keys()].every((filter) => mayConsume(client.session!, filter)))
-        feeds.rulesVersion = rulesVersion
-      else client.close(Reason.notAuthorized, 'may no longer read a queue or stream')
-    })
-  }
-
-  /** On the node of the destination. @throws MqttError */
-  #check(request: AttachRequest): void {
-    const { hosted, configured } = this.#destinations
-    const definition = hosted.get(request.address)?.state.definition ?? configured.get(request.address)
-    if (definition !== undefined) this.#filters.check(request, definition)
-    else if (request.create !== undefined) this.#checkTenantLimit(request)
-  }
-
-  #checkTenantLimit({ address, client, owner = anonymous }: AttachRequest): void {
-    const { tenants, events, sessions } = this.#parts
-    const tenant = topicPrefixOf(address)?.tenant
-    const most = tenant === undefined ? undefined : tenants.get(tenant).limits.queues
-    if (most === undefined) return
-    const isOwn = ([other, { state }]: [string, HostedDestination]) =>
-      state.origin === 'client' && other.endsWith(`@${tenant}`)
-    const created = [...this.#destinations.hosted].filter(isOwn)
-    const ofUser = created.filter(([, { shareOwner }]) => shareOwner === owner).length
-    if (ofUser < sessions.quotas.shareInTenant(most, created.length, ofUser)) return
-    events.limitReached(`${tenants.keyOf(tenant!)}.queues`, clientIdOf(client), address)
-    throw new MqttError(
-      Reason.quotaExceeded,
-      'MQTT-3.9.3',
-      created.length < most
-        ? shareUsedUp(owner, `tenants.${tenant}.queues`)
-        : `the clients of its tenant may create ${most} queues and streams`,
-    )
-  }
-
-  #requestOf(session: Session, address: string): AttachRequest {
-    return {
-      address,
-      client: session.clientId,
-      owner: session.owner,
-      node: this.#destinations.self,
-      prefetch: session.window,
-    }
-  }
-
-  #open(client: Client): ClientFeeds {
-    const known = this.#clients.get(client)
-    if (known) return known
-    const feeds = new ClientFeeds(client, this.#parts)
-    this.#clients.set(client, feeds)
-    return feeds
+    this.port.tick()
   }
 }
 
@@ -202,13 +108,4 @@ export class ConsumerRegistry {
  */
 export function grantedQos(session: Session, filter: string, wanted: QoS): QoS {
   return wanted === 2 && (session.persistent || destinationOf(filter)!.kind !== 'queue') ? 1 : wanted
-}
-
-function mayConsume({ rights }: Session, text: string): boolean {
-  const { address, group } = destinationOf(text)!
-  return rights?.mayConsume(shownAddress(address), group) !== false
-}
-
-function destinationOf(subscription: string): DestinationFilter | undefined {
-  return parseDestinationFilter(parseFilter(subscription))
 }

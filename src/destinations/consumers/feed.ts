@@ -75,6 +75,10 @@ export class Feed {
     }
   }
 
+  get isAttached(): boolean {
+    return this.links.some(({ attachment }) => attachment !== undefined)
+  }
+
   wake(): void {
     for (let i = 0; i < this.links.length; i++) this.links[i]!.attachment?.wake()
   }

@@ -6,7 +6,7 @@ import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Peer, clientInfo, type PeerSession } from '../../clients/peer.ts'
-import type { Permitted } from './permission-checks.ts'
+import type { Permitted } from '../../sessions/rights.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
 export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner' | 'pastBans'>

@@ -16,15 +16,9 @@ import { parseFilter, parseTopicName, Topic } from '../../message/topic.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './origins.ts'
-import {
-  forbiddenFeature,
-  neededFilters,
-  type Permitted,
-  publishActions,
-  publishDenial,
-  reservedFilter,
-  subscribeDenial,
-} from './permission-checks.ts'
+import { forbiddenFeature, publishActions, publishDenial } from './permission-checks.ts'
+import { neededFilters, reservedFilter, subscribeDenial } from '../../destinations/consumers/subscribe-checks.ts'
+import type { Permitted } from '../../sessions/rights.ts'
 
 // The functions of the broker decide. This file only finds the rules that explain their answers.
 

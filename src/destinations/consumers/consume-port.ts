@@ -1,0 +1,151 @@
+import { notAllowed } from '../../authorization/authorization.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { checkClient, type Peer } from '../../clients/peer.ts'
+import { assert, MqttError, Reason } from '../../message/reason.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { destinationOf, isDestinationName, isShared, shownAddress, topicPrefixOf } from '../address.ts'
+import type { AttachRequest } from '../consumer.ts'
+import type { Destinations } from '../destinations.ts'
+import { Feed, type FeedOpened } from './feed.ts'
+import { CheckedTarget, type PeerFeedParts, PeerFeeds, type ProtocolConsumer } from './peer-feeds.ts'
+import {
+  authorizeFilters,
+  countRefusedFilter,
+  type FilterToCheck,
+  maxGroupChars,
+  type SubscribeCheckParts,
+} from './subscribe-checks.ts'
+
+export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits'>
+export type FeedOptions = Omit<AttachRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
+
+/** A queue or stream of the peer's tenant, with the unchecked names that its client has sent. */
+export interface ConsumeRequest extends Pick<AttachRequest, 'group' | 'start' | 'prefetch'> {
+  readonly kind: 'queue' | 'stream'
+  readonly name: string
+}
+
+const invalidName = new MqttError(Reason.topicFilterInvalid, 'godwit', 'the name or the group is not valid')
+const tooMany = new MqttError(Reason.quotaExceeded, 'godwit', 'limits.subscriptionsPerSession is reached')
+
+/**
+ * Gives the messages of queues and streams to peers of any protocol.
+ *
+ *   subscribe: tenant, rules, hook ─▶ open ─▶ Feed ─▶ CheckedTarget: permission for the topic, ledger ─▶ ProtocolConsumer
+ */
+export class ConsumePort {
+  readonly #parts: ConsumePortParts
+  readonly #destinations: Destinations
+  readonly #peers = new Map<Peer, PeerFeeds>()
+
+  constructor(parts: ConsumePortParts, destinations: Destinations) {
+    this.#parts = parts
+    this.#destinations = destinations
+  }
+
+  /** Replaces an earlier subscription to the same. @returns the filter for `unsubscribe`; undefined: the names are not valid */
+  subscribe(peer: Peer, request: ConsumeRequest, consumer: ProtocolConsumer, opened: FeedOpened): string | undefined {
+    const { kind, name, group, start, prefetch } = request
+    const asSent = group === undefined ? `$${kind}/${name}` : `$share/${group}/$${kind}/${name}`
+    const filter = hasValidNames(request) ? (peer.topicPrefix?.filter(asSent) ?? asSent) : undefined
+    const answer: FeedOpened = (refusal, offset) => {
+      if (refusal) countRefusedFilter(this.#parts, peer, asSent, refusal)
+      opened(refusal, offset)
+    }
+    peer.allowance?.charge([asSent])
+    if (filter === undefined) return void answer(invalidName)
+    const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(filter), denied: undefined }
+    authorizeFilters(this.#parts, peer, [check], () => {
+      const { feeds } = this.feedsOf(peer)
+      if (check.denied) answer(check.denied)
+      else if (!feeds.has(filter) && feeds.size >= this.#parts.limits.subscriptionsPerSession) answer(tooMany)
+      else
+        this.open(peer, filter, { start, prefetch }, consumer, (refusal, offset) => {
+          if (refusal) this.unsubscribe(peer, filter)
+          answer(refusal, offset)
+        })
+    })
+    return filter
+  }
+
+  /** For a subscription that has passed `authorizeFilters`, perhaps on an earlier connection. @param filter with the tenant's prefix */
+  open(
+    peer: Peer,
+    filter: string,
+    options: FeedOptions,
+    consumer: ProtocolConsumer,
+    opened: FeedOpened,
+  ): Feed | undefined {
+    if (!mayConsume(peer, filter)) return void opened(notAllowed.subscribe)
+    const own = this.feedsOf(peer)
+    const destination = destinationOf(filter)!
+    const { address, group } = destination
+    const { clientId: client, owner } = peer.session!
+    const request = { ...options, address, group, client, owner, node: this.#destinations.self }
+    const target = new CheckedTarget(this.#parts, own, consumer, isShared(destination))
+    const feed = new Feed(this.#destinations, target, request)
+    const before = own.feeds.get(filter)
+    this.unsubscribe(peer, filter)
+    own.feeds.set(filter, feed)
+    // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
+    feed.open(opened, options.start === undefined ? before : undefined)
+    return feed
+  }
+
+  feedsOf(peer: Peer): PeerFeeds {
+    assert(peer.session !== undefined, 'a peer consumes after its log-in')
+    const own = this.#peers.get(peer) ?? new PeerFeeds(peer, this.#parts.sessions.rulesVersion)
+    this.#peers.set(peer, own)
+    return own
+  }
+
+  unsubscribe(peer: Peer, filter: string): void {
+    const own = this.#peers.get(peer)
+    const feed = own?.feeds.get(filter)
+    if (own === undefined || feed === undefined) return
+    own.feeds.delete(filter)
+    feed.cancel()
+    if (feed.isAttached) own.cancelled.add(feed)
+  }
+
+  /** Returns the messages that the peer has not settled. @param hasCrashed one of them may have caused its end */
+  closed(peer: Peer, hasCrashed: boolean): void {
+    const own = this.#peers.get(peer)
+    this.#peers.delete(peer)
+    if (own) for (const feed of [...own.feeds.values(), ...own.cancelled]) feed.close(hasCrashed)
+  }
+
+  tick(): void {
+    for (const own of this.#peers.values()) {
+      own.wake()
+      for (const feed of own.feeds.values()) feed.refresh()
+      for (const feed of own.cancelled) if (!feed.isAttached) own.cancelled.delete(feed)
+    }
+    this.reviewPermissions()
+  }
+
+  /** After a change of the rules, consumers get nothing until this call or the next tick. */
+  reviewPermissions(): void {
+    const { rulesVersion } = this.#parts.sessions
+    for (const [peer, own] of this.#peers) {
+      if (own.rulesVersion === rulesVersion) continue
+      checkClient(peer, () => {
+        if ([...own.feeds.keys()].every((filter) => mayConsume(peer, filter))) own.rulesVersion = rulesVersion
+        else peer.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+      })
+    }
+  }
+}
+
+function hasValidNames({ kind, name, group }: ConsumeRequest): boolean {
+  if (!isDestinationName(name) || name.includes('@')) return false
+  return (
+    group === undefined || (kind === 'stream' && group.length <= maxGroupChars && /^(?!\$)[^/+#\p{C}]+$/u.test(group))
+  )
+}
+
+function mayConsume({ session, topicPrefix }: Peer, filter: string): boolean {
+  const { address, group } = destinationOf(filter)!
+  const isOfTenant = topicPrefixOf(address)?.tenant === topicPrefix?.tenant
+  return isOfTenant && session!.rights?.mayConsume(shownAddress(address), group) !== false
+}

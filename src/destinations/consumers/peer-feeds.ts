@@ -1,0 +1,120 @@
+import type { BrokerServices } from '../../broker-services.ts'
+import type { Peer, PeerSession } from '../../clients/peer.ts'
+import type { Message } from '../../message/message.ts'
+import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
+import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+
+export type PeerFeedParts = Pick<BrokerServices, 'sessions' | 'ledger' | 'warnings'>
+
+/**
+ *   settled     it is sent, and needs no acknowledgement
+ *   unsettled   it is sent, and the protocol calls `link.settle` later
+ *   in-outbox   as `unsettled`, but the outbox of an MQTT session counts it as pending until then
+ */
+export type ConsumerResult = 'settled' | 'unsettled' | 'in-outbox' | 'not-allowed' | 'too-large'
+
+/** What a protocol implements for a subscription. When it is `ready` again, it calls `PeerFeeds.wake`. */
+export interface ProtocolConsumer extends Omit<FeedTarget, 'take'> {
+  /** Undefined: all messages are wanted. */
+  readonly selects?: ((message: Message) => boolean) | undefined
+  /** Gets only permitted messages, which are valid during the call. `Topic.shown` is the name without the tenant. */
+  send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult
+}
+
+/** The subscriptions of one peer to queues and streams. */
+export class PeerFeeds {
+  /** By their filters, with the prefix of the tenant. */
+  readonly feeds = new Map<string, Feed>()
+  /** Unsubscribed, with messages that the peer may still settle. */
+  readonly cancelled = new Set<Feed>()
+  /** A feed has found that nothing can be sent, and waits for `wake`. */
+  isAwaited = false
+
+  /** @param rulesVersion with which the subscriptions were checked. Nothing is sent while there are newer rules */
+  constructor(
+    readonly peer: Peer,
+    public rulesVersion: number,
+  ) {}
+
+  /** There may be room for more messages. The feeds take turns to be first. */
+  wake(): void {
+    if (!this.isAwaited) return
+    this.isAwaited = false
+    for (const feed of this.feeds.values()) feed.wake()
+    if (this.feeds.size < 2) return
+    const [filter, first] = this.feeds.entries().next().value!
+    this.feeds.delete(filter)
+    this.feeds.set(filter, first)
+  }
+}
+
+/** Checks and counts each message on its way from a feed to a protocol. */
+export class CheckedTarget implements FeedTarget {
+  readonly #session: PeerSession
+  #hasRefusedRun = false
+
+  /** @param competes other consumers can get a message that this one does not */
+  constructor(
+    readonly parts: PeerFeedParts,
+    readonly feeds: PeerFeeds,
+    readonly consumer: ProtocolConsumer,
+    readonly competes: boolean,
+  ) {
+    this.#session = feeds.peer.session!
+  }
+
+  get ready(): boolean {
+    const { peer, rulesVersion } = this.feeds
+    if (peer.state === 'connected' && rulesVersion === this.parts.sessions.rulesVersion && this.consumer.ready)
+      return true
+    this.feeds.isAwaited = true
+    return false
+  }
+
+  take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
+    if (this.consumer.selects?.(message) === false) return Outcome.acknowledged
+    const isAllowed = this.#session.rights?.receives(message.topic) !== false
+    const result = isAllowed ? this.consumer.send(message, ticket, link) : 'not-allowed'
+    if (result === 'not-allowed' || result === 'too-large') return this.#refuse(result, message)
+    const { ledger } = this.parts
+    this.#countCopies(1)
+    ledger.topics.of(message.topic).copies++
+    if (result !== 'in-outbox') ledger.delivered++
+    return result === 'settled' ? Outcome.acknowledged : undefined
+  }
+
+  get takesRuns(): boolean {
+    return this.consumer.takesRuns === true && !this.competes && !this.consumer.selects && !this.#hasRefusedRun
+  }
+
+  takeRun(run: PacketRun): boolean {
+    const { ledger } = this.parts
+    const { rights } = this.#session
+    for (let at = 0; rights !== undefined && at < run.count; at++)
+      this.#hasRefusedRun ||= !rights.receives(run.topicOf(at))
+    this.#hasRefusedRun ||= !this.consumer.takeRun!(run)
+    if (this.#hasRefusedRun) return false
+    this.#countCopies(run.count)
+    ledger.delivered += run.count
+    // The accounts are by the first levels of topics, which the messages of a stream usually share.
+    ledger.topics.of(run.topicOf(0)).copies += run.count
+    return true
+  }
+
+  isBehind(link: FeedLink): boolean {
+    return this.consumer.isBehind?.(link) === true
+  }
+
+  #refuse(loss: 'not-allowed' | 'too-large', message: Message): Outcome {
+    this.parts.warnings.notConsumed(this.#session, message, loss)
+    if (this.competes) return loss === 'not-allowed' ? Outcome.notAllowed : Outcome.tooLarge
+    this.#countCopies(1)
+    this.parts.ledger.lose(loss, this.#session, undefined)
+    return Outcome.failed
+  }
+
+  #countCopies(count: number): void {
+    this.parts.ledger.copies += count
+    this.#session.copies += count
+  }
+}

@@ -1,0 +1,152 @@
+import { notAllowed } from '../../authorization/authorization.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { clientInfo, type Peer } from '../../clients/peer.ts'
+import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { isAboutEvents } from '../../message/event-topic.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
+import { isTenantTopic } from '../../message/tenant-name.ts'
+import { type ParsedFilter, parseFilter, type QoS, type TopicFilter } from '../../message/topic.ts'
+import { isPropertyEntry } from '../../sessions/property-entries.ts'
+import type { Permitted } from '../../sessions/rights.ts'
+import { type DestinationFilter, parseDestinationFilter } from '../address.ts'
+
+// Decides what a peer may subscribe to: for every protocol, and for `godwit acl test`.
+
+export type SubscribeCheckParts = Pick<BrokerServices, 'hooks' | 'hookRunner' | 'ledger' | 'audit' | 'events'>
+
+export interface FilterToCheck {
+  /** As the client sent it. */
+  readonly entry: { readonly filter: string; readonly qos: QoS }
+  /** With the topic prefix of the client's tenant. */
+  readonly parsed: ParsedFilter | undefined
+  /** It reads a queue or stream. */
+  readonly destination?: DestinationFilter
+  denied: MqttError | undefined
+  /** Its filter may create the queue or stream. */
+  mayCreate?: boolean
+}
+
+/** What the hook `authorizeSubscribe` is asked. */
+interface HookFilter {
+  readonly filter: string
+  readonly group: string | undefined
+  /** A denial only keeps the subscription from creating a queue or stream. */
+  readonly isForCreation: boolean
+}
+
+export const maxGroupChars = 1024
+export const reservedFilter = new MqttError(
+  Reason.notAuthorized,
+  'MQTT-4.7.2',
+  'topics that begin with this belong to the broker',
+)
+
+/**
+ * Checks the rules, and asks the host program about each filter, in order, as if each had come in its own packet [MQTT-3.8.4-5]. Hooks that answer at once
+ * run in a loop: a packet can have thousands of filters, too many for recursion.
+ */
+export function authorizeFilters(
+  { hooks, hookRunner }: SubscribeCheckParts,
+  from: Peer,
+  requests: readonly FilterToCheck[],
+  then: () => void,
+): void {
+  checkPermissions(from, requests)
+  if (!hooks.authorizeSubscribe) return then()
+  const info = clientInfo(from)
+  const questions = requests.flatMap((request) => hookFilters(request, from).map((asked) => ({ request, ...asked })))
+  let at = 0
+  const proceed = (): void => {
+    while (at < questions.length) {
+      const { request, filter, group, isForCreation } = questions[at++]!
+      if (request.denied || (isForCreation && !request.mayCreate)) continue
+      let state: 'asking' | 'answered' | 'later' = 'asking'
+      hookRunner.run(
+        from,
+        () => hooks.authorizeSubscribe!(info, { filter, group, qos: request.entry.qos }),
+        (result) => {
+          if ('denied' in result && isForCreation) request.mayCreate = false
+          else if ('denied' in result) request.denied = result.denied
+          if (state === 'later') proceed()
+          else state = 'answered'
+        },
+      )
+      if (state === 'asking') return void (state = 'later')
+    }
+    // A reload may have changed the permissions meanwhile.
+    checkPermissions(from, requests)
+    then()
+  }
+  proceed()
+}
+
+export function countRefusedFilter(
+  { ledger, audit, events }: SubscribeCheckParts,
+  from: Peer,
+  filter: string,
+  denied: MqttError | undefined,
+): void {
+  const { tenant } = from.session!
+  events.subscriptionRefused(from, filter, denied?.message ?? 'the filter is not valid')
+  if (tenant) tenant.refused++
+  if (denied?.reason === Reason.notAuthorized) audit.refused(from, 'subscribe', filter, denied.message)
+  ledger.refusal(denied?.reason ?? Reason.topicFilterInvalid)
+}
+
+/**
+ * The filters that a subscription needs permissions for: its own, or the address of its destination and the filter that creates it.
+ * @param parsed as the client sends it
+ */
+export function neededFilters(parsed: ParsedFilter): readonly ParsedFilter[] {
+  const destination = parseDestinationFilter(parsed)
+  if (destination === undefined) return [parsed]
+  const { address, group, filter, routesByFilter } = destination
+  const reading = { filter: address as TopicFilter, ...(group !== undefined && { group }) }
+  // Where the filter cannot be left out, a client without the permission for it can still read what exists.
+  return filter === undefined || routesByFilter ? [reading] : [reading, parseFilter(filter)]
+}
+
+/** Why a client may not subscribe. @param parsed as the client sends it, without the prefix of its tenant */
+export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: ParsedFilter): MqttError | undefined {
+  const destination = parseDestinationFilter(parsed)
+  const topics = destination === undefined ? parsed.filter : destination.filter
+  if (isTenantTopic(parsed.filter) || (topics !== undefined && isReservedFilter(topics, hasTenant)))
+    return reservedFilter
+  if (rights === undefined) return undefined
+  for (const { filter, group } of neededFilters(parsed)) {
+    const isAllowed = destination ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
+    if (!isAllowed) return notAllowed.subscribe
+  }
+  return undefined
+}
+
+/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters and events. */
+function isReservedFilter(filter: string, hasTenant: boolean): boolean {
+  if (hasTenant) return filter.startsWith('$') && !isAboutDeadLetters(filter) && !isAboutEvents(filter)
+  return isTenantTopic(filter) || isPropertyEntry(filter)
+}
+
+function checkPermissions({ session, topicPrefix }: Peer, requests: readonly FilterToCheck[]): void {
+  const { rights } = session!
+  const permitted = { rights, hasTenant: topicPrefix !== undefined }
+  for (const request of requests) {
+    if (!request.parsed || request.denied) continue
+    const asSent = topicPrefix ? parseFilter(request.entry.filter) : request.parsed
+    request.denied = subscribeDenial(permitted, asSent)
+    if (request.destination?.routesByFilter && rights?.mayConsume(asSent.filter, undefined) === false)
+      request.mayCreate = false
+  }
+}
+
+/** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
+function hookFilters({ entry, parsed, denied, destination }: FilterToCheck, { topicPrefix }: Peer): HookFilter[] {
+  if (parsed === undefined || denied) return []
+  const prefix = topicPrefix?.text ?? ''
+  const withOriginals = (filter: string): string[] =>
+    isAboutDeadLetters(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
+  const questions = ({ filter, group }: ParsedFilter, isForCreation: boolean): HookFilter[] =>
+    withOriginals(filter).map((one) => ({ filter: prefix + one, group, isForCreation }))
+  const asSent = topicPrefix ? parseFilter(entry.filter) : parsed
+  const needed = neededFilters(asSent).flatMap((one) => questions(one, false))
+  return destination?.routesByFilter ? [...needed, ...questions({ filter: asSent.filter }, true)] : needed
+}

@@ -1,0 +1,132 @@
+import { expect, test } from 'vitest'
+import { Denied } from '../../src/access/hooks.ts'
+import { type Action, compileRules } from '../../src/access/rules/rules.ts'
+import type { Broker } from '../../src/broker/broker.ts'
+import { Outcome, type Ticket } from '../../src/destinations/consumer.ts'
+import type { ConsumeRequest } from '../../src/destinations/consumers/consume-port.ts'
+import type { FeedLink } from '../../src/destinations/consumers/feed.ts'
+import type { ConsumerResult, ProtocolConsumer } from '../../src/destinations/consumers/peer-feeds.ts'
+import type { Message } from '../../src/message/message.ts'
+import { Reason } from '../../src/message/reason.ts'
+import { BatchPeer } from '../support/batch-peer.ts'
+import { DestinationCluster } from './destination-cluster.ts'
+import { DestinationBroker } from './kit.ts'
+
+/** A consumer of a protocol other than MQTT. It checks and counts nothing. */
+class ListConsumer implements ProtocolConsumer {
+  ready = true
+  answer: number | undefined = undefined
+  readonly filter: string | undefined
+  readonly seen: string[] = []
+  readonly acks: (() => void)[] = []
+
+  constructor(
+    readonly peer: BatchPeer,
+    request: Partial<ConsumeRequest> = {},
+  ) {
+    const asked = { kind: 'queue', name: 'q', prefetch: 10, start: 'earliest', ...request } as const
+    this.filter = peer.broker.consuming.port.subscribe(
+      peer,
+      asked,
+      this,
+      (refusal) => (this.answer = refusal?.reason ?? 0),
+    )
+  }
+
+  send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
+    this.seen.push(`${message.topic.shown} ${Buffer.from(message.payload()).toString()}`)
+    this.acks.push(() => link.settle(ticket, Outcome.acknowledged))
+    return 'unsettled'
+  }
+}
+
+function deny(broker: Broker, action: Action, topic: string): void {
+  const who = { everybody: true } as const
+  const policy = compileRules([
+    { effect: 'allow', who, actions: ['publish', 'subscribe', 'receive'], topics: ['#', '$queue/#', '$stream/#'] },
+    { effect: 'deny', who, actions: [action], topics: [topic] },
+  ])
+  broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+}
+
+test.each([
+  ['queue', 'q', 0],
+  ['stream', 's', 1],
+] as const)('a consumer of a %s gets only permitted topics, and the ledger counts them', (kind, name, lost) => {
+  const server = DestinationBroker[kind]()
+  const { broker } = server
+  deny(broker, 'receive', 't/0')
+  server.fill(2, (at) => `t/${at}`)
+  const { delivered } = broker.ledger
+  const consumer = new ListConsumer(new BatchPeer(broker), { kind, name })
+  server.advance(100)
+  expect(consumer.seen).toEqual(['t/1 1'])
+  expect([broker.ledger.delivered - delivered, broker.ledger.lost['not-allowed']]).toEqual([1, lost])
+  broker.checkInvariants()
+})
+
+test('new rules stop the delivery at once, close the peer, and refuse its next subscription', () => {
+  const server = DestinationBroker.queue()
+  const first = new ListConsumer(new BatchPeer(server.broker))
+  server.advance(100)
+  deny(server.broker, 'subscribe', '$queue/q')
+  server.fill(1)
+  const second = new ListConsumer(new BatchPeer(server.broker))
+  server.advance(100)
+  expect([first.answer, first.peer.closedWith, second.answer]).toEqual([0, Reason.notAuthorized, Reason.notAuthorized])
+  expect([first.seen, second.seen]).toEqual([[], []])
+})
+
+test('the hook is asked', () => {
+  const authorizeSubscribe = () => {
+    throw new Denied()
+  }
+  const { broker } = DestinationBroker.queue({}, { hooks: { authorizeSubscribe } })
+  expect(new ListConsumer(new BatchPeer(broker)).answer).toBe(Reason.notAuthorized)
+})
+
+test.each([false, true])('a ban returns the messages of a peer; it has unsubscribed: %s', (unsubscribes) => {
+  const server = DestinationBroker.queue({ prefetch: 2 })
+  const consumer = new ListConsumer(new BatchPeer(server.broker))
+  server.fill(2)
+  if (unsubscribes) server.broker.consuming.port.unsubscribe(consumer.peer, consumer.filter!)
+  server.advance(100)
+  consumer.acks[0]!()
+  server.broker.bans.add({ client: 'batch', reason: 'test', createdMs: 0 })
+  server.runTurns()
+  expect(server.consumer('mqtt').drain()).toEqual(['1'])
+  server.broker.checkInvariants()
+})
+
+test('a consumer reads only the queue of its tenant, on any node', () => {
+  const cluster = new DestinationCluster('ab', { logIns: true })
+  cluster.consume('a', '$queue/q/t/#', { username: 'ann@north' }).disconnect()
+  const connect = (node: string, user: string): BatchPeer => {
+    const peer = new BatchPeer(cluster.machine(node).broker, user)
+    cluster.until(() => peer.state === 'connected')
+    return peer
+  }
+  const others = ['bob@south', 'eve'].flatMap((user) =>
+    ['q', 'q@north', 'q/#'].map((name) => new ListConsumer(connect('a', user), { name })),
+  )
+  const [wrong] = others as [ListConsumer]
+  expect(
+    wrong.peer.broker.consuming.port.open(wrong.peer, '$tenant/north/$queue/q', { prefetch: 1 }, wrong, () => {}),
+  ).toBeUndefined()
+  const own = ['a', 'b'].map((node) => new ListConsumer(connect(node, 'ann@north')))
+  connect('a', 'ann@north').send('t/a', 't/a')
+  cluster.run(500)
+  expect(own.map(({ seen }) => seen)).toEqual([['t/a '], ['t/a ']])
+  for (const other of others) expect([other.answer, other.seen]).toEqual([Reason.topicFilterInvalid, []])
+})
+
+test.each([
+  ['3', 1, 3],
+  ['0', Reason.topicFilterInvalid, 0],
+  ['many', Reason.topicFilterInvalid, 0],
+])('an MQTT client asks for the prefetch %s', (prefetch, code, messages) => {
+  const server = DestinationBroker.queue()
+  server.fill(5)
+  const consumer = server.consumer('a', { with: { 'consumer-prefetch': prefetch } })
+  expect([consumer.suback.granted, consumer.take().length]).toEqual([[code], messages])
+})
