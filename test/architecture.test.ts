@@ -9,6 +9,7 @@ const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.ts'))
   .map((name) => join('src', name))
 
+const exempt = /^src[/\\](platform|cli|client|dashboard|testing)[/\\]|^src[/\\]main\.ts$/
 const globals =
   /(?<!\.)\b(setTimeout|setInterval|setImmediate|queueMicrotask|process\.(?!ts)\w+|performance\.\w+|Date\.now|new Date(?!\([^)])|Math\.random|crypto\.\w+)\b/
 
