@@ -20,8 +20,11 @@ export class AddedProperties {
   /** Views of `#buffer` by length, because creating a view takes longer than all other work here. */
   readonly #views = new Array<Uint8Array | undefined>(this.#buffer.length + 1).fill(undefined)
   #length = 0
-  /** How many bytes of properties the last `to` has added. */
-  lastBytes = 0
+
+  /** Of the properties that were added since the last `to`. */
+  get bytes(): number {
+    return this.#length
+  }
 
   /** @param value a whole number, 0 or more */
   add(name: Uint8Array, value: number): this {
@@ -48,7 +51,6 @@ export class AddedProperties {
     const names = this.#length === 0 ? queueNames : streamNames
     const own = message.properties && withoutUserProperties(message.properties, names)
     if (failures > 0) this.add(deliveryCount, failures + 1)
-    this.lastBytes = this.#length
     if (this.#length === 0 && own === message.properties) return message
     const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
     const properties = this.#length === 0 ? own : this.#followedBy(own)

@@ -64,7 +64,6 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   /** @returns the attachment, and the offset from which a stream is read @throws MqttError */
   abstract attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number]
   abstract configure(definition: Kind): void
-  abstract present(message: Message, offset: number, failures: number): Message
   abstract readable(): void
   abstract tick(nowMs: number): void
 

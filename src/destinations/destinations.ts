@@ -143,8 +143,7 @@ export class Destinations {
     }
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
-    const outputNodes = (this.outputNodes = new OutputNodes(parts.cluster.channel))
-    outputNodes.changed = () => (parts.senders.areNoted = outputNodes.any)
+    const outputNodes = (this.outputNodes = new OutputNodes(cluster.channel, (any) => (parts.senders.areNoted = any)))
     const moveContext = {
       ...this.#context,
       outputNodes,

@@ -1,3 +1,4 @@
+import { assert } from '../message/reason.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host } from '../host.ts'
 import type { Tasks } from '../util/tasks.ts'
@@ -191,6 +192,7 @@ export class OutputReader {
   }
 
   #open(sink: Sink): void {
+    assert(this.#link === 'closed' && !this.isBusy, 'an output has one connection, and its batches end with it')
     const connection = this.#connection
     const { progress, losses } = this.#source
     this.#link = 'opening'
@@ -301,6 +303,7 @@ export class OutputReader {
   }
 
   #begin(purpose: MessageProbe | 'search' | undefined, start: Position, size: number, to: number): Draft {
+    assert(this.isOpen && this.#draft === undefined, 'an open output fills one batch at a time')
     const { sink, when } = this.#target!
     const outcomes = purpose === undefined ? this.outcomes : undefined
     this.#purpose = purpose
@@ -361,11 +364,13 @@ export class OutputReader {
   }
 
   #send(draft: Draft): void {
+    assert(this.#isSealed && this.#syncs === 0, 'a batch is sent when it is complete, and its dead letters are durable')
     if (draft.count > 0 && !this.#unconfirmed.maySend(this.#target!.sink)) return this.#sync()
     this.#draft = undefined
     const last = this.#sent.at(-1)
     const probe = typeof this.#purpose === 'object' ? this.#purpose : undefined
     if (draft.count > 0) {
+      assert(probe === undefined || !this.isBusy, 'a probe is sent alone')
       const { batch } = draft
       const connection = this.#connection
       const done = (result: SendResult): unknown =>

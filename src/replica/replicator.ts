@@ -1,3 +1,4 @@
+import { assert } from '../message/reason.ts'
 import type { DiskError, Host } from '../host.ts'
 import { lacksDescriptors } from '../store/faults.ts'
 import type { Lsn, StoreReplica } from '../store/port.ts'
@@ -185,6 +186,7 @@ export class Replicator implements StoreReplica {
   }
 
   start(store: Parameters<StoreReplica['start']>[0]): void {
+    assert(!this.#isRunning, 'a replicator has one run')
     this.#store = store
     this.#isRunning = true
     this.disk.changed = () => this.#wake()
@@ -232,6 +234,7 @@ export class Replicator implements StoreReplica {
   }
 
   *#copyNext(): Procedure<void> {
+    assert(!this.#holdsLog && this.#resume === undefined, 'one snapshot is copied at a time')
     const before = this.#copied
     this.#holdsLog = true
     try {
@@ -286,7 +289,8 @@ export class Replicator implements StoreReplica {
   /** False: the copy is not as this process has left it. */
   *#commit(change: Omit<CopyChange, 'leaseMs'>): Procedure<boolean> {
     const { database, node, host } = this.#context
-    const position = this.#position!
+    const position = this.#position
+    assert(position !== undefined && !this.#isFenced, 'only the holder of a copy commits to it')
     const { holder } = this.#owner
     const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.#leaseMs, ...change }
     const startMs = host.clock.now()
@@ -349,6 +353,10 @@ export class Replicator implements StoreReplica {
   }
 
   #continue(copy: Copy, isIdentical: boolean): void {
+    assert(
+      this.#position === undefined && !this.#isFenced,
+      'a copy is claimed only after its loss, and never by a replaced process',
+    )
     this.#position = { epoch: copy.epoch, commit: copy.commit }
     this.#epoch = copy.epoch
     this.#hasSentHistory = false

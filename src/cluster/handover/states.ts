@@ -1,4 +1,4 @@
-import { assert } from '../../message/reason.ts'
+import { StateMachine, type Transitions } from '../../util/state-machine.ts'
 import { WireError } from '../transport/wire.ts'
 
 type ImportState = 'requested' | 'receiving' | 'confirmed' | 'fencing' | 'adopted' | 'durable' | 'ended'
@@ -49,35 +49,15 @@ const exportTransitions: Transitions<ExportState, ExportFrame | ExportEvent> = {
   ended: { end: 'ended' },
 }
 
-/** For each state, the events that may occur in it, with the state that follows. */
-type Transitions<State extends string, Event extends string> = Readonly<Record<State, Partial<Record<Event, State>>>>
-
-/** The state of one import or export. It changes only as its table allows. */
-class TransferState<State extends string, Frame extends string, Event extends string> {
-  readonly #transitions: Transitions<State, Frame | Event>
-  #current: State
-
-  constructor(transitions: Transitions<State, Frame | Event>, first: State) {
-    this.#transitions = transitions
-    this.#current = first
-  }
-
-  is(state: State): boolean {
-    return this.#current === state
-  }
-
-  /** An event of this node. One that the table does not allow is a bug. */
-  advance(event: Event): void {
-    const next = this.#transitions[this.#current][event]
-    assert(next !== undefined, `the event "${event}" in the state "${this.#current}" of a handover`)
-    this.#current = next
-  }
-
+class TransferState<State extends string, Frame extends string, Event extends string> extends StateMachine<
+  State,
+  Frame,
+  Event
+> {
   /** A frame of the other node. @throws WireError if the table does not allow it: a faulty peer must not stop this node */
   receive(frame: Frame): void {
-    const next = this.#transitions[this.#current][frame]
-    if (next === undefined) throw new WireError(`the frame "${frame}" in the state "${this.#current}" of a handover`)
-    this.#current = next
+    if (!this.tryAdvance(frame))
+      throw new WireError(`the frame "${frame}" in the state "${this.current}" of a handover`)
   }
 }
 

@@ -1,3 +1,4 @@
+import { assert } from '../../message/reason.ts'
 import type { Message } from '../../message/message.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
@@ -312,6 +313,7 @@ export class Dispatcher {
     this.#steps -= bytes >> stepShift
     if (failures > 0 || (open.lastFailedMember !== undefined && open.refusers === undefined)) this.redelivered++
     if (keyQueue !== undefined) {
+      assert(keyQueue.inFlight === 0 || keyQueue.holder === member, 'the messages of a key are at one member')
       keyQueue.inFlight++
       keyQueue.holder = failures === 0 ? member : undefined
     }
@@ -352,6 +354,7 @@ export class Dispatcher {
     else for (const waiting of [this.#due, this.#exhausted, this.#setAside]) waiting.delete(open)
     open.lane.close(open)
     this.#open--
+    assert(this.#open >= this.inFlight, 'each message in flight is open')
     if (open.keyQueue !== undefined) this.#keyQueues.close(open.keyQueue)
     this.wake()
   }
@@ -476,6 +479,7 @@ export class Dispatcher {
     open.member!.remove(open)
     this.inFlight--
     this.inFlightBytes -= open.bytes
+    assert(this.inFlight > 0 || this.inFlightBytes === 0, 'no bytes are in flight without a message')
     if (open.keyQueue !== undefined) open.keyQueue.inFlight--
   }
 

@@ -1,3 +1,4 @@
+import { assert } from '../../message/reason.ts'
 import { hashOf } from '../hash.ts'
 import type { OpenMessage } from './lane.ts'
 import type { Member } from './member.ts'
@@ -64,6 +65,7 @@ export class KeyQueues {
   }
 
   close(keyQueue: KeyQueue): void {
+    assert(keyQueue.open > keyQueue.inFlight, 'a key has no more messages in flight than are open')
     if (--keyQueue.open > 0) return this.activate(keyQueue)
     this.#keyQueues.delete(keyQueue.key)
     this.#active.delete(keyQueue)

@@ -1,3 +1,4 @@
+import { assert } from '../../message/reason.ts'
 import type { Ticket } from '../consumer.ts'
 import type { MessageLog } from '../log/message-log.ts'
 import type { FailureCounts } from './failure-counts.ts'
@@ -65,6 +66,7 @@ export class Lane {
   }
 
   close(message: OpenMessage): void {
+    assert(message.isOpen && message.member === undefined, 'a message is closed once, when no member has it')
     const { previous, next } = message
     if (previous) previous.next = next
     else this.first = next

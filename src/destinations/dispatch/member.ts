@@ -1,3 +1,4 @@
+import { assert } from '../../message/reason.ts'
 import type { AttachRequest, Consumer } from '../consumer.ts'
 import { hashOf } from '../hash.ts'
 import type { OpenMessage } from './lane.ts'
@@ -63,6 +64,7 @@ export class Member {
   }
 
   add(open: OpenMessage, nowMs: number): void {
+    assert(open.isOpen && open.member === undefined, 'an open message is in flight at one member at most')
     open.member = this
     open.older = this.#newest
     if (this.#newest !== undefined) this.#newest.newer = open
@@ -76,6 +78,7 @@ export class Member {
   }
 
   remove(open: OpenMessage): void {
+    assert(open.member === this && this.inFlight > 0, 'a member returns only a message that it has')
     const { older, newer } = open
     if (older !== undefined) older.newer = newer
     else {

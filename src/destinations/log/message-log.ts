@@ -18,7 +18,7 @@ export interface LogContext extends StoredContext {
   readonly clock: Clock
   readonly tasks: Tasks
   readonly cache: SegmentCache
-  readonly properties: Pick<AddedProperties, 'lastBytes'>
+  readonly properties: AddedProperties
 }
 
 export interface LogOwner {
@@ -27,8 +27,8 @@ export interface LogOwner {
   readonly definition: { readonly compress: boolean }
   /** Segments have the retain flag and the sender note of each message, and are never sent as they are. */
   readonly keepsSenders: boolean
-  /** The message that was read last, as consumers get it. */
-  present(message: Message, offset: number, failures: number): Message
+  /** Adds what consumers get with a message to `LogContext.properties`. @param atMs its arrival time */
+  addProperties?(offset: number, atMs: number): AddedProperties
   /** More messages are durable, or a read from the disk has ended. */
   readable(): void
   /** Messages were removed because they cannot be read. */
@@ -136,13 +136,11 @@ export class MessageLog {
     const last = entries.at(-1)!
     const end = last.offset + 1
     const { offsetMs } = this.#store
-    const segment = new LogSegment(`${this.#name}/${first}`, this.#context)
-    const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs: last.atMs, nextExpiry: 0 })
-    segment.present = new Uint8Array(Math.ceil((end - first) / 8))
+    const segment = this.#describe(first, end, last.atMs)
+    const { summary } = segment
     const encoder = new SegmentEncoder(offsetMs)
     for (const { offset, atMs, message } of entries) {
-      this.atMs = atMs
-      this.#encode(encoder, first, offset, message)
+      this.#encode(encoder, first, offset, message, atMs)
       segment.include(offset, sizeOf(message))
       summary.nextExpiry = earlierExpiry(summary.nextExpiry, dropSeconds(message.expiresAtMs + offsetMs))
     }
@@ -290,7 +288,7 @@ export class MessageLog {
     if (messages * 2 > content.count) return true
     const encoder = new SegmentEncoder(this.#store.offsetMs)
     for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1))
-      this.#encode(encoder, first, offset, this.read(offset)!)
+      this.#encode(encoder, first, offset, this.read(offset)!, this.atMs)
     this.#write(segment, encoder)
     return true
   }
@@ -379,7 +377,7 @@ export class MessageLog {
     for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
       const message = this.read(offset)
       if (message === undefined) yield
-      else lastMs = this.#encode(encoder, first, offset++, message)
+      else this.#encode(encoder, first, offset++, message, (lastMs = this.atMs))
     }
     const segment = this.#describe(first, Math.min(offset, end), lastMs)
     if (segment.summary.messages === 0) return
@@ -394,19 +392,17 @@ export class MessageLog {
     const segment = new LogSegment(`${this.#name}/${first}`, this.#context)
     const summary = (segment.summary = { first, end, messages: 0, bytes: 0, lastMs, nextExpiry: 0 })
     segment.present = new Uint8Array(Math.ceil((end - first) / 8))
-    for (let offset = this.seek(first); offset < end; offset = this.seek(offset + 1)) {
+    for (let offset = this.seek(first); offset < Math.min(end, this.end); offset = this.seek(offset + 1)) {
       segment.include(offset, tail.sizeAt(offset))
       summary.nextExpiry = earlierExpiry(summary.nextExpiry, tail.expiryOf(offset))
     }
     return segment
   }
 
-  /** Adds the message that was read last. @returns its arrival time */
-  #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message): number {
-    const owner = this.#owner
-    if (owner.keepsSenders) encoder.addWithSender(offset - first, message, this.atMs)
-    else encoder.add(offset - first, owner.present(message, offset, 0), this.atMs, this.#context.properties.lastBytes)
-    return this.atMs
+  #encode(encoder: SegmentEncoder, first: number, offset: number, message: Message, atMs: number): void {
+    if (this.#owner.keepsSenders) return encoder.addWithSender(offset - first, message, atMs)
+    const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
+    encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
   }
 
   #write(segment: LogSegment, encoder: SegmentEncoder): void {

@@ -1,3 +1,4 @@
+import { StateMachine } from '../../util/state-machine.ts'
 import type { Message } from '../../message/message.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
@@ -10,6 +11,7 @@ import { MessageStream } from '../stream/stream.ts'
 import { type DestinationState, isHeldSession, type MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
 import { SerialMarks } from './serial-marks.ts'
+import { type ArrivalEvent, type ArrivalState, arrivalTransitions } from './states.ts'
 
 type StepOf<Type> = Extract<MoveStep, { type: Type }>
 
@@ -24,15 +26,13 @@ export class DestinationArrival implements LogOwner {
   readonly keepsSenders = true
   readonly address: string
   readonly attempt: MoveAttempt
-  #phase: 'copying' | 'completing' | 'complete' | 'appending' | 'over' = 'copying'
+  readonly #state = new StateMachine<ArrivalState, MoveStep['type'], ArrivalEvent>(arrivalTransitions, 'offered')
   readonly #context: MoveContext
   readonly #ended: (hosted: HostedDestination | undefined) => void
   readonly #append: () => void
   /** Undefined until it subscribes. */
   #parts: { readonly hosted: HostedDestination; readonly held: MessageLog } | undefined = undefined
   #marks: SerialMarks | undefined = undefined
-  /** All messages that the copy contains have also come directly. */
-  #isFenced = false
   #sentMs = -Infinity
 
   /** @param ended gets the destination, unless the move has failed */
@@ -53,12 +53,12 @@ export class DestinationArrival implements LogOwner {
   begin({ state, logs }: StepOf<'offer'>): void {
     const { channel } = this.#context
     channel.whenForwarded(() => {
-      if (this.#phase === 'over') return
+      if (!this.#state.tryAdvance('fenced')) return
       const arrival = { ...this.attempt, definition: state.definition, phase: 'copying', next: 0 } as const
       const definition = withoutRemovals(state.definition, logs)
       this.#open({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, [])
       channel.whenKnown((isKnown) => {
-        if (this.#phase === 'over') return
+        if (this.#state.is('over')) return
         if (isKnown && channel.reachesAll()) this.#send({ type: 'holding' })
         else this.#refuse('a node of the cluster does not answer')
       })
@@ -71,39 +71,38 @@ export class DestinationArrival implements LogOwner {
     const { phase } = state.arrival!
     if (phase === 'copying') return void this.#discard()
     this.tailLimit.offsets = heldTailOffsets
-    this.#isFenced = true
-    this.#phase = 'completing'
-    hosted.destination.whenRecorded(() => (phase === 'appending' ? this.#accept() : this.#report()))
+    this.#state.advance('restored')
+    hosted.destination.whenRecorded(() => {
+      if (phase !== 'appending') this.#recorded()
+      else if (this.#state.tryAdvance('resumed')) this.#accept()
+    })
     return hosted
   }
 
   receive(step: MoveStep, reader: RecordReader): void {
+    if (step.type === 'abort') return this.#discard()
+    if (!this.#state.tryAdvance(step.type)) return
     if (step.type === 'cut') this.#cut(step)
     else if (step.type === 'batch') this.#copy(step.log, reader)
     else if (step.type === 'end') this.#end(step)
-    else if (step.type === 'commit' && this.#phase === 'complete') this.#accept()
-    else if (step.type === 'abort') this.#discard()
+    else if (step.type === 'commit') this.#accept()
   }
 
   unlinked(node: string): void {
-    if (this.#phase === 'copying' && (node === this.attempt.node || !this.#isFenced))
+    const needsAll = this.#state.is('offered') || this.#state.is('holding') || this.#state.is('fencing')
+    if (needsAll || (this.#state.is('copying') && node === this.attempt.node))
       this.#refuse(`the link to node ${node} has ended`)
   }
 
   tick(nowMs: number): void {
     const { cluster } = this.#context.services
-    if (this.#phase === 'appending') this.#append()
-    if (this.#phase !== 'complete') return
-    // The old node cannot decide any more, and this is the only copy.
-    if (cluster.ready && !cluster.isMember(this.attempt.node)) this.#accept()
+    if (this.#state.is('appending')) this.#append()
+    if (!this.#state.is('complete')) return
+    if (cluster.ready && !cluster.isMember(this.attempt.node) && this.#state.tryAdvance('orphaned')) this.#accept()
     else if (nowMs - this.#sentMs >= repeatMs) this.#report()
   }
 
   // ── the owner of the held messages ─────────────────────────────────────────────────────────────────────────────
-
-  present(message: Message): Message {
-    return message
-  }
 
   readable(): void {}
 
@@ -135,8 +134,7 @@ export class DestinationArrival implements LogOwner {
     if (!channel.reachesAll()) return this.#refuse('a node of the cluster is not reachable')
     // After this, no message comes that the marks cover, so they need not be stored.
     channel.whenForwarded(() => {
-      this.#isFenced = true
-      this.#requestNext()
+      if (this.#state.tryAdvance('fenced')) this.#requestNext()
     })
   }
 
@@ -161,7 +159,7 @@ export class DestinationArrival implements LogOwner {
   /** Few batches are in memory, because a further one is requested when one is durable. */
   #requestNext(): void {
     this.#parts!.hosted.destination.whenRecorded(() => {
-      if (this.#phase === 'copying') this.#send({ type: 'next' })
+      if (this.#state.is('copying')) this.#send({ type: 'next' })
     })
   }
 
@@ -171,7 +169,7 @@ export class DestinationArrival implements LogOwner {
     const { tables } = destination.context
     for (const [at, end] of ends.entries()) destination.logs[at]!.skipTo(end)
     for (const [key, row] of rows.failures) tables.failures.set(key, row)
-    for (const [key, row] of rows.outputs ?? []) tables.outputs.set(key, row)
+    for (const [key, row] of rows.outputs) tables.outputs.set(key, row)
     destination.arrivals?.adopt(periods!)
     if (destination instanceof MessageStream) {
       for (const [key, row] of rows.offsets) destination.restoreReader(key, row)
@@ -181,13 +179,14 @@ export class DestinationArrival implements LogOwner {
     this.#parts!.held.flush()
     this.#context.parts.store.sync()
     hosted.update({ firstOffsets: ends, arrival: { ...hosted.state.arrival!, phase: 'complete' } })
-    this.#phase = 'completing'
-    destination.whenRecorded(() => this.#report())
+    destination.whenRecorded(() => this.#recorded())
+  }
+
+  #recorded(): void {
+    if (this.#state.tryAdvance('recorded')) this.#report()
   }
 
   #report(): void {
-    if (this.#phase === 'over') return
-    this.#phase = 'complete'
     this.#sentMs = this.#context.parts.now()
     this.#send({ type: 'complete' })
   }
@@ -195,7 +194,6 @@ export class DestinationArrival implements LogOwner {
   #accept(): void {
     const { hosted } = this.#parts!
     const arrival = hosted.state.arrival!
-    this.#phase = 'appending'
     hosted.update({ definition: arrival.definition, arrival: { ...arrival, phase: 'appending' } })
     this.#append()
   }
@@ -203,7 +201,7 @@ export class DestinationArrival implements LogOwner {
   /** New messages are held until none is left, which keeps their order. */
   #appendHeld(): void {
     const { store } = this.#context.parts
-    if (this.#phase !== 'appending' || store.full) return
+    if (!this.#state.is('appending') || store.full) return
     const { hosted, held } = this.#parts!
     const arrival = hosted.state.arrival!
     const messages: Message[] = []
@@ -222,7 +220,7 @@ export class DestinationArrival implements LogOwner {
       hosted.update({ arrival: isLast ? undefined : { ...arrival, next } })
     })
     if (!isLast) return this.#append()
-    this.#phase = 'over'
+    this.#state.advance('appended')
     hosted.intercept = undefined
     held.delete()
     this.#ended(hosted)
@@ -234,7 +232,7 @@ export class DestinationArrival implements LogOwner {
   }
 
   #discard(): void {
-    this.#phase = 'over'
+    if (!this.#state.tryAdvance('abort')) return
     this.#parts?.hosted.delete()
     this.#parts?.held.delete()
     this.#ended(undefined)

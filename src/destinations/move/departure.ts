@@ -1,3 +1,4 @@
+import { StateMachine } from '../../util/state-machine.ts'
 import { RecordWriter } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import type { Table } from '../../store/tables/table.ts'
@@ -6,6 +7,7 @@ import { segmentOffsets } from '../log/segment-content.ts'
 import type { MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
 import { SerialMarks } from './serial-marks.ts'
+import { type DepartureEvent, type DepartureState, departureTransitions } from './states.ts'
 
 /** Consumers have this time to acknowledge the messages that they have. */
 const settleMs = 5000
@@ -18,8 +20,7 @@ const windowBatches = 4
 export class DestinationDeparture {
   readonly hosted: HostedDestination
   readonly attempt: MoveAttempt
-  /** `deciding`: the decision is recorded, and not durable yet. */
-  #phase: 'offered' | 'settling' | 'fencing' | 'copying' | 'deciding' | 'committed' | 'over' = 'offered'
+  readonly #state = new StateMachine<DepartureState, MoveStep['type'], DepartureEvent>(departureTransitions, 'offered')
   readonly #context: MoveContext
   readonly #ended: (failure: string | undefined) => void
   readonly #marks: SerialMarks
@@ -48,12 +49,12 @@ export class DestinationDeparture {
     this.#marks = new SerialMarks(context.channel.self)
     this.#definition = JSON.stringify(hosted.state.definition)
     this.#changedMs = context.parts.now()
-    if (hosted.state.departure !== undefined) this.#decide()
+    if (hosted.state.departure !== undefined && this.#tryAdvance('restored')) this.#decide()
   }
 
   /** Messages that are not copied yet. Before the copy begins it is 0, as what consumers take is no progress of the move. */
   get left(): number {
-    if (this.#phase !== 'copying') return 0
+    if (!this.#state.is('copying')) return 0
     return Math.max(0, this.hosted.destination.messages - this.#copied)
   }
 
@@ -67,29 +68,30 @@ export class DestinationDeparture {
   }
 
   receive(step: MoveStep): void {
+    if (step.type === 'refused') return this.#fail(step.why)
+    if (!this.#tryAdvance(step.type)) return
     if (step.type === 'holding') this.#settle()
-    else if (step.type === 'next' && this.#phase === 'copying') this.#sendBatches()
-    else if (step.type === 'complete' && this.#phase === 'copying') this.#decide()
+    else if (step.type === 'next') this.#sendBatches()
+    else if (step.type === 'complete') this.#decide()
     else if (step.type === 'done') this.#finish()
-    else if (step.type === 'refused') this.#fail(step.why)
   }
 
   /** A node that starts again before the cut may not know the subscription of the new node. */
   unlinked(node: string): void {
-    const isAffected = node === this.attempt.node || this.#phase !== 'copying'
+    const isAffected = node === this.attempt.node || !this.#state.is('copying')
     if (isAffected && !this.#isDecided) this.#fail(`the link to node ${node} has ended`)
   }
 
   tick(nowMs: number): void {
     const waitedMs = nowMs - this.#changedMs
-    if (this.#phase === 'committed') {
+    if (this.#state.is('committed')) {
       const { cluster } = this.#context.services
       if (cluster.ready && !cluster.isMember(this.attempt.node)) this.#fail('the node was removed from the cluster')
       else if (waitedMs >= repeatMs) this.#commit()
     } else if (this.#isDecided) return
     else if (JSON.stringify(this.hosted.state.definition) !== this.#definition) this.#fail('the settings have changed')
     else if (waitedMs >= answerMs) this.#fail('a node does not answer')
-    else if (this.#phase === 'settling' && (waitedMs >= settleMs || this.#isSettled())) this.#fence()
+    else if (this.#state.is('settling') && (waitedMs >= settleMs || this.#isSettled())) this.#fence()
   }
 
   cancel(): void {
@@ -97,11 +99,10 @@ export class DestinationDeparture {
   }
 
   get #isDecided(): boolean {
-    return this.#phase === 'deciding' || this.#phase === 'committed'
+    return this.#state.is('deciding') || this.#state.is('committed')
   }
 
   #settle(): void {
-    this.#enter('settling')
     this.hosted.isLeaving = true
     for (const { members } of this.hosted.destination.dispatchers)
       for (const member of [...members.all]) members.remove(member)
@@ -113,28 +114,26 @@ export class DestinationDeparture {
     return dispatchers.every(({ inFlight }) => inFlight === 0) && ![...outputs.readers].some((one) => one.isBusy())
   }
 
-  /** Waits for the messages that were published before the other nodes knew the subscription of the new node. */
   #fence(): void {
     const { channel } = this.#context
-    this.#enter('fencing')
+    this.#state.advance('settled')
+    this.#changedMs = this.#context.parts.now()
     this.hosted.attachments.interrupt()
     this.hosted.destination.outputs.interrupt()
     if (!channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
     channel.whenForwarded(() => {
-      if (this.#phase === 'fencing') this.#cut()
+      if (this.#tryAdvance('fenced')) this.#cut()
     })
   }
 
   #cut(): void {
     const { hosted } = this
-    this.#enter('copying')
     this.#ends = hosted.destination.logs.map(({ end }) => end)
     hosted.intercept = undefined
     this.#send({ type: 'cut', marks: this.#marks.rows })
   }
 
   #sendBatches(): void {
-    this.#enter('copying')
     for (this.#credit++; this.#credit > 0 && this.#log < this.#ends.length; this.#credit--) this.#sendBatch()
   }
 
@@ -176,22 +175,20 @@ export class DestinationDeparture {
 
   #decide(): void {
     const { hosted } = this
-    this.#enter('deciding')
     hosted.isLeaving = true
     hosted.update({ departure: this.attempt })
     hosted.destination.whenRecorded(() => {
-      if (this.#phase === 'deciding') this.#commit()
+      if (this.#tryAdvance('recorded')) this.#commit()
     })
   }
 
   #commit(): void {
-    this.#enter('committed')
+    this.#changedMs = this.#context.parts.now()
     this.#send({ type: 'commit' })
   }
 
   #finish(): void {
     const { hosted } = this
-    this.#enter('over')
     this.#context.hosted.delete(hosted.destination.address)
     hosted.delete()
     this.#ended(undefined)
@@ -201,7 +198,7 @@ export class DestinationDeparture {
     const { hosted } = this
     // Readers may have got offsets from the other node that name other messages here.
     if (this.#isDecided) hosted.update({ departure: undefined, id: this.#context.newId() })
-    this.#enter('over')
+    if (!this.#tryAdvance('fail')) return
     if (hosted.isLeaving) hosted.attachments.interrupt()
     if (hosted.isLeaving) hosted.destination.outputs.interrupt()
     hosted.isLeaving = false
@@ -210,9 +207,10 @@ export class DestinationDeparture {
     this.#ended(why)
   }
 
-  #enter(phase: 'settling' | 'fencing' | 'copying' | 'deciding' | 'committed' | 'over'): void {
-    this.#phase = phase
-    this.#changedMs = this.#context.parts.now()
+  #tryAdvance(event: MoveStep['type'] | DepartureEvent): boolean {
+    const isAllowed = this.#state.tryAdvance(event)
+    if (isAllowed) this.#changedMs = this.#context.parts.now()
+    return isAllowed
   }
 
   #send(step: MoveStep, rest?: RecordWriter): void {

@@ -48,8 +48,7 @@ export type MoveStep =
 interface MovedRows {
   readonly offsets: readonly (readonly [string, StoredOffset])[]
   readonly failures: readonly (readonly [string, FailureRow])[]
-  /** Earlier releases do not send it. */
-  readonly outputs?: readonly (readonly [string, OutputRow])[]
+  readonly outputs: readonly (readonly [string, OutputRow])[]
 }
 
 /** A frame begins with this as JSON. */

@@ -100,10 +100,6 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.trim()
   }
 
-  present(message: Message): Message {
-    return message
-  }
-
   readable(): void {
     this.trim()
     this.outputs.readable()

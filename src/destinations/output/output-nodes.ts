@@ -16,16 +16,14 @@ export class OutputNodes {
   /** By output and node, including this node. */
   readonly #claims = new Map<string, Map<string, number>>()
 
-  constructor(open: OpenChannel) {
+  constructor(
+    open: OpenChannel,
+    readonly changed: (anyNodeHasOutput: boolean) => void,
+  ) {
     this.#channel = open(ChannelKind.outputs, {
       frame() {},
       announced: (node, name, claim) => this.#set(node, name, claim),
     })
-  }
-
-  /** Whether any node has an output. */
-  get any(): boolean {
-    return this.#claims.size > 0
   }
 
   announce(name: string, claim: number): void {
@@ -66,8 +64,6 @@ export class OutputNodes {
     else claims.set(node, claim)
     if (claims.size === 0) this.#claims.delete(name)
     else this.#claims.set(name, claims)
-    this.changed()
+    this.changed(this.#claims.size > 0)
   }
-
-  changed = (): void => {}
 }

@@ -125,7 +125,7 @@ export class StreamReader implements DispatchPolicy {
   }
 
   present(message: Message, offset: number, failures: number): Message {
-    return this.#stream.present(message, offset, failures)
+    return this.#stream.addProperties(offset, this.#lane.log.atMs).to(message, failures)
   }
 
   /** The message stays in the stream. */

@@ -1,6 +1,6 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
-import { propertyName } from '../added-properties.ts'
+import { type AddedProperties, propertyName } from '../added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
 import type { StreamDefinition } from '../definition.ts'
 import type { Dispatcher } from '../dispatch/dispatcher.ts'
@@ -152,11 +152,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#addReader(key, Math.min(offset, this.log.end), owner).keepSeconds = keepSeconds
   }
 
-  present(message: Message, offset: number, failures: number): Message {
-    return this.context.properties
-      .add(offsetName, offset)
-      .add(timeName, this.log.atMs * 1000)
-      .to(message, failures)
+  addProperties(offset: number, atMs: number): AddedProperties {
+    return this.context.properties.add(offsetName, offset).add(timeName, atMs * 1000)
   }
 
   readable(): void {
