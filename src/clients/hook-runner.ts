@@ -14,14 +14,10 @@ export class HookRunner {
     this.#limits = limits
   }
 
-  /** Holds the client until the hook answers. `then` is not called when the client has disconnected meanwhile. */
-  run<T>(client: Peer, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
+  /** Holds the client, if there is one, until the hook answers. `then` is not called when the client has disconnected meanwhile. */
+  run<T>(client: Peer | undefined, hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
+    if (client === undefined) return void ask(hook, this.#delay, then)
     holdWhileConnected<HookResult<T>>(client, (answer) => void ask(hook, this.#delay, answer), then)
-  }
-
-  /** Calls a hook that no client waits for: for the will of a client that has disconnected. */
-  runDetached<T>(hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void {
-    ask(hook, this.#delay, then)
   }
 
   readonly #delay = (run: () => void): (() => void) => {

@@ -50,10 +50,6 @@ export class Throttle {
     client.allowance = rate && new ClientRate(client, rate, this.#rates.over, this.#parts)
   }
 
-  end({ allowance }: Peer): void {
-    allowance?.end()
-  }
-
   /** Applies new rates to all connected clients, which begin without debt. @param tenantRatesChanged rates of tenants differ */
   reload(rates: Rates, tenantRatesChanged: boolean, clients: Iterable<Peer>): void {
     if (!tenantRatesChanged && JSON.stringify(rates) === JSON.stringify(this.#rates)) return

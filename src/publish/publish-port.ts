@@ -5,7 +5,7 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules, noRoom } from './admission/admission.ts'
-import { publishActions, publishDenial } from './admission/permission-checks.ts'
+import { publishActions } from './admission/permission-checks.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
@@ -98,11 +98,11 @@ export class PublishPort {
     if (
       beginsWithDollar(topic, from.topicPrefix !== undefined) ||
       hooks.authorizePublish !== undefined ||
-      tree.mayBeSlow(topic)
+      tree.mayBeSlow(topic) ||
+      !mayPublish(from.session!, message)
     )
       this.#admit(from, message, id)
-    else if (mayPublish(from.session!, message)) this.#accept(from, message, id)
-    else this.#deny(from, message, id)
+    else this.#accept(from, message, id)
   }
 
   /**
@@ -141,24 +141,15 @@ export class PublishPort {
     }
   }
 
-  #deny(from: Peer, message: Message, id: number): void {
-    const permitted = { rights: from.session!.rights, hasTenant: from.topicPrefix !== undefined }
-    const denied = publishDenial(
-      permitted,
-      { kind: 'plain', topic: message.topic },
-      publishActions(message.retain, false),
-    )
-    assert(denied !== undefined, 'the cached permission agrees with the rules')
-    this.receipts.deny(from, message, id, denied)
-  }
-
   #admit(from: Peer, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
     const address = this.admission.address('publish', message.topic)
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
     else if (address instanceof MqttError) this.receipts.deny(from, message, id, address)
     else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)
-    else if (this.#parts.tree.mayBeSlow(message.topic)) this.#matchFirst(from, message, id, address)
+    // A denied message is not worth the match.
+    else if (this.#parts.tree.mayBeSlow(message.topic) && mayPublish(from.session!, message))
+      whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, id, address))
     else this.#authorize(from, message, id, address)
   }
 
@@ -168,12 +159,6 @@ export class PublishPort {
     if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)
     const reason = this.#rules.extendDeadlines(from, seconds) ? Reason.success : Reason.noMatchingSubscribers
     if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, reason, 'memory', 0)
-  }
-
-  #matchFirst(from: Peer, message: Message, id: number, address: Address): void {
-    // A denied message is not worth the match.
-    if (!mayPublish(from.session!, message)) this.#deny(from, message, id)
-    else whenMatched(this.#parts, from, message.topic, () => this.#authorize(from, message, id, address))
   }
 
   #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {

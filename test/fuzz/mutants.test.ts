@@ -65,10 +65,10 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
       patch(
         HookRunner.prototype,
         'run',
-        () =>
+        (run) =>
           function (this: HookRunner, client, hook, then) {
-            this.runDetached(hook, (result) => {
-              if (client.state !== 'closed') then(result)
+            run.bind(this)(undefined, hook, (result) => {
+              if (client?.state !== 'closed') then(result)
             })
           },
       ),

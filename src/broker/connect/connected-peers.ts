@@ -182,13 +182,13 @@ export class ConnectedPeers {
 
   /** @param error undefined: the client has left in an orderly way. After `Peer.close` it is a `ClosedByBroker` */
   closed(peer: Peer, error: Error | undefined): void {
-    const { watchdogs, throttle, connectionShares, ledger, events } = this.#parts
+    const { watchdogs, connectionShares, ledger, events } = this.#parts
     const { session } = peer
     watchdogs.get(peer)?.connectionClosed()
     watchdogs.delete(peer)
     if (session) this.#bans.closed(peer, error)
     this.authentication.forget(peer)
-    throttle.end(peer)
+    peer.allowance?.end()
     connectionShares.closed(peer)
     if (error instanceof MqttError) ledger.refusal(error.reason)
     if (session === undefined) events.refused(peer, error)

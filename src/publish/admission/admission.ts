@@ -16,7 +16,8 @@ import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-type AdmissionParts = PublisherParts & Pick<BrokerServices, 'cluster' | 'hooks' | 'tree' | 'topics' | 'collections'>
+type AdmissionParts = PublisherParts &
+  Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'>
 
 /** What the layers above decide. */
 export interface AdmissionRules {
@@ -82,7 +83,7 @@ export class Admission {
     message: Message,
     then: (denied: MqttError | undefined) => void,
   ): void {
-    const { hooks } = this.#parts
+    const { hooks, hookRunner } = this.#parts
     const { qos, retain } = message
     const will = origin === 'will'
     const denial = (): MqttError | undefined =>
@@ -94,7 +95,8 @@ export class Admission {
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = origin === 'publish' || will ? undefined : ({ stored: true } as const)
     const request = { topic: address.topic.name, payload: message.payload(), qos, retain, will, ...stored }
-    publisher.ask(
+    hookRunner.run(
+      publisher.peer,
       () => hooks.authorizePublish!(publisher.info(), request),
       // A reload may have changed the permissions meanwhile.
       (result) => then('denied' in result ? result.denied : denial()),

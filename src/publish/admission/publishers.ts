@@ -1,4 +1,4 @@
-import type { ClientInfo, HookResult } from '../../access/hooks.ts'
+import type { ClientInfo } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/rules/permissions.ts'
 import type { Topic } from '../../message/topic.ts'
 import type { LeftBy, StoredPublisher } from '../../authorization/stored-publisher.ts'
@@ -9,7 +9,7 @@ import { type Peer, clientInfo, type PeerSession } from '../../clients/peer.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'hookRunner' | 'pastBans'>
+export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'pastBans'>
 
 /** The client that a message is published for. */
 export interface MessagePublisher {
@@ -17,8 +17,8 @@ export interface MessagePublisher {
   permitted(): Permitted
   /** What hooks learn about it. */
   info(): ClientInfo
-  /** Calls a hook. `then` is not called if a client that waits for the answer disconnects. */
-  ask<T>(hook: () => T | Promise<T>, then: (result: HookResult<T>) => void): void
+  /** It waits for the answer of a hook. Undefined: the message was left earlier. */
+  readonly peer?: Peer
 }
 
 /** Finds the permissions of a publisher, whether it is connected, offline, or known only from a stored message. */
@@ -31,12 +31,12 @@ export class Publishers {
 
   /** A client that is connected, or has logged in and waits for CONNACK. */
   connected(client: Peer): MessagePublisher {
-    const { permissions, hookRunner } = this.#parts
+    const { permissions } = this.#parts
     const hasTenant = client.topicPrefix !== undefined
     return {
       permitted: () => ({ hasTenant, rights: client.session ? client.session.rights : permissions.of(client) }),
       info: () => clientInfo(client),
-      ask: (hook, then) => hookRunner.run(client, hook, then),
+      peer: client,
     }
   }
 
@@ -113,7 +113,6 @@ export class Publishers {
     return {
       permitted: () => ({ hasTenant: tenant !== undefined, rights: rights() }),
       info: () => ({ id: clientIdOf(client), username, tenant, remote, version }),
-      ask: (hook, then) => this.#parts.hookRunner.runDetached(hook, then),
     }
   }
 }

@@ -33,11 +33,7 @@ export class ClusterTransactions {
     this.#local = local
     this.#context = context
     this.#calls = new NodeCalls(ChannelKind.transactions, context, {
-      called: (reader, answer) => {
-        const request = readRequest(reader, context.topics, context.clock.now())
-        // An earlier release would take `moved` for a second part. Without an answer it lets the producer try again.
-        if (!request.isLegacy || local.status(request) !== TransactionOutcome.moved) local.handle(request, answer)
-      },
+      called: (reader, answer) => local.handle(readRequest(reader, context.topics, context.clock.now()), answer),
       announced: (node, key, value) => {
         if (key !== memberKey) return
         if (value === 0) this.#members.delete(node)

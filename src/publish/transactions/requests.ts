@@ -53,14 +53,13 @@ export interface TransactionRequest {
   /** For `add`: a `StoredPublisher` as JSON, for the message and for the checks. Earlier releases do not send them. */
   readonly publisher?: string | undefined
   readonly checkPublisher?: string | undefined
-  /** For `status`: it comes from a release that does not know `TransactionOutcome.moved`. */
-  readonly isLegacy?: boolean
 }
 
 export function writeRequest(writer: RecordWriter, request: TransactionRequest, nowMs: number): void {
   writer.u8(request.action)
   for (const text of [request.scope, request.id, request.client, request.checkTopic]) writer.text(text)
   writer.varint(request.count)
+  // Without this byte, release 0.2.0 does not answer for a transaction that is being moved.
   if (request.action === Action.status) writer.u8(1)
   if (request.action !== Action.add) return
   // The expiry is relative, because the clocks of nodes differ.
@@ -76,7 +75,6 @@ export function readRequest(reader: RecordReader, topics: TopicTable, nowMs: num
   const count = reader.varint()
   const body = action === Action.add ? new MessageReader().overBody(reader.buffer, reader.at, reader.end) : undefined
   const request = { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
-  if (action === Action.status) return { ...request, isLegacy: reader.left === 0 }
   if (body === undefined || body.payloadEnd === reader.end) return request
   reader.at = body.payloadEnd
   return { ...request, publisher: reader.text() || undefined, checkPublisher: reader.text() || undefined }
