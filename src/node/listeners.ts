@@ -119,7 +119,7 @@ export class ClientListeners {
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
-    const { broker, host, pending } = this.#options
+    const { host, pending } = this.#options
     const settings = await settingsOf(listener, host)
     const clients: Clients = {
       rules: rulesOf(listener),
@@ -132,7 +132,6 @@ export class ClientListeners {
     const server = await openListener({
       ...listener,
       settings,
-      messageBytes: () => broker.parts.limits.packetBytes + 1024,
       pending,
       endedSockets: this.#endedSockets,
       threads: this.#threads,

@@ -191,7 +191,7 @@ covers(
       'a frame without a mask': '82 02 c0 00',
       'a reserved bit': 'c2 82 00 00 00 00 c0 00',
       'a fragment of nothing': '80 82 00 00 00 00 c0 00',
-      'a message within a message': '02 81 00 00 00 00 c0 82 81 00 00 00 00 00',
+      'a message within a message': '02 81 00 00 00 00 10 82 81 00 00 00 00 00',
     }
     const broker = await startBroker()
     await each(frames, async (frame) => {

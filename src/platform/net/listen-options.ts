@@ -26,8 +26,6 @@ export interface ListenOptions {
   readonly path: string
   /** Permissions of a Unix socket. */
   readonly socketMode?: number
-  /** Largest WebSocket message of a new connection, in bytes. A reload may change it. */
-  readonly messageBytes: () => number
   readonly settings: ListenSettings
   readonly pending: PendingConnections
   readonly endedSockets: EndedSockets

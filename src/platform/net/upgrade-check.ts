@@ -9,14 +9,14 @@ export interface UpgradeRequest {
   readonly forwardedFor: string | undefined
 }
 
-/** A refusal, or the size of the largest message of the accepted connection. */
-export type UpgradeAnswer = { readonly status: number; readonly why: string } | { readonly messageBytes: number }
+/** A refusal; null: the connection is accepted. */
+export type UpgradeAnswer = { readonly status: number; readonly why: string } | null
 
 export function checkUpgrade(
   { path, origin, host, forwardedFor }: UpgradeRequest,
   connection: PendingConnection | undefined,
   { onlyPath, isOriginAllowed, proxies }: ListenSettings,
-  { pending, messageBytes }: ListenOptions,
+  { pending }: ListenOptions,
 ): UpgradeAnswer {
   if (onlyPath !== undefined && path !== onlyPath)
     return { status: 404, why: `no WebSocket at ${path}; use ${onlyPath}` }
@@ -29,5 +29,5 @@ export function checkUpgrade(
     connection.setProxiedSource(source)
     if (!pending.admit(connection)) return { status: 429, why: 'too many connections' }
   }
-  return { messageBytes: messageBytes() }
+  return null
 }

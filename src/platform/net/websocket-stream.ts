@@ -4,6 +4,12 @@ import type { WebSocket } from 'ws'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
+import { WebSocketFrames } from './websocket-frames.ts'
+
+const refusals = {
+  text: [1003, 'received a text frame; MQTT uses binary frames'],
+  malformed: [1002, 'received a WebSocket frame without a mask, or with a wrong opcode or length'],
+} as const
 
 /** A WebSocket as a byte stream: packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */
 export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream {
@@ -18,23 +24,40 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
     this.protocol = below instanceof TLSSocket ? 'wss' : 'ws'
   }
 
-  /** Forwards socket events to `events`. */
-  feed(events: StreamEvents): void {
-    const socket = this.socket
+  /** Forwards socket events to `events`. Call it in the callback of the upgrade. @returns what reads the transport */
+  feed(events: StreamEvents): WebSocketFrames {
+    const { socket, transport } = this
+    // `ws` has just added it. From now on it gets only the control frames.
+    const toSocket = transport.listeners('data').at(-1) as (bytes: Bytes) => void
     let fault: Error | undefined
-    socket.on('message', (data: Buffer, isBinary: boolean) => {
-      // Ignores data after a fault.
-      if (fault) return
-      if (isBinary) return events.data(data)
-      fault = new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', 'received a text frame; MQTT uses binary frames')
-      socket.close(1003)
-      setTimeout(() => socket.terminate(), lingerMs).unref()
+    const frames = new WebSocketFrames({
+      payload: (bytes) => events.data(bytes),
+      control: (bytes) => toSocket.call(transport, bytes),
+      invalid: (kind) => {
+        const [status, why] = refusals[kind]
+        fault = new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', why)
+        socket.close(status)
+        transport.end()
+        setTimeout(() => socket.terminate(), lingerMs).unref()
+      },
     })
-    socket.on('error', (error) => (fault = error))
+    const read = (chunk: Bytes): void => frames.read(chunk)
+    transport.on('data', read).off('data', toSocket)
+    // `ws` would read the rest of a paused transport by itself.
+    transport.prependListener('close', () => {
+      transport.off('data', read)
+      if (transport.readableLength > 0) read(transport.read(transport.readableLength) as Bytes)
+      frames.stop()
+    })
+    socket.on('error', (error) => {
+      fault = error
+      frames.stop()
+    })
     socket.on('close', () => {
       for (const written of this.#unwritten.splice(0)) written()
       events.closed(fault)
     })
+    return frames
   }
 
   write(bytes: Bytes, written: () => void): void {

@@ -31,12 +31,11 @@ export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): Htt
   server.on('upgrade', (request, socket, head) => {
     socket.on('error', () => socket.destroy())
     const upgrade = (answer: UpgradeAnswer): void => {
-      if ('why' in answer) {
+      if (answer) {
         failed(socket, answer.why)
         return refuse(socket, answer.status, answer.why)
       }
-      // One for each upgrade, because its limits are fixed when it is created.
-      const sockets = new WebSocketServer(webSocketOptions(answer.messageBytes))
+      const sockets = new WebSocketServer(webSocketOptions)
       sockets.on('wsClientError', ({ message }) => upgrade({ status: 400, why: message }))
       sockets.handleUpgrade(request, socket, head, (webSocket) => options.take(webSocket, socket))
     }
@@ -49,20 +48,11 @@ export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): Htt
   return server
 }
 
-function webSocketOptions(messageBytes: number): ServerOptions {
-  const limits = {
-    maxPayload: messageBytes,
-    // A fragment or buffered chunk uses memory even when it has only one byte.
-    maxFragments: Math.max(1024, messageBytes >> 9),
-    maxBufferedChunks: Math.max(4096, messageBytes >> 8),
-  }
-  return {
-    noServer: true,
-    clientTracking: false,
-    perMessageDeflate: false,
-    ...limits,
-    handleProtocols: (offered) => subprotocols.find((name) => offered.has(name)) ?? false,
-  }
+const webSocketOptions: ServerOptions = {
+  noServer: true,
+  clientTracking: false,
+  perMessageDeflate: false,
+  handleProtocols: (offered) => subprotocols.find((name) => offered.has(name)) ?? false,
 }
 
 function refusalOf({ headers, rawHeaders }: IncomingMessage) {

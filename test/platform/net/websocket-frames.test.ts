@@ -28,7 +28,7 @@ async function open() {
     ...noEvents,
     data: (chunk) => void received.push(chunk),
     opened: (opened) => void (wire = opened),
-    checkUpgrade: (_, answer) => answer({ messageBytes: 5000 }),
+    checkUpgrade: (_, answer) => answer(null),
     failed: (_, why) => expect.fail(why),
     received: () => {},
   }
@@ -40,7 +40,7 @@ async function open() {
   return { below, wire, received }
 }
 
-test('complete frames of one chunk bypass ws, and are delivered as one piece', async () => {
+test('complete frames of one chunk are delivered as one piece', async () => {
   const { below, received } = await open()
   below.data(Buffer.concat(['seven b', '', 'ytes'].map((text) => frame(0x82, Buffer.from(text)))))
   expect(received.map(String)).toEqual(['seven bytes'])
@@ -66,6 +66,21 @@ test.each([1, 2, 3, 4, 5])('fragments, pings, cut frames and pauses keep the byt
   expect(Buffer.concat(received).equals(Buffer.concat(sent))).toBe(true)
 })
 
+test('an unfinished frame is passed on, so that the limits of incomplete packets apply', async () => {
+  const { below, received } = await open()
+  below.data(frame(0x02, Buffer.from('unfinished')).subarray(0, -3))
+  expect(received.map(String)).toEqual(['unfinis'])
+})
+
+test('a paused connection that closes delivers its last bytes once', async () => {
+  const { below, wire, received } = await open()
+  wire.pause(true)
+  below.data(frame(0x82, Buffer.from('last')))
+  below.closed()
+  await nextTurn()
+  expect(received.map(String)).toEqual(['last'])
+})
+
 test('the rest of a frame is payload, even if it looks like a frame', async () => {
   const { below, received } = await open()
   const inner = frame(0x82, Buffer.from('inner'))
@@ -79,8 +94,10 @@ test.each([
   ['a text frame', frame(0x81, Buffer.from('text'))],
   ['a frame without a mask', Buffer.of(0x82, 4, 1, 2, 3, 4)],
   ['a frame with a reserved bit', frame(0xc2, Buffer.of(1))],
-  ['a frame over the limit', frame(0x82, Buffer.alloc(5001))],
-  ['an unfinished message', frame(0x02, Buffer.of(1))],
+  ['an impossible length', Buffer.from('82ff800000000000000000000000', 'hex')],
+  ['a long ping', frame(0x89, Buffer.alloc(126))],
+  ['a fragment of a ping', frame(0x09, Buffer.of())],
+  ['an unfinished message', frame(0x02, Buffer.of())],
   ['a close frame', frame(0x88, Buffer.of())],
 ])('nothing is delivered after %s', async (_, bytes) => {
   const { below, received } = await open()

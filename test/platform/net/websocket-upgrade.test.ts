@@ -129,9 +129,9 @@ describe('abuse 26: WebSocket', () => {
       await once(socket, 'data')
       const closed = gone(socket)
       if (before.length > 0) socket.write(before)
-      // One byte each: a message of these fragments would have 2 MB, but need hundreds of MB of memory.
-      const fragment = frame(new Uint8Array(before.length > 0 ? 1 : 100), 0)
-      socket.write(frame(Uint8Array.of(0x10), 2))
+      // Before CONNECT, empty fragments count too. After it, they announce a PUBLISH of 4 MiB.
+      const fragment = frame(new Uint8Array(0), 0)
+      socket.write(frame(before.length > 0 ? Uint8Array.of(0x30, 0x80, 0x80, 0x80, 2) : Uint8Array.of(0x10), 2))
       const many = Buffer.concat(new Array<Buffer>(1000).fill(fragment))
       for (let i = 0; i < 100 && !socket.destroyed; i++) socket.write(many)
       await closed

@@ -2,10 +2,11 @@ import type { Server } from 'node:http'
 import { Duplex } from 'node:stream'
 import type { WebSocket } from 'ws'
 import type { Bytes } from '../../../host.ts'
+import { copyInto } from '../../../message/bytes.ts'
 import { chunkOf } from '../chunks.ts'
+import type { WebSocketFrames } from '../websocket-frames.ts'
 import { WebSocketStream } from '../websocket-stream.ts'
 import { upgradeServer } from '../websocket-upgrade.ts'
-import { maxFrameBytes, mayBypass, readFrames, writeFrame } from './websocket-frames.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
 
 /** Runs the HTTP server of Node.js and the package `ws` on wires. */
@@ -33,14 +34,21 @@ export class WebSocketLayer {
   }
 }
 
+/** Longer payloads have another header. */
+const maxFrameBytes = 65_535
 const frame = Buffer.allocUnsafeSlow(4 + maxFrameBytes)
 
-/** Writes frames directly to the wire while nothing waits. */
+/** Writes frames directly to the wire while nothing waits. The streams of Node.js would cost more than the rest of a message. */
 class WireWebSocket extends WebSocketStream {
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this
     if (socket.readyState !== socket.OPEN || socket.bufferedAmount > 0 || length > maxFrameBytes) return 0
-    return (this.transport as WireSocket).writeNow(frame, writeFrame(frame, bytes, length)) ? length : 0
+    // A final binary frame without a mask (RFC 6455, 5.2).
+    frame[0] = 0x82
+    frame[1] = Math.min(length, 126)
+    const start = length < 126 ? 2 : frame.writeUInt16BE(length, 2)
+    copyInto(frame, start, bytes, 0, length)
+    return (this.transport as WireSocket).writeNow(frame, start + length) ? length : 0
   }
 
   override write(bytes: Bytes, written: () => void): void {
@@ -55,7 +63,7 @@ class WireSocket extends Duplex {
   readonly events: LayerEvents
   readonly #below: Wire
   readonly #certificate: Bytes | undefined
-  #webSocket: WebSocket | undefined = undefined
+  #frames: WebSocketFrames | undefined = undefined
   #isPaused = false
   #isIdentified = false
   #isWireClosed = false
@@ -67,17 +75,15 @@ class WireSocket extends Duplex {
     this.#certificate = certificate
     this.events = events
     // After the upgrade the WebSocket reports the end, when it has delivered its last messages.
-    this.once('close', () => this.#webSocket ?? events.closed())
+    this.once('close', () => this.#frames ?? events.closed())
   }
 
   readonly wireEvents: WireEvents = {
     data: (chunk) => {
-      const isDirect = this.#isIdentified && this.readableFlowing === true && this.readableLength === 0
-      const payloads = isDirect && mayBypass(this.#webSocket!, chunk.length) ? readFrames(chunk) : undefined
-      if (payloads) return this.events.data(payloads)
-      if (!this.push(chunk) && !this.#isPaused) this.#below.pause((this.#isPaused = true))
+      if (this.#frames && this.readableFlowing === true && this.readableLength === 0) this.#frames.read(chunk)
+      else if (!this.push(chunk) && !this.#isPaused) this.#below.pause((this.#isPaused = true))
       // After the event, so that the bytes of an accepted CONNECT do not count.
-      if (this.#webSocket && !this.#isIdentified) this.events.received(chunk.length)
+      if (this.#frames && !this.#isIdentified) this.events.received(chunk.length)
     },
     ended: () => void this.push(null),
     closed: () => {
@@ -88,10 +94,9 @@ class WireSocket extends Duplex {
   }
 
   upgraded(webSocket: WebSocket): void {
-    this.#webSocket = webSocket
     const identified = (): void => void (this.#isIdentified = true)
     const stream = new WireWebSocket(webSocket, this, { remote: '', openedMs: 0, identified })
-    stream.feed(this.events)
+    this.#frames = stream.feed(this.events)
     this.events.opened(stream, this.#certificate)
   }
 
