@@ -129,6 +129,9 @@ class JobRunner {
   #interrupted(): void {
     this.#waiting.length = 0
     this.#dueTicks.clear()
+    // `client.end()` would wait for the answer to an extension.
+    for (const [id, { cb }] of Object.entries(this.#client.outgoing))
+      if (cb === this.#extended) this.#client.removeOutgoingMessage(Number(id))
     for (const job of this.#running) job.abort(new Error('the connection has ended, so the job returns to the broker'))
   }
 
@@ -194,10 +197,12 @@ class JobRunner {
     const now = ++this.#ticks
     if (this.#client.disconnecting || ![...this.#dueTicks.values()].some((due) => due <= now)) return
     for (const message of this.#dueTicks.keys()) this.#dueTicks.set(message, now + ticksBetweenExtensions)
-    this.#client.publish(extensionTopic, '', { qos: 1 }, (error) => {
-      // A rate limit can refuse it.
-      if (error) for (const message of this.#dueTicks.keys()) this.#dueTicks.set(message, now)
-    })
+    this.#client.publish(extensionTopic, '', { qos: 1 }, this.#extended)
+  }
+
+  /** A rate limit can refuse an extension. */
+  readonly #extended = (error?: Error): void => {
+    if (error) for (const message of this.#dueTicks.keys()) this.#dueTicks.set(message, this.#ticks)
   }
 }
 
@@ -210,5 +215,6 @@ function sourceFilter(source: string | GroupOfStream, creates: string | undefine
 }
 
 function printFailure(error: unknown, { topic, attempt }: QueueJob): void {
+  // oxlint-disable-next-line no-console -- a user's program has no log of the broker, and a failure must not be silent
   console.error('attempt %d of a job on %s has failed:', attempt, topic, error)
 }

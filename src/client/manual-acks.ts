@@ -45,7 +45,8 @@ export class ManualAcks {
     this.#internals = client as unknown as MqttInternals
     this.#intercept()
     // mqtt.js would subscribe again with the first offset of a stream, and would ignore a refusal.
-    client.prependListener('close', () => {
+    client.on('packetsend', ({ cmd }) => {
+      if (cmd !== 'subscribe') return
       for (const { filter } of this.#routes.values()) delete this.#internals._resubscribeTopics[filter]
     })
   }
@@ -53,16 +54,18 @@ export class ManualAcks {
   /** @returns the identifier to subscribe with */
   add(filter: string, receive: (message: UnansweredMessage) => void): number {
     // A second subscription would replace the first [MQTT-3.8.4-3].
-    if (filter in this.#internals._resubscribeTopics || [...this.#routes.values()].some((one) => one.filter === filter))
-      throw new Error(`this client already reads ${filter}`)
+    const filters = [
+      ...Object.keys(this.#internals._resubscribeTopics),
+      ...[...this.#routes.values()].map((one) => one.filter),
+    ]
+    if (filters.map(sourceOf).includes(sourceOf(filter)))
+      throw new Error(`this client already reads ${sourceOf(filter)}`)
     this.#routes.set(this.#nextId, { filter, receive })
     return this.#nextId--
   }
 
   /** Messages that still come with this identifier are not acknowledged. */
   remove(id: number): void {
-    const route = this.#routes.get(id)
-    if (route !== undefined) delete this.#internals._resubscribeTopics[route.filter]
     this.#routes.delete(id)
   }
 
@@ -112,4 +115,9 @@ export class ManualAcks {
       restore()
     }
   }
+}
+
+/** Without the filter that creates the queue or stream. */
+function sourceOf(filter: string): string {
+  return filter.split('/', filter.startsWith('$share/') ? 4 : 2).join('/')
 }

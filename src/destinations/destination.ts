@@ -1,7 +1,6 @@
 import type { Message } from '../message/message.ts'
 import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import type { AddedProperties } from './added-properties.ts'
 import { destinationKey } from './address.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
@@ -14,7 +13,6 @@ import { keyOfSession } from './tables.ts'
 
 export interface DestinationContext extends LogContext {
   readonly deadLetters: DeadLetters
-  readonly properties: AddedProperties
 }
 
 /** What queues and streams have in common. */

@@ -319,9 +319,13 @@ export class Destinations {
     const { address } = request
     this.#check(request)
     const known = this.hosted.get(address)
-    if (known?.isLeaving ?? this.moves.has(address)) return this.#postpone(consumer)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
-    if (known?.destination instanceof MessageStream && this.directory.isCopied(address)) return this.#postpone(consumer)
+    const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
+    if (isCopied || (known?.isLeaving ?? this.moves.has(address))) {
+      // During a move, a consumer tries again with each tick.
+      this.#parts.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
+      return new LaterAttachment(attached)
+    }
     const hosted = known ?? this.declare(address, ...this.#definitionFor(request))
     const { destination } = hosted
     const stream = destination instanceof MessageStream ? destination : undefined
@@ -341,12 +345,6 @@ export class Destinations {
     const definition = this.hosted.get(request.address)?.state.definition ?? this.configured.get(request.address)
     if (definition !== undefined) this.consumerFilters.check(request, definition)
     else if (request.create !== undefined) checkTenantLimit(this.#parts, this.hosted, request)
-  }
-
-  /** During a move, a consumer tries again with each tick. */
-  #postpone(consumer: Consumer): Attachment {
-    this.#parts.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
-    return { settle() {}, wake() {}, extend() {}, setBehind() {}, cancel() {}, close() {} }
   }
 
   /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */

@@ -2,7 +2,7 @@ import { MqttError } from '../message/reason.ts'
 import type { Attachment } from './consumer.ts'
 import type { Attached } from './remote/frames.ts'
 
-/** The attachment of a consumer to a stream that is still being created. */
+/** The attachment of a consumer to a stream that is still being created. Before `begin` it does nothing. */
 export class LaterAttachment implements Attachment {
   readonly #attached: Attached
   #inner: Attachment | undefined = undefined

@@ -173,6 +173,38 @@ describe('consume', () => {
     expect(open!.dueMs - open!.member!.sinceMs).toBeGreaterThanOrEqual(30_000)
   })
 
+  test('an unanswered extension does not keep an offline client from ending', async () => {
+    const { own, client, publish } = await start({ reconnectPeriod: 1e6 })
+    await manualWorker(client)
+    client.on('packetsend', ({ cmd }) => cmd === 'publish' && client.stream.destroy())
+    await Promise.all([publish('a'), own.gone()])
+    expect(client.outgoing).toEqual({})
+  })
+
+  test.each([3, 7, 20])(
+    'all jobs and offsets arrive while the connection breaks at every %ith message',
+    async (period) => {
+      const { client, publish, queue } = await start()
+      const payloads = Array.from({ length: 40 }, (_, at) => `${at}`)
+      const completed = new Set<string>()
+      const work = async ({ payload, signal }: QueueJob) => {
+        await client.publishAsync('result', payload, { qos: 1 })
+        if (!signal.aborted) completed.add(payload.toString())
+      }
+      await consume(client, 'jobs', work, { concurrency: 4, onError() {} })
+      const stream = await readStream(client, 'history', { prefetch: 5 })
+      let seen = 0
+      client.on(
+        'packetreceive',
+        ({ cmd }) => cmd === 'publish' && ++seen % period === 0 && seen <= 4 * period && client.stream.destroy(),
+      )
+      await publish(...payloads)
+      expect(await take(stream, 40)).toEqual(payloads.map((text) => `${text}=${text}`))
+      await expect.poll(async () => (await queue()).messages).toBe(0)
+      expect(completed).toEqual(new Set(payloads))
+    },
+  )
+
   test('a job fails at its timeout, and a throw of onError stops the worker', async () => {
     const { client, publish } = await start()
     const onError = (error: unknown) => {
@@ -255,6 +287,22 @@ describe('readStream', () => {
     await publish('new')
     client.reconnect()
     expect(await take(stream, 1)).toEqual(['1=new'])
+  })
+
+  test('subscribes once if it begins while mqtt.js repeats its messages after a reconnect', async () => {
+    const { own, client, queue, count } = await start()
+    await own.cut()
+    await new Promise((resolve) =>
+      client.publish('nobody', '', { qos: 1 }, () => resolve(readStream(client, 'history'))),
+    )
+    await queue()
+    expect(count('suback')).toBe(1)
+  })
+
+  test('refuses a second reader of a stream, which could take the position of the first', async () => {
+    const { client } = await start({ properties: { sessionExpiryInterval: 60 } })
+    await readStream(client, 'history')
+    await expect(readStream(client, 'history', { filter: 'job/#' })).rejects.toThrow('already reads $stream/history')
   })
 
   test('fails instead if the broker has not named the position', async () => {

@@ -181,8 +181,10 @@ export class ClientFeeds {
     const wait = new RemoteAckCounter()
     let mayRelease = false
     const answer = (client: Client): void => {
-      if (mayRelease) client.sender.pubrel(packetId)
-      else this.#disconnect(Reason.unspecifiedError, 'a message was acknowledged after it had returned to its queue')
+      if (mayRelease) return client.sender.pubrel(packetId)
+      const why = 'a message was acknowledged after it had returned to its queue'
+      this.#isClosing = true
+      this.#parts.clock.endOfTurn(() => client.close(Reason.unspecifiedError, why))
     }
     wait.hold()
     this.#parts.gate.sendWhenConfirmed(this.#client, 0, wait, answer)
@@ -190,11 +192,5 @@ export class ClientFeeds {
       mayRelease = isAccepted
       wait.release()
     }
-  }
-
-  /** After the current delivery. */
-  #disconnect(reason: Reason, why: string): void {
-    this.#isClosing = true
-    this.#parts.clock.endOfTurn(() => this.#client.close(reason, why))
   }
 }

@@ -45,6 +45,7 @@ export class ConsumePort {
 
   /** Replaces an earlier subscription to the same. @returns the filter for `unsubscribe`; undefined: the names are not valid */
   subscribe(peer: Peer, request: ConsumeRequest, consumer: ProtocolConsumer, opened: FeedOpened): string | undefined {
+    assert(peer.state === 'connected', 'only a connected peer subscribes')
     const { kind, name, group, start, prefetch } = request
     const asSent = group === undefined ? `$${kind}/${name}` : `$share/${group}/$${kind}/${name}`
     const filter = hasValidNames(request) ? (peer.topicPrefix?.filter(asSent) ?? asSent) : undefined

@@ -22,8 +22,8 @@ const searchPauseFactor = 10
 
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
-  /** Messages that are consumed soon are not worth packing. */
   readonly arrivals = undefined
+  /** Messages that are consumed soon are not worth packing. */
   readonly tailLimit = { offsets: 60_000, bytes: Infinity }
   readonly dispatcher: Dispatcher
   keyOf!: KeyOf
