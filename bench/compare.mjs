@@ -17,7 +17,6 @@ const { values, positionals } = parseArgs({
 if (positionals.length !== 1) throw new Error('name the dist/main.js of the other build')
 const main = fileURLToPath(new URL('../dist/main.js', import.meta.url))
 const generator = values.mqload ? mqloadGenerator(values.mqload) : godwitGenerator(main)
-const warmupRounds = 2
 const pairs = { mode: 'pairs', publishers: 10, subscribers: 10 }
 const loads = {
   'QoS 0, 1 -> 1': { ...pairs, publishers: 1, subscribers: 1, qos: 0, window: 5000, count: 2e6 },
@@ -27,15 +26,20 @@ const loads = {
 }
 
 for (const [title, load] of Object.entries(loads)) {
-  const brokers = [await start(main), await start(path.resolve(positionals[0]))]
   const ratios = []
-  for (let round = -warmupRounds; round < Number(values.rounds); round++) {
-    const [own, other] = await Promise.all(brokers.map((broker) => cpuNsFor(broker, { ...load, prefix: `r${round}` })))
-    if (round >= 0) ratios.push(own / other)
-  }
+  for (let round = 0; round < Number(values.rounds); round++) ratios.push(await ratioFor(load))
   const [middle, least, most] = [median(ratios), Math.min(...ratios), Math.max(...ratios)].map((one) => one.toFixed(2))
   console.log(`${title.padEnd(28)}${middle} of the other's CPU time (${least} to ${most})`)
+}
+
+/** With new processes: V8 compiles differently in each, which changes the time by up to 10%. */
+async function ratioFor(load) {
+  const brokers = [await start(main), await start(path.resolve(positionals[0]))]
+  const run = (prefix) => Promise.all(brokers.map((broker) => cpuNsFor(broker, { ...load, prefix })))
+  for (const prefix of ['warm', 'warmer']) await run(prefix)
+  const [own, other] = await run('measured')
   for (const { stop, folder } of brokers) await stop().then(() => removeFolder(folder))
+  return own / other
 }
 
 async function start(program) {

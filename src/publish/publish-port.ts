@@ -86,14 +86,14 @@ export class PublishPort {
    * @param id for the receipt: 0 to 65,535
    */
   publish(from: Peer, sent: Message, id: number): void {
-    assert(from.state === 'connected' && sent.publisher === from.session, 'a connected peer publishes as its session')
-    if (from.topicPrefix !== undefined) assert(from.topicPrefix.covers(sent.topic), 'a peer publishes in its tenant')
+    const { tree, hooks, limits } = this.#parts
+    if (from.state !== 'connected' || sent.publisher !== from.session || from.topicPrefix !== undefined)
+      checkOrigin(from, sent)
     if (from.producer !== undefined && !this.#once.readOffset(from, sent, id)) return
     if (from.allowance !== undefined && !from.allowance.admits(sent)) return this.#overLimit(from, sent, id, tooFast)
-    if (sent.payloadLength > this.#parts.limits.payloadBytes) return this.#overLimit(from, sent, id, payloadTooLarge)
+    if (sent.payloadLength > limits.payloadBytes) return this.#overLimit(from, sent, id, payloadTooLarge)
     const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
     // The usual case, in which all that `Admission` checks is one cached permission.
-    const { tree, hooks } = this.#parts
     const { topic } = message
     if (
       beginsWithDollar(topic, from.topicPrefix !== undefined) ||
@@ -190,11 +190,18 @@ export class PublishPort {
     }
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
-    const { copies } = this.router
-    const awaited = this.router.route(message, session, id, durability, 'publisher')
-    const reason = this.router.copies > copies ? Reason.success : Reason.noMatchingSubscribers
-    this.receipts.accept(from, message, id, durability, awaited, reason)
+    const { router, receipts } = this
+    // Only a receipt tells whether there were recipients.
+    const copies = message.qos === 0 ? 0 : router.copies
+    const awaited = router.route(message, session, id, durability, 'publisher')
+    const reason = message.qos === 0 || router.copies > copies ? Reason.success : Reason.noMatchingSubscribers
+    receipts.accept(from, message, id, durability, awaited, reason)
   }
+}
+
+function checkOrigin(from: Peer, { publisher, topic }: Message): void {
+  assert(from.state === 'connected' && publisher === from.session, 'a connected peer publishes as its session')
+  assert(from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
 }
 
 const retaining = publishActions(true, false)
