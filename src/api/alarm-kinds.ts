@@ -34,7 +34,7 @@ export type AlarmKind = keyof typeof alarmKinds
 /** The most urgent first. */
 export const kindNames = Object.keys(alarmKinds) as [AlarmKind, ...AlarmKind[]]
 
-/** Nodes of older releases send no severity, and newer ones can have other kinds. */
+/** Nodes of newer releases can have other kinds. */
 interface Reported {
   readonly alarm: string
   readonly text: string

@@ -70,7 +70,7 @@ const liveSample = nodeOverview.extend({
   disk: z
     .object({ freeBytes: z.number(), totalBytes: z.number().optional() })
     .optional()
-    .describe('The volume of the data directory. Absent if nothing is stored, and for nodes of earlier releases.'),
+    .describe('The volume of the data directory. Absent if nothing is stored.'),
   unmatchedSys: int.optional().describe('The part of `messages.unmatched` that the broker has published to `$SYS`.'),
   eventLoop: z.object({ utilization: z.number(), delayP99Ms: z.number(), delayMaxMs: z.number() }),
   links: z.array(link),

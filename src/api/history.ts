@@ -27,7 +27,7 @@ export const historyContract = contractOf(paths.history, () => ({
       end: int.describe('Unix time at which the last step ends, which can be shorter.'),
       stepSeconds: int,
       series,
-      unreachable: z.array(z.string()).optional().describe('Nodes that did not answer, or have an earlier release.'),
+      unreachable: z.array(z.string()).optional().describe('Nodes that did not answer.'),
     }),
   },
   nodes: {

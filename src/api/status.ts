@@ -65,7 +65,6 @@ const names = z.object({
 })
 export type AlarmNames = z.infer<typeof names>
 
-/** Nodes of older releases send only `alarm` and `text`. */
 const alarm = z.object({
   alarm: z.enum(kindNames),
   text: z.string().describe('What has happened, with names.'),
@@ -97,8 +96,8 @@ export const nodeOverview = z.object({
   retainedMessages: int.describe('Without the `$SYS` topics of the broker.'),
   rates: rates.describe('Per second, over the last minute.'),
   messages: nodeAccount,
-  listeners: z.array(listener).optional().describe('Absent for nodes of earlier releases.'),
-  threads: int.optional().describe('I/O threads that run. Absent for nodes of earlier releases.'),
+  listeners: z.array(listener).optional(),
+  threads: int.optional().describe('I/O threads that run.'),
   replica: replicaState.optional(),
   outputs: z
     .object({ states: z.record(z.string(), int).describe('Their number in each state.'), lagMessages: int })

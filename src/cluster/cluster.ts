@@ -49,6 +49,7 @@ import { OwnIncarnation } from './incarnation.ts'
 import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
+import { oldestRelease } from './oldest-release.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { Readiness } from './readiness.ts'
@@ -137,6 +138,7 @@ export class ClusterNode implements Cluster {
       superseded,
       beforeLinked: (other) => this.#restarted.notice(other),
       wire: wireVersions,
+      releaseCheck: oldestRelease,
       modules: this.#modules,
     })
     const { clock, random, log } = host

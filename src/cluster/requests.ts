@@ -3,7 +3,7 @@ import type { RecordReader } from '../store/records/codec.ts'
 import type { ClusterModule, NodeId, Peers } from './transport/peers.ts'
 import { FrameType } from './transport/wire.ts'
 
-/** Time limit for an answer. A node of an older release ignores requests. */
+/** Time limit for an answer. */
 const answerMs = 4000
 const tickMs = 250
 

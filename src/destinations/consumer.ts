@@ -34,10 +34,7 @@ export interface Consumer {
 export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
 export type Detached = (typeof Detached)[keyof typeof Detached]
 
-/**
- * With `returned`, `notAllowed` and `tooLarge`, the client did not get the message. The numbers are on the wire, and nodes of
- * earlier releases take the last two for `failed`.
- */
+/** With `returned`, `notAllowed` and `tooLarge`, the client did not get the message. The numbers are on the wire. */
 export const Outcome = { acknowledged: 0, failed: 1, returned: 2, notAllowed: 3, tooLarge: 4 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
@@ -62,7 +59,7 @@ export interface Attachment {
 export interface StartTime {
   /** Unix time. */
   readonly atMs: number
-  /** How long ago that is by a monotonic clock, if the time is from the clock of a node. Earlier releases ignore it. */
+  /** How long ago that is by a monotonic clock, if the time is from the clock of a node. */
   readonly agoMs?: number
 }
 
@@ -74,7 +71,7 @@ export interface AttachRequest {
   readonly address: string
   /** The session key of the client. */
   readonly client: string
-  /** Whose quotas a new destination or offset uses. Nodes of earlier releases do not send it. */
+  /** Whose quotas a new destination or offset uses. */
   readonly owner?: string | undefined
   /** The node of the client. */
   readonly node: string

@@ -511,9 +511,7 @@ export class Destinations {
   }
 
   #candidates(address: string): string[] {
-    // Releases that cannot move a destination do not know those of tenants either.
-    const others = this.#channel.nodes().filter((node) => !address.includes('@') || this.moves.reaches(node))
-    return rankedNodes([this.self, ...others], address)
+    return rankedNodes([this.self, ...this.#channel.nodes()], address)
   }
 
   #host(address: string, state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {

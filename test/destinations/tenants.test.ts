@@ -58,14 +58,6 @@ test('nobody can name the queue of another tenant', () => {
   expect(cluster.destination(`${queue}@north`).messages).toBe(2)
 })
 
-test('a node of an earlier release creates no queue of a tenant', () => {
-  const { destinations } = start('ab').machine('a').broker
-  const creators = () => new Set(numbers(0, 20).map((name) => destinations.creatorOf(`$queue/${name}@north`)))
-  expect(creators().size).toBe(2)
-  destinations.moves.reaches = (node) => node === 'a'
-  expect([...creators()]).toEqual(['a'])
-})
-
 test('a reader with QoS 0 gets the topics of a segment without the prefix', () => {
   const cluster = start('a')
   cluster.consume('a', `${stream}/t/#`, { username: ann })

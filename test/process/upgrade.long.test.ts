@@ -3,6 +3,7 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
+import { oldestRelease } from '../../src/cluster/oldest-release.ts'
 import { format } from '../../src/store/index/format.ts'
 import { passwordLine } from '../node/kit.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
@@ -10,13 +11,10 @@ import { Load } from '../support/load.ts'
 import { main, root, run, temporary } from '../support/program.ts'
 
 /** With their store formats. */
-const releases = [
-  ['b4cd3568', 4],
-  ['5f7f5628', 6],
-] as const
-const [[beforeOutputs]] = releases
+const releases = [['5f7f5628', 6]] as const
+const tooOld = 'b4cd3568'
 /** A shallow clone or an archive does not have them. */
-const hasReleases = spawnSync('git', ['cat-file', '-e', `${beforeOutputs}^{commit}`], { cwd: root }).status === 0
+const hasReleases = spawnSync('git', ['cat-file', '-e', `${tooOld}^{commit}`], { cwd: root }).status === 0
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
@@ -55,40 +53,31 @@ test.skipIf(!hasReleases).each(releases)(
   },
 )
 
-test.skipIf(!hasReleases)(
-  `an output gets the messages of a node of ${beforeOutputs}, without their publisher`,
-  { timeout: 300_000 },
-  async () => {
-    const config = join(temporary(), 'godwit.yaml')
-    const output = { filter: 'in/#', to: 'topic', topic: "'out'", payload: "text + ' from ' + client", retain: false }
-    writeFileSync(config, JSON.stringify({ outputs: { copy: output } }))
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(beforeOutputs) }
-    const cluster = await Cluster.start(['old', 'new'], () => place)
-    const upgraded = cluster.node('new')
-    await upgraded.stop()
-    Object.assign(upgraded, { main, flags: ['--config', config] })
-    await upgraded.start()
-    await cluster.untilConnected()
-    await expect
-      .poll(() => upgraded.ask('/v1/outputs/copy').catch(() => {}), patient)
-      .toMatchObject({ state: 'running' })
+test.skipIf(!hasReleases)(`a node of ${tooOld} is refused, and joins with its data after its upgrade`, async () => {
+  const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
+  const cluster = await Cluster.start(['a', 'b'], () => place)
+  const [a, b] = [cluster.node('a'), cluster.node('b')]
+  const upgrade = async (node: Node): Promise<void> => {
+    await node.stop()
+    node.main = main
+    await node.start()
+  }
+  const state = new NodeState(b, a)
+  await state.create()
+  const publishing = state.publishUntilStopped()
+  await state.untilRounds(3)
+  state.isStopped = true
+  await publishing
 
-    const texts: string[] = []
-    const clients = await Promise.all(cluster.nodes.map(({ url, name }) => connectAsync(url, { clientId: name })))
-    onTestFinished(() => clients.forEach((client) => client.end(true)))
-    await clients[0]!
-      .on('message', (_, payload) => texts.push(String(payload)))
-      .subscribeAsync(['in/#', 'out'], { qos: 1 })
-    await cluster.untilConsistent()
-    for (const [at, client] of clients.entries()) await client.publishAsync('in/a', `${at}`, { qos: 1, retain: true })
-    await expect.poll(() => texts.toSorted(), patient).toEqual(['0', '0 from ', '1', '1 from new'])
+  await upgrade(a)
+  for (const { program } of [a, b])
+    await expect.poll(() => program.out.text + program.err.text, patient).toContain(oldestRelease.refusal('b'))
+  expect((await a.status()).nodes.filter(({ version }) => version > 0)).toMatchObject([{ node: 'a' }])
 
-    // The buffer cannot move to the old release.
-    expect(await upgraded.ask('/v1/cluster/drain', 'POST', {})).toMatchObject({
-      unmoved: ['$output/copy: no reachable node has a release that can take it'],
-    })
-  },
-)
+  await upgrade(b)
+  await cluster.untilConnected()
+  await state.expectWhole()
+})
 
 test.skipIf(!hasReleases)(
   'a new user of a file inherits no session on a node of 5f7f5628',

@@ -1,10 +1,8 @@
 // @run slow
 import { expect, test } from 'vitest'
 import type { DrainProgress } from '../../src/cluster/drain.ts'
-import { KeyKind } from '../../src/cluster/gossip/keys.ts'
 import { Message } from '../../src/message/message.ts'
 import { batchCodec } from '../../src/publish/transfer/batch.ts'
-import { ChannelKind } from '../../src/cluster-port/channel.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { numbers } from '../destinations/kit.ts'
 import { caseCount } from '../support/size.ts'
@@ -130,18 +128,6 @@ test('a full node is skipped, and a drain without room reports what is left', ()
     unmoved: ['3 delayed messages (node c: no room within limits.delayedMessages and limits.delayedBytes)'],
   })
   expect(['b', 'c'].map((node) => partsOf(cluster, node).delayed.size)).toEqual([3, 2])
-})
-
-test('a drain fails if the other nodes run an earlier release, and keeps everything', () => {
-  const cluster = start('ab')
-  cluster.node('b').gossip.own.set(KeyKind.channel + ChannelKind.transfers, 0)
-  const read = offlineSubscriber(cluster, 'b')
-  fill(cluster)
-  const { done, unmoved = [] } = beginDrain(cluster, 'a')()
-  expect([done, unmoved.length]).toEqual([false, 5])
-  expect(unmoved).toContain('1 dead letter (the other nodes run a release that cannot receive them)')
-  powerCut(cluster, 'a')
-  expectAll(cluster, 'a', read)
 })
 
 test('a batch goes to another node when its receiver is evicted', () => {

@@ -42,7 +42,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseConfigured(name)
     if (parts.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
-    // The node that has it moves it. A node of an earlier release gets a second part of a queue instead.
+    // The node that has it moves it.
     if (nodes.length > 0 && named !== undefined && (this.kind === 'stream' || destinations.moves.reaches(named)))
       return nodes
     const [former] = nodes.length === 0 ? destinations.formerHosts.of(this.addressOf(name)) : []

@@ -29,7 +29,7 @@ const maxUnconfirmed = 128
 type CollectionRow = readonly [collection: number, key: string, row: string]
 
 interface SyncPeer {
-  /** Undefined: it has sent none, as earlier releases do. */
+  /** Undefined: it has sent none yet. */
   root?: number
   sentRoot?: number
   /** Its root has arrived since the last pull began. */
@@ -89,12 +89,7 @@ export class CollectionSync implements CollectionCopier {
   /** Calls `then` when this node has the rows of all reachable nodes, or with false if one of them does not answer. */
   whenCaughtUp(then: (isComplete: boolean) => void): void {
     const since = this.#ticks
-    const isComplete = (): boolean => {
-      const capable = new Set(this.#channel.nodes())
-      return [...this.#peers].every(
-        ([node, { isMerged, root }]) => isMerged || (root === undefined && !capable.has(node)),
-      )
-    }
+    const isComplete = (): boolean => [...this.#peers.values()].every(({ isMerged }) => isMerged)
     const isSilent = (): boolean => this.#ticks - Math.max(since, this.#progressTick) >= silentTicks
     this.#wait(
       () => isComplete() || isSilent(),

@@ -18,8 +18,8 @@ import { WireError } from '../transport/wire.ts'
 //   position   QoS 1 and 2 only: stream varint, an index into the `streams` frame · seq varint · seq - resendFrom varint
 //   topic      a number that this link has assigned, or the next number and the name that it is assigned to, or 0 and the name.
 //              In a queue that moves to another node (`entry-frame.ts`): only the name
-//   serial     0 for a message that was published on a third node: its origin and serial follow at the end, where earlier releases
-//              ignore them. They also precede a sender note
+//   serial     0 for a message that was published on a third node: its origin and serial follow at the end.
+//              They also precede a sender note
 
 const Flags = { qos: 3, retain: 4, dup: 8, plain: 16, stored: 32, expires: 64, properties: 128 } as const
 const More = { durability: 3, groups: 4, stamp: 8, publisher: 16, split: 32 } as const

@@ -165,7 +165,7 @@ export class ExportedSession {
     writer.u8(this.unreachable.length > 0 ? 1 : 0)
     writer.varint(this.unreachable.length)
     for (const node of this.unreachable) writer.text(node)
-    // `released` will follow.
+    // Tells release 0.2.0 that `released` will follow.
     writer.u8(1)
     this.#context.parts.peers.end()
     this.completedTo = this.#next

@@ -396,9 +396,7 @@ export class Handover implements ClusterModule {
     if (offer) return this.#merger.onComplete(offer)
     const pending = this.#importer.find(from, id)
     if (pending === undefined) return
-    const unreachable = readUnreachable(reader)
-    // The last field announces `released`. Earlier releases send neither.
-    this.#importer.onComplete(pending, unreachable, reader.left > 0 && reader.u8() === 1)
+    this.#importer.onComplete(pending, readUnreachable(reader))
   }
 
   /** @param isKnown all nodes know the claim of the new owner */

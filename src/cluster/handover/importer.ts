@@ -50,7 +50,7 @@ interface PendingImport {
   queueBytes: number
   /** Set if the snapshot has no size: the end of the queue, and the free disk space at that time. */
   unannounced?: { readonly queueNext: number; readonly spareBytes: number }
-  /** The client waits for `released`. Earlier releases do not send it. */
+  /** The client waits for `released`. */
   awaitsRelease: boolean
   /** The nodes that were asked to confirm the new subscriptions. */
   informedNodes: readonly NodeId[]
@@ -241,13 +241,10 @@ export class SessionImporter {
     return restBytes <= leftBytes - unannounced.spareBytes * (1 - roomForQueues) && this.#hasDiskSpace()
   }
 
-  /**
-   * @param unreachable nodes that the owner could not reach: their messages may still arrive there
-   * @param awaitsRelease the owner will send `released`
-   */
-  onComplete(pending: PendingImport, unreachable: readonly NodeId[], awaitsRelease: boolean): void {
+  /** @param unreachable nodes that the owner could not reach: their messages may still arrive there */
+  onComplete(pending: PendingImport, unreachable: readonly NodeId[]): void {
     pending.state.receive('complete')
-    pending.awaitsRelease = awaitsRelease
+    pending.awaitsRelease = true
     // The owner had no session to continue, or has ended it for a clean start.
     if (pending.state.is('ended')) {
       this.#remove(pending)

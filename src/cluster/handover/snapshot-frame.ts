@@ -224,8 +224,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     receivedUpTo: readLastReceived(reader),
     directSince: readLastReceived(reader),
     runs: readSerials(reader),
-    // Earlier releases do not send ranges.
-    ranges: reader.left > 0 ? readRanges(reader) : [],
+    ranges: readRanges(reader),
     authName: (reader.left > 0 && reader.text()) || undefined,
     account: (reader.left > 0 && reader.text()) || undefined,
     feeds: reader.left > 0 ? readFeeds(reader) : undefined,

@@ -23,7 +23,7 @@ export const linkEnds = [
   'overfull',
   /** There were two links to the same node. */
   'duplicate',
-  /** The peer does not belong to this cluster, or its name is in use. */
+  /** The peer does not belong to this cluster, its name is in use, or its release is too old. */
   'refused',
   /** The address belongs to this node. */
   'itself',
@@ -32,7 +32,16 @@ export const linkEnds = [
 ] as const
 export type LinkEnd = (typeof linkEnds)[number]
 
+/** Tells supported releases from older ones that have the same wire version. */
+export interface ReleaseCheck {
+  readonly version: number
+  /** Whether only a supported release sends this frame. It must do so on each new link, without being asked. */
+  isProof(frame: Uint8Array): boolean
+  refusal(node: NodeId): string
+}
+
 export interface LinkOwner {
+  readonly releaseCheck: ReleaseCheck | undefined
   readonly pages: FramePagePool
   /** Our hello frame, and the window in it. */
   readonly hello: Uint8Array
@@ -57,6 +66,7 @@ export interface LinkOwner {
  *   state      until
  *   hello      the hello of the peer was received and accepted
  *   welcomed   the peer has accepted ours
+ *   checking   the peer has passed the `ReleaseCheck`, if its wire version needs one
  *   up         the link ends
  *   over
  *
@@ -64,7 +74,7 @@ export interface LinkOwner {
  * counted from the beginning of the link.
  */
 export class Link implements StreamEvents, LinkFrameSink {
-  state: 'hello' | 'welcomed' | 'up' | 'over' = 'hello'
+  state: 'hello' | 'welcomed' | 'checking' | 'up' | 'over' = 'hello'
   /** The hello of the peer; set when the state is not `hello`. */
   hello!: Hello
   version = 0
@@ -79,6 +89,8 @@ export class Link implements StreamEvents, LinkFrameSink {
   readonly #stream: ByteStream
   readonly #decoder = new LinkFrameDecoder(maxHelloBytes)
   readonly #reader = new RecordReader()
+  /** Frames that have arrived in the state `checking`, so that no module sees those of a refused node. */
+  readonly #held: Uint8Array[] = []
   #windowBytes = 0
   /** Bytes of publish frames to the peer: sent, and handled there. */
   #sentBytes = 0
@@ -145,6 +157,7 @@ export class Link implements StreamEvents, LinkFrameSink {
     const reader = this.#reader.over(bytes, start, end)
     if (this.state === 'up') this.#handle(reader.u8(), reader, end - start)
     else if (this.state === 'welcomed') this.#answered(reader)
+    else if (this.state === 'checking') this.#check(reader, Buffer.from(bytes.subarray(start, end)))
     else {
       this.hello = readHello(reader)
       this.#decoder.maxBytes = this.#owner.frameBytes
@@ -167,8 +180,20 @@ export class Link implements StreamEvents, LinkFrameSink {
     const type = reader.u8()
     if (type === FrameType.goodbye) return this.#goodbye(reader)
     if (type !== FrameType.welcome) throw new WireError(`a frame of type ${type} before welcome`)
+    if (this.version === this.#owner.releaseCheck?.version) this.state = 'checking'
+    else this.#up()
+  }
+
+  #check(reader: RecordReader, frame: Uint8Array): void {
+    if (reader.u8() === FrameType.goodbye) return this.#goodbye(reader)
+    this.#held.push(frame)
+    if (this.#owner.releaseCheck?.isProof(frame)) this.#up()
+  }
+
+  #up(): void {
     this.state = 'up'
     this.#owner.up(this)
+    for (const frame of this.#held.splice(0)) if (this.isOpen) this.frame(frame, 0, frame.length)
   }
 
   #goodbye(reader: RecordReader): void {
@@ -238,6 +263,13 @@ export class Link implements StreamEvents, LinkFrameSink {
     if (laterStart !== undefined) writer.varint(laterStart)
     this.end()
     this.#end(end, why, true)
+  }
+
+  /** The link has not come up in time. A peer that has sent nothing after its welcome may only be slow. */
+  timeOut(): void {
+    const check = this.#owner.releaseCheck
+    if (check && this.#held.length > 0) this.refuse('refused', check.refusal(this.node))
+    else this.abort('timeout', 'no hello or welcome in time')
   }
 
   /** Closes the link at once. */

@@ -3,7 +3,7 @@ import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
-import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
+import { Link, type LinkEnd, linkEnds, type LinkOwner, type ReleaseCheck } from './link.ts'
 import type { NodeId, ClusterModule, Peers } from './peers.ts'
 import type { FrameType } from './wire.ts'
 
@@ -47,6 +47,7 @@ export interface LinksOptions {
   readonly address: string
   readonly clusterId: string
   readonly wire: { readonly oldest: number; readonly newest: number }
+  readonly releaseCheck?: ReleaseCheck
   readonly host: Host
   readonly net: Net
   /** Read when a link comes up, so modules may be added after `Links` was created. */
@@ -83,6 +84,7 @@ export class Links implements Peers, LinkOwner {
   readonly hello: Uint8Array
   readonly creditBytes: number
   readonly frameBytes: number
+  readonly releaseCheck: ReleaseCheck | undefined
   /** Number of ended links by reason. */
   readonly endCounts = Object.fromEntries(linkEnds.map((end) => [end, 0])) as Record<LinkEnd, number>
   readonly #options: LinksOptions
@@ -117,6 +119,7 @@ export class Links implements Peers, LinkOwner {
     this.#clock = host.clock
     this.#log = host.log
     this.self = self
+    this.releaseCheck = options.releaseCheck
     this.creditBytes = creditBytes
     this.frameBytes = frameBytes
     this.hello = writeHello({ clusterId, ...wire, node: self, incarnation, address, creditBytes })
@@ -315,11 +318,12 @@ export class Links implements Peers, LinkOwner {
 
   /** Why the peer cannot belong to this cluster. */
   #refusalReason(hello: Hello, node: NodeId): string | undefined {
-    const { clusterId, wire, self } = this.#options
+    const { clusterId, wire, self, releaseCheck } = this.#options
     const { address, oldest, newest } = hello
     if (hello.clusterId !== clusterId) return `it is of cluster ${hello.clusterId}, and not of ${clusterId}`
     if (hello.node !== node) return `it calls itself ${hello.node}, and its certificate says ${node}`
     if (node === self) return `the node at ${address} is called ${self}, too: each needs a name of its own`
+    if (releaseCheck && newest < releaseCheck.version) return releaseCheck.refusal(node)
     if (oldest > wire.newest || newest < wire.oldest)
       return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`
     return undefined
@@ -387,7 +391,7 @@ export class Links implements Peers, LinkOwner {
       link.silentTicks++
       link.idleTicks++
       if (link.state !== 'up') {
-        if (link.ticks * tickMs > helloMs) link.abort('timeout', 'no hello or welcome in time')
+        if (link.ticks * tickMs > helloMs) link.timeOut()
       } else if (link.silentTicks * tickMs > silenceMs) link.abort('silent', `nothing for ${silenceMs / 1000} s`)
       else if (link.idleTicks * tickMs > silenceMs / 4) link.sendCredit()
     }

@@ -124,11 +124,7 @@ export function PagedTable<Input extends object, Row>({
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
   const input = { ...query!, ...table.order, limit, ...start }
   const page = usePolling(JSON.stringify([route.path, input]), () =>
-    call(route, { ...input, ...(prefer && { [prefer]: true }) }).catch((error: Error) => {
-      // Nodes of earlier releases refuse the parameter.
-      if (prefer && error.message.includes(prefer)) return call(route, input)
-      throw error
-    }),
+    call(route, { ...input, ...(prefer && { [prefer]: true }) }),
   )
   const { next, total, isPartial } = page.data ?? {}
   return (

@@ -137,7 +137,7 @@ export class FeedLink implements Consumer {
   attachment: Attachment | undefined = undefined
   refusal: MqttError | undefined = undefined
   isComplete = false
-  /** Undefined for a queue, and from a node of an earlier release. */
+  /** Undefined for a queue. */
   streamId: string | undefined = undefined
   /** The offset after the last message; -1: the destination has not answered yet. */
   #next = -1

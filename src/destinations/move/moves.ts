@@ -62,7 +62,7 @@ export class Moves {
     return this.#departures.has(address) || this.#arrivals.has(address)
   }
 
-  /** Whether the node is reachable, and its release can take a destination. */
+  /** Whether the node is reachable. */
   reaches(node: string): boolean {
     return node === this.#context.channel.self || this.#context.channel.nodes().includes(node)
   }
@@ -150,7 +150,7 @@ export class Moves {
   #whyHere(hosted: HostedDestination): string {
     const departure = this.#departures.get(hosted.destination.address)
     const failure = this.#failures.get(hosted)
-    if (this.#drainTargets.length === 0) return 'no reachable node has a release that can take it'
+    if (this.#drainTargets.length === 0) return 'no other node can take over'
     if (this.#fittingTargets(hosted).length === 0) return 'no reachable node has its output in the configuration'
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`

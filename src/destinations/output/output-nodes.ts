@@ -44,13 +44,13 @@ export class OutputNodes {
     return this.reachable(this.nodesOf(name).filter((node) => claims!.get(node) === OutputClaim.finishing)).sort()[0]
   }
 
-  /** Those of the nodes that are reachable, and have a release with outputs. */
+  /** Those of the nodes that are reachable. */
   reachable(nodes: readonly string[]): string[] {
     const { self } = this.#channel
     return nodes.filter((node) => node === self || this.#channel.nodes().includes(node))
   }
 
-  /** Whether the outputs of a buffer or stream can continue on a node. One that no node has any more needs only its release. */
+  /** Whether the outputs of a buffer or stream can continue on a node. One that no node has any more fits each reachable node. */
   fits({ address, outputs }: Destination, node: string): boolean {
     const own = outputOfAddress(address)
     return (own === undefined ? outputs.names : [own]).every((name) =>

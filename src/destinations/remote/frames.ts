@@ -14,14 +14,13 @@ export const Frame = {
   /** tag varint · outcome u8 · a confirmation is wanted u8 */
   settle: 2,
   cancel: 3,
-  /** tag of the last message that the consumer has taken varint · it has crashed u8 (earlier releases do not tell) */
+  /** tag of the last message that the consumer has taken varint · it has crashed u8 */
   close: 4,
-  // Nodes of earlier releases ignore these two.
   /** seconds varint */
   extend: 5,
   /** the client has an earlier message of another subscription u8 */
   behind: 6,
-  /** To all nodes, for no attachment; earlier releases ignore it. It is a change u8 · (row text · mark varint)… of `KnownReaders` */
+  /** To all nodes, for no attachment. It is a change u8 · (row text · mark varint)… of `KnownReaders` */
   readers: 7,
   // To the consumer.
   /** first offset varint · [identity of the stream text] */

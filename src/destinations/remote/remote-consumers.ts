@@ -37,8 +37,7 @@ export class RemoteConsumers {
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
     else if (type === Frame.extend) consumer?.attachment?.extend(reader.varint())
     else if (type === Frame.behind) consumer?.attachment?.setBehind(reader.u8() === 1)
-    else if (type === Frame.close && consumers?.delete(id))
-      consumer!.close(reader.varint(), reader.left === 0 || reader.u8() === 1)
+    else if (type === Frame.close && consumers?.delete(id)) consumer!.close(reader.varint(), reader.u8() === 1)
   }
 
   unlinked(node: string): void {

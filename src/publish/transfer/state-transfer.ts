@@ -131,8 +131,7 @@ export class StateTransfer implements Drainable {
   }
 
   #whyLeft(kind: number): string {
-    if (this.#drain.targets.length === 0) return ' (no other node can take over)'
-    if (this.#targets().length === 0) return ' (the other nodes run a release that cannot receive them)'
+    if (this.#targets().length === 0) return ' (no other node can take over)'
     const refusals = [...this.#routes.get(kind)!.refusals].map(([node, why]) => `node ${node}: ${why}`)
     return refusals.length === 0 ? '' : ` (${refusals.join(', ')})`
   }

@@ -7,7 +7,6 @@ import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts
 const names = ['a', 'b', 'c']
 const yearMs = 365 * 86_400_000
 
-/** A cluster in which the node `old` has no collections, like an earlier release. */
 class CollectionCluster {
   readonly syncs = new Map<string, CollectionSync>()
   readonly cluster: TestCluster
@@ -15,7 +14,7 @@ class CollectionCluster {
 
   constructor(nodes = names, seed = 1, options: TestClusterOptions = {}) {
     const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { name, cluster, process }) => {
-      if (name !== 'old') this.syncs.set(name, new CollectionSync(parts.collections, cluster.channel, process))
+      this.syncs.set(name, new CollectionSync(parts.collections, cluster.channel, process))
     }
     const crosses = (_from: string, _to: string, { length }: Uint8Array) => void (this.bytes += length)
     this.cluster = new TestCluster(nodes, { joinsAll: true, withBroker, crosses, ...options }, seed)
@@ -44,14 +43,13 @@ class CollectionCluster {
   }
 }
 
-test('a confirmed change is on all nodes, and survives a power cut of all; an earlier release does not delay it', () => {
-  const site = new CollectionCluster([...names, 'old'])
+test('a confirmed change is on all nodes, and survives a power cut of all', () => {
+  const site = new CollectionCluster()
   const startMs = site.cluster.time.now()
   site.users('a').set('ann', { tenant: 1 })
   site.confirm('a')
   expect(site.cluster.time.now() - startMs).toBeLessThan(100)
-  expect([...names, 'old'].map((node) => site.users(node).get('ann')?.tenant)).toEqual([1, 1, 1, undefined])
-  expect(site.cluster.flaps('a', 'old')).toBe(site.cluster.flaps('a', 'b'))
+  expect(names.map((node) => site.users(node).get('ann')?.tenant)).toEqual([1, 1, 1])
   for (const node of names) site.cluster.crash(node, 'power')
   site.cluster.restart('a')
   expect(site.users('a').get('ann')).toEqual({ tenant: 1 })

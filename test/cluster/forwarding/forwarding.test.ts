@@ -5,13 +5,9 @@ import { type ForwardingOptions, ForwardingNetwork } from './network.ts'
 import { bySize } from '../../support/size.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
-const ways: readonly ForwardingOptions[] = [
-  { stores: 'disk', wire: 2 },
-  { stores: 'disk', wire: 1 },
-  { stores: 'memory', wire: 2 },
-]
+const ways: readonly ForwardingOptions[] = [{ stores: 'disk' }, { stores: 'memory' }]
 
-describe.each(ways)('on $stores, wire version $wire', (habits) => {
+describe.each(ways)('on $stores', (habits) => {
   test.each([0, 1, 2] as const)('QoS %i messages reach the subscribers of other nodes once and in order', (qos) => {
     const network = new ForwardingNetwork(['a', 'b', 'c'], habits)
     const subscribers = ['a', 'b', 'b', 'c'].map((node, i) => {

@@ -10,7 +10,7 @@ import { clusterTables } from '../../../src/cluster/tables.ts'
 import { LocalSubscriptions, RemoteSubscriptions } from '../../../src/cluster/forwarding/subscriptions.ts'
 import type { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import type { NodeId, Peers } from '../../../src/cluster/transport/peers.ts'
-import type { FrameType } from '../../../src/cluster/transport/wire.ts'
+import { type FrameType, wireVersions } from '../../../src/cluster/transport/wire.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import type { Recovered, Store } from '../../../src/store/port.ts'
@@ -27,7 +27,6 @@ import { type SessionOptions, TestClient } from '../support/client.ts'
 
 export interface ForwardingOptions {
   readonly stores?: 'disk' | 'memory'
-  readonly wire?: 1 | 2
   readonly handoffMessages?: number
   readonly limits?: Partial<Limits>
   readonly syncMs?: number
@@ -44,7 +43,7 @@ export class ForwardingNetwork {
   readonly habits: Required<ForwardingOptions>
 
   constructor(names: readonly NodeId[], habits: ForwardingOptions = {}) {
-    this.habits = { stores: 'disk', wire: 2, handoffMessages: 1000, limits: {}, syncMs: 1, ...habits }
+    this.habits = { stores: 'disk', handoffMessages: 1000, limits: {}, syncMs: 1, ...habits }
     for (const name of names) this.nodes.set(name, new Node(name, this))
     for (const name of names) this.nodes.get(name)!.start()
     for (const a of names) for (const b of names) if (a < b) this.link(a, b)
@@ -302,7 +301,7 @@ export class Node implements Peers {
   }
 
   version(): number {
-    return this.network.habits.wire
+    return wireVersions.newest
   }
 
   begin(to: NodeId, type: FrameType): RecordWriter | undefined {

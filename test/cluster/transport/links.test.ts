@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { FrameType } from '../../../src/cluster/transport/wire.ts'
+import { ChannelKind } from '../../../src/cluster-port/channel.ts'
+import { oldestRelease } from '../../../src/cluster/oldest-release.ts'
+import { FrameType, wireVersions } from '../../../src/cluster/transport/wire.ts'
 import { Node, VirtualNet } from './virtual-net.ts'
 
 function pair(seed: number, options: ConstructorParameters<typeof Node>[3] = {}) {
@@ -113,6 +115,37 @@ describe('a link', () => {
     expect(b.recorder.runs[0]!.numbers).toEqual([0])
     expect(b.recorder.lines).toEqual(['+a', '-a'])
     expect(net.ends.length).toBe(2)
+  })
+})
+
+describe('the release of a peer', () => {
+  function connected(newest: number) {
+    const net = new VirtualNet(9)
+    const a = new Node(net, 'a', 'a:1', { wire: wireVersions, releaseCheck: oldestRelease })
+    const b = new Node(net, 'b', 'b:1', { wire: { oldest: 1, newest } })
+    a.links.connect('b', 'b:1')
+    net.run(100)
+    return { net, a, b }
+  }
+
+  test.each([1, 2])('is refused before 0.2.0, and no module sees it: wire version %i', (version) => {
+    const { net, a, b } = connected(version)
+    b.send('a', 10)
+    net.run(6000)
+    expect([a.recorder.lines, a.recorder.runs]).toEqual([[], []])
+    expect(a.unexpectedWarnings).toEqual([oldestRelease.refusal('b')])
+  })
+
+  test('is accepted with the first frame of collections, and no earlier frame is lost', () => {
+    const { net, a, b } = connected(2)
+    b.send('a', 10)
+    b.send('a', 100_000)
+    b.links.begin('a', FrameType.channel)!.u8(ChannelKind.collections)
+    b.links.end()
+    b.send('a', 10)
+    net.run(10_000)
+    expect(a.recorder.runs).toMatchObject([{ numbers: [0, 1, 2] }])
+    expect([a.peers, a.unexpectedWarnings]).toEqual([['b'], []])
   })
 })
 

@@ -68,7 +68,7 @@ describe('a commit log', () => {
     testLog.turns.run()
     records.push(testLog.append(some))
     testLog.turns.run()
-    for (let seed = 0; seed < 5; seed++) expect(testLog.log.durable).toBeGreaterThan(records.at(-1)!.lsn)
+    expect(testLog.log.durable).toBeGreaterThan(records.at(-1)!.lsn)
     expect(new TestLog(testLog.disk.crash()).replayed.map(told)).toEqual(records.map(told))
   })
 

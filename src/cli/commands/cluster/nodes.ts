@@ -108,7 +108,7 @@ async function statusText(client: AdminClient): Promise<string | undefined> {
 }
 
 /** Why the node has not left the cluster; undefined if it has. */
-function failureText({ remaining, waiting, sources = [], unmoved = [] }: DrainReport): string | undefined {
+function failureText({ remaining, waiting, unmoved = [] }: DrainReport): string | undefined {
   if (unmoved.length > 0) {
     const all = [
       ...(remaining > 0 ? [plural(remaining, 'session')] : []),
@@ -121,17 +121,7 @@ function failureText({ remaining, waiting, sources = [], unmoved = [] }: DrainRe
   const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
   if (queues.length > 0)
     return `${queues.join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`
-  return sources.length > 0 ? stayingText(sources) : undefined
-}
-
-/** For a node of an earlier release, which cannot move queues and streams. */
-function stayingText(sources: readonly string[]): string {
-  const names = escapeControls(sources.slice(0, 10).join(', ')) + (sources.length > 10 ? ', …' : '')
-  return (
-    `the node stays in the cluster without clients, because it stores ${names}. Give each another node ` +
-    '(godwit queues add NAME --node OTHER, or streams add), and drain again when their messages on this node are ' +
-    'consumed or trimmed. To give them up, run godwit cluster leave. For maintenance, the node can be stopped now'
-  )
+  return undefined
 }
 
 const leaveHelp = `
