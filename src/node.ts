@@ -1,6 +1,6 @@
 import { ConnectionRates } from './access/rates/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
-import { inSlices } from './access/steps.ts'
+import { inSlices } from './util/steps.ts'
 import type { StoredAccess } from './access/stored-access.ts'
 import { singleNodeControl } from './admin/single-node-control.ts'
 import { Alarms } from './admin/alarms/alarms.ts'

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { type SliceClock, Slices } from '../access/steps.ts'
+import { type SliceClock, Slices } from '../util/steps.ts'
 import { naturalOrder } from '../api/natural-order.ts'
 import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
-import { KeyedHash } from '../cluster/gossip/hash.ts'
+import { KeyedHash } from '../util/keyed-hash.ts'
 import { AdminProblem } from './problem.ts'
 
 /** A cursor contains two keys of a list, and must fit into a URL. */

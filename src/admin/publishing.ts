@@ -1,4 +1,4 @@
-import { Slices } from '../access/steps.ts'
+import { Slices } from '../util/steps.ts'
 import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../api/messages.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../message/message.ts'

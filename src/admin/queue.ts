@@ -1,4 +1,4 @@
-import { Slices } from '../access/steps.ts'
+import { Slices } from '../util/steps.ts'
 import type { Accepted, AcceptOptions } from '../api/messages.ts'
 import {
   type Purged,

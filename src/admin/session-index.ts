@@ -1,4 +1,4 @@
-import { inSlices, itemsPerStep, type Steps } from '../access/steps.ts'
+import { inSlices, itemsPerStep, type Steps } from '../util/steps.ts'
 import type { Page } from '../api/pages.ts'
 import type { BrokerParts } from '../broker/parts.ts'
 import { clientIdOf } from '../sessions/client-key.ts'

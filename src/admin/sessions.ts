@@ -1,4 +1,4 @@
-import { Slices } from '../access/steps.ts'
+import { Slices } from '../util/steps.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type {
   DisconnectOptions,

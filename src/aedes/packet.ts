@@ -1,3 +1,4 @@
+import { asBuffer } from '../message/bytes.ts'
 import { Message } from '../message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { QoS, TopicTable } from '../message/topic.ts'
@@ -132,7 +133,7 @@ function readFields(properties: Uint8Array | undefined): Partial<AedesPacket> | 
 }
 
 function decodeFields(properties: Uint8Array): Partial<AedesPacket> | undefined {
-  const bytes = Buffer.from(properties.buffer, properties.byteOffset, properties.byteLength)
+  const bytes = asBuffer(properties)
   const nameEnd = 3 + propertyName.length
   let json = ''
   for (let at = 0; at < bytes.length;) {

@@ -1,6 +1,6 @@
 import type { CredentialSource, Identity, IdentityReview } from '../access/identity.ts'
 import type { Holder } from '../access/rules/permissions.ts'
-import { itemsPerStep, type Steps } from '../access/steps.ts'
+import { itemsPerStep, type Steps } from '../util/steps.ts'
 import type { AccessEffects } from '../access/stored-access.ts'
 import { attempt } from '../platform/attempt.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'

@@ -7,7 +7,7 @@ import { type LineError, readMosquittoPasswords } from '../access/login/mosquitt
 import type { PasswordUser } from '../access/login/passwords.ts'
 import type { JwksSource } from '../access/login/remote-keys.ts'
 import type { Policy } from '../access/rules/rules.ts'
-import type { Steps } from '../access/steps.ts'
+import type { Steps } from '../util/steps.ts'
 import { type FileUser, readUsersFile } from '../access/login/users-file.ts'
 import { definedOnly } from '../platform/defined-only.ts'
 import { publicJwk } from '../platform/identity/public-keys.ts'

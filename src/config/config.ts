@@ -1,7 +1,7 @@
 import type { ReconnectLoopSettings } from '../access/rates/reconnect-loops.ts'
 import type { ConnectionRateLimits } from '../access/rates/connection-rates.ts'
 import type { Rule } from '../access/rules/rules.ts'
-import { finish, type Steps } from '../access/steps.ts'
+import { finish, type Steps } from '../util/steps.ts'
 import type { LogLevel } from '../api/log-level.ts'
 import type { DurabilityRule } from '../durability/durability.ts'
 import { defaultLimits, type Limits } from '../limits/limits.ts'

@@ -1,4 +1,4 @@
-import type { Steps } from '../access/steps.ts'
+import type { Steps } from '../util/steps.ts'
 import { type FileChange, sectionsText } from '../api/configuration.ts'
 import { noTenants } from '../limits/tenants.ts'
 import { type AuthConfig, authOf } from './auth.ts'

@@ -22,7 +22,7 @@ import {
 } from './definition.ts'
 import type { Destination } from './destination.ts'
 import { FormerFilters } from './former-filters.ts'
-import { rankedNodes } from './hash.ts'
+import { rankedNodes } from '../util/hash.ts'
 import { SegmentCache } from './log/segment.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'

@@ -107,3 +107,8 @@ export class RepeatedCopy {
     return true
   }
 }
+
+/** The same memory as a `Buffer`: a view, not a copy. */
+export function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}

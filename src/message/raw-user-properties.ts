@@ -1,3 +1,5 @@
+import { asBuffer } from './bytes.ts'
+
 // User properties for comparisons, with one character for each byte of UTF-8. That is several times faster than decoding.
 
 const userProperty = 0x26
@@ -10,7 +12,7 @@ export function rawText(text: string): string {
 /** The user properties in `Message.properties`, as `rawText`. */
 export function rawUserProperties(block: Uint8Array | undefined): readonly (readonly [name: string, value: string])[] {
   if (block === undefined) return []
-  const bytes = Buffer.from(block.buffer, block.byteOffset, block.length)
+  const bytes = asBuffer(block)
   const text = bytes.toString('latin1')
   const pairs: [string, string][] = []
   for (let at = 0; at < bytes.length;) {

@@ -1,3 +1,4 @@
+import { asBuffer } from './bytes.ts'
 import { MqttError, Reason } from './reason.ts'
 
 /**
@@ -24,7 +25,7 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
 
 /** Decodes `bytes[start, end)`, which has only ASCII characters. */
 export function asciiText(bytes: Uint8Array, start: number, end: number): string {
-  const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  const buffer = asBuffer(bytes)
   return buffer.toString('latin1', start, end)
 }
 

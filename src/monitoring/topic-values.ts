@@ -1,3 +1,4 @@
+import { asBuffer } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
 import type { QoS } from '../message/topic.ts'
 
@@ -38,7 +39,7 @@ export function valueBytes(value: SeenValue | undefined): number {
 }
 
 function latin1(bytes: Uint8Array, start: number, length: number): string {
-  const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  const buffer = asBuffer(bytes)
   return buffer.toString('latin1', start, start + length)
 }
 

@@ -1,4 +1,5 @@
 import mqttPacket from 'mqtt-packet'
+import { asBuffer } from '../message/bytes.ts'
 import { assert } from '../message/reason.ts'
 
 /** mqtt-packet, with one parser for each version. It only gets whole packets that have passed the checks of `PacketDecoder`. */
@@ -51,7 +52,7 @@ class OneFrame {
   #start = 0
 
   append(frame: Uint8Array): void {
-    this.#bytes = Buffer.isBuffer(frame) ? frame : Buffer.from(frame.buffer, frame.byteOffset, frame.length)
+    this.#bytes = asBuffer(frame)
     this.#start = 0
     this.length = frame.length
   }

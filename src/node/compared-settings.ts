@@ -1,7 +1,7 @@
 import type { Hooks } from '../access/hooks.ts'
 import type { Policy, Rule } from '../access/rules/rules.ts'
 import { verifierText } from '../access/login/scram.ts'
-import { itemsPerStep, type Steps } from '../access/steps.ts'
+import { itemsPerStep, type Steps } from '../util/steps.ts'
 import type { FileUser } from '../access/login/users-file.ts'
 import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchange.ts'
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'

@@ -1,5 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
-import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../access/steps.ts'
+import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../util/steps.ts'
 import type { FileUser } from '../access/login/users-file.ts'
 import type { AuthConfig } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'

@@ -1,4 +1,4 @@
-import { inSlices } from '../access/steps.ts'
+import { inSlices } from '../util/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from '../config/config.ts'

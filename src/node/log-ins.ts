@@ -7,7 +7,7 @@ import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../acc
 import { Rehashing } from '../access/login/rehashing.ts'
 import type { JwksSource, RemoteKeys } from '../access/login/remote-keys.ts'
 import { ScramExchange, ScramUsers } from '../access/login/scram.ts'
-import { inSlices } from '../access/steps.ts'
+import { inSlices } from '../util/steps.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import { withHashes } from '../access/login/users-file.ts'
 import type { AuthStep } from '../config/auth-schema.ts'

@@ -1,4 +1,4 @@
-import type { Steps } from '../access/steps.ts'
+import type { Steps } from '../util/steps.ts'
 import type { Log } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { TlsContexts } from '../platform/tls/contexts.ts'

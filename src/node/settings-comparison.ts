@@ -1,5 +1,5 @@
 import type { Hooks } from '../access/hooks.ts'
-import { inSlices, type SliceClock, type Steps } from '../access/steps.ts'
+import { inSlices, type SliceClock, type Steps } from '../util/steps.ts'
 import { SettingsExchange } from '../cluster/settings-exchange.ts'
 import type { Config } from '../config/config.ts'
 import { comparedSettings } from './compared-settings.ts'

@@ -2,7 +2,7 @@ import { maxBannedName } from '../access/bans/bans.ts'
 import { type Identity, isName, maxNameChars } from '../access/identity.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../access/login/password-hash.ts'
 import { makeVerifier, parseVerifier } from '../access/login/scram.ts'
-import { Slices } from '../access/steps.ts'
+import { Slices } from '../util/steps.ts'
 import {
   AccessChangeError,
   type AccessChanges,
@@ -20,7 +20,7 @@ import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import type { Collection, Collections } from '../collections/collections.ts'
 import { whyFull } from '../store/port.ts'
-import { BucketMap } from '../store/tables/bucket-map.ts'
+import { BucketMap } from '../util/bucket-map.ts'
 import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 

@@ -1,4 +1,5 @@
 import type { Clock, Host } from '../host.ts'
+import { backOff } from '../util/back-off.ts'
 import type { Blocked, Retry } from './sink.ts'
 
 const firstDelayMs = 100
@@ -75,7 +76,7 @@ export class Attempts {
     this.failures++
     this.#log(this.failure)
     const isBlocked = failure.type === 'blocked'
-    const longestMs = Math.min(maxDelayMs, (isBlocked ? firstBlockedDelayMs : firstDelayMs) * 2 ** this.#inRow++)
+    const longestMs = backOff(isBlocked ? firstBlockedDelayMs : firstDelayMs, maxDelayMs, this.#inRow++)
     const delayMs = longestMs - random.below(longestMs / 2)
     return isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0)
   }

@@ -1,6 +1,6 @@
 import { bufferAddress } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
-import { hashOf } from '../destinations/hash.ts'
+import { hashOf } from '../util/hash.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { MessageLog } from '../destinations/log/message-log.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'

@@ -6,6 +6,7 @@
 //   end of an outage  1 ✗  2 ✓  1 ✓                     a witness counts only if the suspect fails after it too
 
 import type { Clock } from '../host.ts'
+import { backOff } from '../util/back-off.ts'
 import type { Blocked, OutputRecord, Retry } from './sink.ts'
 import type { OutputSource } from './source.ts'
 
@@ -224,7 +225,7 @@ export class Evidence {
     if (suspect.witnesses === 0) return this.#trustsHint(suspect, nowMs)
     // Slow failures leave the other messages half of the time.
     suspect.dueMs =
-      nowMs + Math.max(elapsedMs, Math.min(strikes.maxDelayMs, strikes.firstDelayMs * 2 ** suspect.strikes++))
+      nowMs + Math.max(elapsedMs, backOff(strikes.firstDelayMs, strikes.maxDelayMs, suspect.strikes++))
     const leastMs = suspect.witnesses > 1 ? trialMs.more : trialMs.oneWitness
     suspect.isOnTrial = suspect.strikes < this.#neededStrikes() || nowMs < suspect.sinceMs + leastMs
     if (suspect.isOnTrial || (suspect.witnesses < 2 && !this.#hasHeardAll())) return false

@@ -1,3 +1,4 @@
+import { asBuffer } from '../message/bytes.ts'
 import type { Value } from './expression.ts'
 import { isSmallPart, keysIn, memberOf } from './large-object.ts'
 import { atOnce, joinList, largeSize, mapText, once } from './pausable.ts'
@@ -15,7 +16,3 @@ export function toJson(value: Value): string {
 }
 
 export const isList: (value: unknown) => value is readonly Value[] = Array.isArray
-
-export function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
-}

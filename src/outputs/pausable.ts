@@ -5,21 +5,17 @@
 // The next turn calls `convert` again. Each call of `inSteps` then returns its stored result, or continues where it has paused. These
 // calls are told apart by their order, so the code between them must be short, do the same each time, and change nothing else.
 
-import type { Clock } from '../host.ts'
+import { inSlices, type SliceClock } from '../util/steps.ts'
 
 /** A smaller message, text or list takes too little time to divide. */
 export const largeSize = 8192
 /** About a millisecond, in the steps of `CostBudget`. */
 const turnWork = 20_000
 const itemWork = 4
-/** Of `acrossTurns` in one turn of the event loop. */
-const sliceMs = 2
 
 /** What a step returns if another one must follow. */
 export const more = Symbol('more')
 export type NextStep<T> = () => T | typeof more
-
-export type TurnClock = Pick<Clock, 'now' | 'endOfTurn'>
 
 interface LongCall {
   next?: NextStep<unknown>
@@ -61,19 +57,8 @@ export function* inTurns<T>(run: () => T): Generator<void, T> {
 }
 
 /** As `inTurns`, for asynchronous code. */
-export function acrossTurns<T>(clock: TurnClock, run: () => T): Promise<T> {
-  return finishSteps(clock, inTurns(run))
-}
-
-/** Lets the event loop run between the steps. */
-export async function finishSteps<T>(clock: TurnClock, steps: Iterator<void, T>): Promise<T> {
-  for (let endMs = clock.now() + sliceMs; ;) {
-    const step = steps.next()
-    if (step.done === true) return step.value
-    if (clock.now() < endMs) continue
-    await new Promise<void>((resolve) => clock.endOfTurn(resolve))
-    endMs = clock.now() + sliceMs
-  }
+export function acrossTurns<T>(clock: SliceClock, run: () => T): Promise<T> {
+  return inSlices(inTurns(run), clock)
 }
 
 /**

@@ -1,6 +1,6 @@
+import { asBuffer } from '../message/bytes.ts'
 import type { Value } from './expression.ts'
 import { JsonDepthError, type JsonGoal, JsonReader, JsonSyntaxError } from './json-reader.ts'
-import { asBuffer } from './json.ts'
 import { largeSize, pauseIfDue } from './pausable.ts'
 import { decodeAtOnce, decodeInSteps, type PayloadText } from './payload-text.ts'
 import { type OutputRecord, RecordError } from './sink.ts'

@@ -1,5 +1,6 @@
 import type { Broker } from '../broker/broker.ts'
 import { BufferStream } from '../destinations/output/buffer-stream.ts'
+import { asBuffer } from '../message/bytes.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
 import { MqttError, Reason } from '../message/reason.ts'
@@ -15,7 +16,7 @@ import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
 import { type ElementConversion, convert, type Splitter } from './each.ts'
 import type { Expression } from './expression.ts'
-import { asBuffer, toJson } from './json.ts'
+import { toJson } from './json.ts'
 import { encodeText } from './pausable.ts'
 import {
   type Batch,

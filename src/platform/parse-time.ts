@@ -1,4 +1,5 @@
-import { dayMs, parseOffsetMs, type TimeZone, utc } from './time-zone.ts'
+import { dayMs } from '../util/units.ts'
+import { parseOffsetMs, type TimeZone, utc } from './time-zone.ts'
 
 export interface Instant {
   /** Whole Unix milliseconds. */

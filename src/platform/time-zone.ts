@@ -1,3 +1,5 @@
+import { dayMs } from '../util/units.ts'
+
 export interface TimeZone {
   /** Local time minus UTC at a Unix time. */
   offsetMs(unixMs: number): number
@@ -7,7 +9,6 @@ export const utc: TimeZone = { offsetMs: () => 0 }
 
 export const timeZoneRule = 'a time zone like Europe/Berlin, UTC or "+02:00"'
 
-export const dayMs = 86_400_000
 /** `Intl` also accepts abbreviations, with a meaning that few expect: BST is Bangladesh. These are those of the IANA database. */
 const shortNames = /^(UTC|UCT|GMT|[CEMW]ET|[EMH]ST|PRC|RO[CK])$/i
 const maxKeptDays = 64

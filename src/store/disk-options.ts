@@ -1,5 +1,6 @@
 import type { Clock, Disk, Log } from '../host.ts'
 import type { TopicTable } from '../message/topic.ts'
+import { MiB } from '../util/units.ts'
 import type { DurationHistogram } from './duration-histogram.ts'
 import type { Checksum } from './wal/crc.ts'
 import type { LmdbEntry } from './index/lmdb-entries.ts'
@@ -36,7 +37,6 @@ export interface DiskStoreOptions {
   readonly durability?: Durability
 }
 
-const MiB = 1024 * 1024
 
 export type StoreSizes = Required<Pick<DiskStoreOptions, 'segmentBytes' | 'reserveBytes' | 'batchBytes'>>
 

@@ -1,4 +1,5 @@
 import type { Clock, DiskError } from '../host.ts'
+import { MiB } from '../util/units.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
 import type { DiskStoreOptions, StoreStats, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
@@ -15,7 +16,6 @@ import type { Tables } from './tables/tables.ts'
 import { keyOf } from './wal/frame-format.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
 
-const MiB = 1024 * 1024
 
 /** Longest delay before settled messages are recorded. */
 const settledMs = 200

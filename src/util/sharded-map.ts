@@ -1,3 +1,5 @@
+import { fnv } from './hash.ts'
+
 /** V8 copies a full `Map` when it grows. Up to this size, that is fast. */
 export const maxMapEntries = 8192
 const partCount = 1024
@@ -72,8 +74,6 @@ export class ShardedMap<V> implements ReadonlyMap<string, V> {
 
   #partOf(name: string): Map<string, number> {
     if (this.#parts.length === 1) return this.#parts[0]!
-    let hash = 0
-    for (let at = 0; at < name.length; at++) hash = (Math.imul(hash, 31) + name.charCodeAt(at)) | 0
-    return this.#parts[hash & (partCount - 1)]!
+    return this.#parts[fnv(name) & (partCount - 1)]!
   }
 }

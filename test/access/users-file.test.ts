@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { LineError } from '../../src/access/login/mosquitto-passwords.ts'
-import { finish } from '../../src/access/steps.ts'
+import { finish } from '../../src/util/steps.ts'
 import { type FileUser, openUsers, parseUsers } from '../../src/access/login/users-file.ts'
 
 const hashes = [7, 9].map((byte) => {

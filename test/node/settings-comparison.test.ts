@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { SettingsAlarms } from '../../src/admin/alarms/settings.ts'
-import { finish } from '../../src/access/steps.ts'
+import { finish } from '../../src/util/steps.ts'
 import type { Hooks } from '../../src/access/hooks.ts'
 import { SettingsExchange } from '../../src/cluster/settings-exchange.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'

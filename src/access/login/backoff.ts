@@ -1,3 +1,5 @@
+import { backOff } from '../../util/back-off.ts'
+
 const firstDelayMs = 250
 const maxDelayMs = 30_000
 /** Failures are forgotten after this time. */
@@ -87,7 +89,7 @@ export class Backoff {
 }
 
 function delayMs(count: number): number {
-  return Math.min(firstDelayMs * 2 ** (count - 1), maxDelayMs)
+  return backOff(firstDelayMs, maxDelayMs, count - 1)
 }
 
 // Addresses do not contain NUL.

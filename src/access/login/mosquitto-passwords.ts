@@ -2,7 +2,7 @@ import { isName } from '../identity.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
 import { parseHash } from './password-hash.ts'
 import type { PasswordUser } from './passwords.ts'
-import { finish, itemsPerStep, linesOf, type Steps } from '../steps.ts'
+import { finish, itemsPerStep, linesOf, type Steps } from '../../util/steps.ts'
 
 /** An error in a configuration file. */
 export interface LineError {

@@ -7,7 +7,7 @@ import { ShardedMap } from '../../util/sharded-map.ts'
 import type { LineError } from './mosquitto-passwords.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
-import { finish, itemsPerStep, type Steps } from '../steps.ts'
+import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
 import { type EntryFields, type Layout, layoutOf, readEntry, writeEntry } from './users-entries.ts'
 import { numberText, typingFaults, yamlText } from '../../platform/typed-yaml.ts'
 

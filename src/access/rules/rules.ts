@@ -2,7 +2,7 @@ import { parseFilter } from '../../message/topic.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
 import { hasPlaceholder, isUsable, levelsOf, type Pattern, patternOf, type Subject } from './placeholders.ts'
 import { type RequestedTopic, joined, RuleTree } from './rule-tree.ts'
-import { finish, itemsPerStep, type Steps } from '../steps.ts'
+import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
 
 // Rules of the configuration, and their evaluation for a client and a topic.
 //

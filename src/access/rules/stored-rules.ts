@@ -1,4 +1,4 @@
-import { BucketMap } from '../../store/tables/bucket-map.ts'
+import { BucketMap } from '../../util/bucket-map.ts'
 import type { Subject } from './placeholders.ts'
 import { RuleTree } from './rule-tree.ts'
 import { compileRules, type Policy, type Stage, type Statement, statementOf, type Who } from './rules.ts'

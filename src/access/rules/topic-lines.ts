@@ -1,5 +1,6 @@
 import { HashIndex, pairHash } from '../../routing/hash-index.ts'
 import { RecordPages } from '../../routing/record-pages.ts'
+import { fnv } from '../../util/hash.ts'
 import { PackedTexts } from '../packed-texts.ts'
 import { levelsOf, type Pattern, type Subject } from './placeholders.ts'
 import { type RequestedTopic, type RuleBranch, RuleSearch } from './rule-tree.ts'
@@ -140,9 +141,7 @@ class LineTables {
 
 /** Needs no secret, because clients cannot add words. */
 function hashOf(parent: number, word: string): number {
-  let hash = 0
-  for (let at = 0; at < word.length; at++) hash = Math.imul(hash ^ word.charCodeAt(at), 0x01000193)
-  return pairHash(0, parent, hash)
+  return pairHash(0, parent, fnv(word))
 }
 
 /** A node, for the time of one search. */

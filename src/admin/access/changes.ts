@@ -1,6 +1,6 @@
 import { generatePassword } from '../../access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../access/login/mosquitto-passwords.ts'
-import { type SliceClock, Slices } from '../../access/steps.ts'
+import { type SliceClock, Slices } from '../../util/steps.ts'
 import {
   AccessChangeError,
   type AccessChanges,

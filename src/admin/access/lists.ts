@@ -1,7 +1,7 @@
 import { parseHash } from '../../access/login/password-hash.ts'
 import { actionsOf, refinementsOf, ruleText, type Statement, whoText } from '../../access/rules/rules.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
-import { type SliceClock, Slices } from '../../access/steps.ts'
+import { type SliceClock, Slices } from '../../util/steps.ts'
 import type { StoredRule, StoredUser } from '../../access/stored-access.ts'
 import { userSummary } from '../../access/login/user-summary.ts'
 import {

@@ -1,4 +1,4 @@
-import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../../access/steps.ts'
+import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../../util/steps.ts'
 import { naturalOrder } from '../../api/natural-order.ts'
 
 /** An unordered list. */

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { Slices } from '../../access/steps.ts'
+import { Slices } from '../../util/steps.ts'
 import type { peekPage, peekQuery, DestinationItem } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { timeText } from '../../platform/host.ts'

@@ -8,9 +8,10 @@ import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { judge } from '../../outputs/draft.ts'
 import { whyNoValue } from '../../outputs/expression.ts'
 import { FieldCounts } from '../../outputs/fields.ts'
-import { acrossTurns, finishSteps, isPause, mapList, type TurnClock } from '../../outputs/pausable.ts'
+import { acrossTurns, isPause, mapList } from '../../outputs/pausable.ts'
 import { type Batch, NothingToSend, type OutputRecord, type Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../limits/limits.ts'
+import { inSlices, type SliceClock } from '../../util/steps.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
 import { parseField } from '../problem.ts'
 
@@ -60,12 +61,12 @@ function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | un
 export class Preview {
   readonly #output: ConfiguredOutput
   readonly #sink: Sink
-  readonly #clock: TurnClock
+  readonly #clock: SliceClock
   readonly #messages: OutputPreview['messages'] = []
   readonly #batches: Batch[] = []
   #lastSize = 0
 
-  constructor(output: ConfiguredOutput, sink: Sink, clock: TurnClock) {
+  constructor(output: ConfiguredOutput, sink: Sink, clock: SliceClock) {
     this.#clock = clock
     this.#output = output
     this.#sink = sink
@@ -112,7 +113,7 @@ export class Preview {
     const batch = isNew ? this.#sink.batch() : last
     try {
       const steps = batch.add(record)
-      if (steps) await finishSteps(this.#clock, steps)
+      if (steps) await inSlices(steps, this.#clock)
     } catch (error) {
       return { result: error instanceof NothingToSend ? 'skipped' : 'dead-letter', why: (error as Error).message }
     }

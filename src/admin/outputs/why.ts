@@ -2,8 +2,8 @@ import type { OutputExplanation } from '../../api/outputs.ts'
 import { hiddenPrefixLength } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { ConfiguredOutput, OutputStats } from '../../outputs/control.ts'
-import type { TurnClock } from '../../outputs/pausable.ts'
 import type { OutputRecord, Sink } from '../../outputs/sink.ts'
+import type { SliceClock } from '../../util/steps.ts'
 import { counted } from '../alarms/alarm.ts'
 import { Preview, whyNoMatch } from './preview.ts'
 
@@ -39,7 +39,7 @@ export async function explainOutput(
   record: OutputRecord,
   hasPayload: boolean,
   refusing: string | undefined,
-  clock: TurnClock,
+  clock: SliceClock,
 ): Promise<Pick<OutputExplanation, 'answer' | 'text'>> {
   const { topic, qos } = record.message
   const mismatch = filters && whyNoMatch(filters, topic)

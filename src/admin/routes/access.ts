@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import type { Policy } from '../../access/rules/rules.ts'
-import type { SliceClock } from '../../access/steps.ts'
+import type { SliceClock } from '../../util/steps.ts'
 import type { StoredAccess } from '../../access/stored-access.ts'
 import type { ListedUser } from '../../access/login/user-summary.ts'
 import { sumOfPreviews } from '../../api/access-changes.ts'

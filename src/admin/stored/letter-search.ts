@@ -1,4 +1,4 @@
-import { type SliceClock, Slices } from '../../access/steps.ts'
+import { type SliceClock, Slices } from '../../util/steps.ts'
 import type { Page, PageRequest, SortKey } from '../../api/pages.ts'
 import type { DeadLetterItem, LetterFilters } from '../../api/stored-messages.ts'
 import { bufferAddress } from '../../destinations/address.ts'

@@ -1,4 +1,4 @@
-import { type SliceClock, Slices } from '../../access/steps.ts'
+import { type SliceClock, Slices } from '../../util/steps.ts'
 import type { Affected } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StoredMessages } from '../../sessions/stored/stored-messages.ts'

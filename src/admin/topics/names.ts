@@ -1,4 +1,4 @@
-import { itemsPerStep, type Steps } from '../../access/steps.ts'
+import { itemsPerStep, type Steps } from '../../util/steps.ts'
 import { naturalOrder } from '../../api/natural-order.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { hiddenPrefixLength } from '../../message/tenant-name.ts'

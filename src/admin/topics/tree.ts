@@ -1,4 +1,4 @@
-import { inSlices, type Steps } from '../../access/steps.ts'
+import { inSlices, type Steps } from '../../util/steps.ts'
 import { naturalOrder } from '../../api/natural-order.ts'
 import { previewBytes, type TopicItem, type TopicPage, type TopicQuery, type TopicSearch } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'

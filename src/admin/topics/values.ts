@@ -1,4 +1,4 @@
-import { Slices } from '../../access/steps.ts'
+import { Slices } from '../../util/steps.ts'
 import type { RecentValues, StoredValues, StoredValuesQuery, TopicValue } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'

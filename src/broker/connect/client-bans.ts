@@ -10,7 +10,7 @@ import {
   networkOf,
 } from '../../access/bans/bans.ts'
 import { ReconnectLoops } from '../../access/rates/reconnect-loops.ts'
-import { inSlices, type Steps } from '../../access/steps.ts'
+import { inSlices, type Steps } from '../../util/steps.ts'
 import { ClosedByBroker } from '../../mqtt/connection.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { Reason } from '../../message/reason.ts'

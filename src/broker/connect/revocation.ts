@@ -1,5 +1,5 @@
 import { banTargetText } from '../../access/bans/bans.ts'
-import { inSlices, itemsPerStep, type Steps } from '../../access/steps.ts'
+import { inSlices, itemsPerStep, type Steps } from '../../util/steps.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { checkClient } from '../../clients/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { Command } from 'commander'
-import { inSlices } from '../../access/steps.ts'
+import { inSlices } from '../../util/steps.ts'
 import type { Config } from '../../config/config.ts'
 import type { Flags } from '../../config/overrides.ts'
 import { problemText } from '../../config/problem.ts'

@@ -2,7 +2,7 @@ import type { Clock } from '../../host.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import type { CollectionCopier, Collections } from '../../collections/collections.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { bucketCount } from '../../store/tables/bucket-map.ts'
+import { bucketCount } from '../../util/bucket-map.ts'
 import { CollectionDigest } from './digest.ts'
 
 // A node pushes its own changes at once. Whatever a node has missed, it pulls, from one node at a time:

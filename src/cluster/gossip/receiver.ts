@@ -5,7 +5,7 @@ import type { IncomingSnapshot, FrameConfirmation, RemoteTable, RemoteTables, Se
 import { SnapshotFlags, type GossipSender } from './sender.ts'
 import { readIncarnation, writeTableDigest } from './table-digest.ts'
 import { positions } from './table.ts'
-import type { TimeSlice } from './time-slice.ts'
+import type { TimeSlice } from '../../util/time-slice.ts'
 
 export interface GossipListener {
   /** A key in the table of another node has changed. A value of 0 means that it is absent. */

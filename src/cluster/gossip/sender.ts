@@ -4,7 +4,7 @@ import { FrameType } from '../transport/wire.ts'
 import type { RemoteTable, RemoteTables } from './remote-tables.ts'
 import { type TableDigest, readTableDigest } from './table-digest.ts'
 import { positions, type ReplicatedTable } from './table.ts'
-import type { TimeSlice } from './time-slice.ts'
+import type { TimeSlice } from '../../util/time-slice.ts'
 
 /** A node asks for the changes that follow the version that it has. */
 export interface TableRequest extends TableDigest {

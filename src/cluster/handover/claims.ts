@@ -1,6 +1,6 @@
 import { claimKey, keyName, relayKey } from '../gossip/keys.ts'
 import type { Session } from '../../sessions/session.ts'
-import { KeyedHash } from '../gossip/hash.ts'
+import { KeyedHash } from '../../util/keyed-hash.ts'
 import type { NodeId } from '../transport/peers.ts'
 
 /** Another node says that it has a client's session. */

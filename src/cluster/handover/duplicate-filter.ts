@@ -1,4 +1,4 @@
-import { finish, type SliceClock, Slices, type Steps } from '../../access/steps.ts'
+import { finish, type SliceClock, Slices, type Steps } from '../../util/steps.ts'
 import type { Message } from '../../message/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'

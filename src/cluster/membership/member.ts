@@ -1,4 +1,5 @@
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { fnv } from '../../util/hash.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { WireError } from '../transport/wire.ts'
 import type { Suspicion } from './suspicion.ts'
@@ -107,8 +108,7 @@ export function memberHash({
   isRemoved,
 }: Pick<MemberRecord, 'node' | 'incarnation' | 'isRemoved'>): number {
   if (isRemoved) return 0
-  let hash = 0x811c9dc5
-  for (let at = 0; at < node.length; at++) hash = Math.imul(hash ^ node.charCodeAt(at), 0x01000193)
+  let hash = fnv(node)
   for (let rest = incarnation; rest > 0; rest = Math.floor(rest / 0x1_0000))
     hash = Math.imul(hash ^ (rest & 0xffff), 0x85ebca6b)
   hash = Math.imul(hash ^ (hash >>> 16), 0xc2b2ae35)

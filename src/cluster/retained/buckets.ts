@@ -1,6 +1,7 @@
 import type { Stamp } from '../../message/stamp.ts'
 import type { RetainedWatcher } from '../../retain/retained.ts'
 import type { Tombstone } from '../../retain/tombstones.ts'
+import { fnv, fnvSeed, fnvStep, mix } from '../../util/hash.ts'
 
 /** The bucket of a topic is derived from its hash. */
 export const bucketCount = 1024
@@ -73,18 +74,16 @@ export class RetainedBuckets implements RetainedWatcher {
 
 /** The bucket of a topic. */
 export function bucketOf(name: string): number {
-  let a = firstSeed
-  for (let i = 0; i < name.length; i++) a = Math.imul(a ^ name.charCodeAt(i), 0x01000193)
-  return mix(a) & (bucketCount - 1)
+  return mix(fnv(name)) & (bucketCount - 1)
 }
 
 /** Writes the hash of a topic and its stamp to `into`. Returns the bucket. */
 function hashOf(name: string, { ms, count, node }: Stamp, into: Int32Array): number {
-  let a = firstSeed
+  let a = fnvSeed
   let b = secondSeed
   for (let i = 0; i < name.length; i++) {
     const char = name.charCodeAt(i)
-    a = Math.imul(a ^ char, 0x01000193)
+    a = fnvStep(a, char)
     b = Math.imul((b << 13) | (b >>> 19), 0x5bd1e995) ^ Math.imul(char, 0x27d4eb2f)
   }
   const bucket = mix(a) & (bucketCount - 1)
@@ -94,7 +93,7 @@ function hashOf(name: string, { ms, count, node }: Stamp, into: Int32Array): num
   }
   for (let i = 0; i < node.length; i++) {
     const char = node.charCodeAt(i)
-    a = Math.imul(a ^ char, 0x01000193)
+    a = fnvStep(a, char)
     b = Math.imul((b << 13) | (b >>> 19), 0x5bd1e995) ^ Math.imul(char, 0x27d4eb2f)
   }
   into[0] = mix(a)
@@ -102,11 +101,4 @@ function hashOf(name: string, { ms, count, node }: Stamp, into: Int32Array): num
   return bucket
 }
 
-const firstSeed = 0x811c9dc5 | 0
 const secondSeed = 0x3c6ef372
-
-function mix(value: number): number {
-  let bits = Math.imul(value ^ (value >>> 16), 0x85ebca6b)
-  bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35)
-  return bits ^ (bits >>> 16)
-}

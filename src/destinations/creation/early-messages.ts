@@ -4,7 +4,7 @@ import type { Cluster } from '../../cluster-port/cluster-port.ts'
 import type { Store } from '../../store/port.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { hashOf } from '../hash.ts'
+import { fnvStep, hashOf } from '../../util/hash.ts'
 
 /** A frame is one of these (u8) and an address (text). */
 const Frame = { question: 0, hasNone: 1, hasKept: 2 } as const
@@ -87,7 +87,7 @@ export class EarlyMessages {
     if (origin === undefined || serial === 0 || qos === 0 || !this.#awaited.get(address)!.has(origin)) return false
     const key = `${address}\0${origin}\0${serial}`
     let hash = hashOf(message.topic.name)
-    for (const byte of message.payload()) hash = Math.imul(hash ^ byte, 0x01000193) >>> 0
+    for (const byte of message.payload()) hash = fnvStep(hash, byte) >>> 0
     if (this.#rows.get(key) === hash) return true
     if (this.#rows.size < maxRows) this.#rows.set(key, hash)
     return false

@@ -1,5 +1,6 @@
 import { assert } from '../../message/reason.ts'
 import type { Message } from '../../message/message.ts'
+import { backOff } from '../../util/back-off.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
 import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
@@ -448,7 +449,7 @@ export class Dispatcher {
   #fail(open: OpenMessage, why: DiscardReason = 'too-many-attempts'): void {
     const { redelivery } = this.#policy
     if (redelivery === undefined) return this.#complete(open)
-    const seconds = Math.min(redelivery.retrySeconds * 2 ** Math.min(30, open.failures++), redelivery.maxRetrySeconds)
+    const seconds = backOff(redelivery.retrySeconds, redelivery.maxRetrySeconds, open.failures++)
     open.lane.counts?.set(open.offset, open.failures)
     if (this.#isExhausted(open)) this.#exhausted.set(open, why)
     this.#return(open, seconds)

@@ -1,5 +1,5 @@
 import { assert } from '../../message/reason.ts'
-import { hashOf } from '../hash.ts'
+import { hashOf } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import type { Member } from './member.ts'
 

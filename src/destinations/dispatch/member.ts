@@ -1,6 +1,6 @@
 import { assert } from '../../message/reason.ts'
 import type { AttachRequest, Consumer } from '../consumer.ts'
-import { hashOf } from '../hash.ts'
+import { hashOf } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import { PrefetchWindow } from './prefetch.ts'
 

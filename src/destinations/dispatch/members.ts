@@ -1,4 +1,4 @@
-import { mix } from '../hash.ts'
+import { mix } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import type { Member } from './member.ts'
 

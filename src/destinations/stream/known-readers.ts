@@ -1,7 +1,7 @@
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { hashOf } from '../hash.ts'
+import { hashOf } from '../../util/hash.ts'
 import { Frame, frameSender } from '../remote/frames.ts'
 import { addressOfKey } from '../tables.ts'
 

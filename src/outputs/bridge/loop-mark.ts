@@ -1,4 +1,4 @@
-import { copyInto } from '../../message/bytes.ts'
+import { asBuffer, copyInto } from '../../message/bytes.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../message/message-properties.ts'
 import type { Message } from '../../message/message.ts'
 import { withoutUserProperties } from '../../message/user-properties.ts'
@@ -98,7 +98,7 @@ function startOf(id: string, rest: number): Uint8Array {
 
 function blockWith(start: Uint8Array, { properties }: MarkedContent): Buffer | undefined {
   if (properties === undefined || properties.length <= start.length) return undefined
-  const block = Buffer.from(properties.buffer, properties.byteOffset, properties.length)
+  const block = asBuffer(properties)
   return block.indexOf(start) < 0 ? undefined : block
 }
 

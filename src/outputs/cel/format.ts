@@ -1,5 +1,6 @@
+import { asBuffer } from '../../message/bytes.ts'
 import { keysIn } from '../large-object.ts'
-import { asBuffer, isList } from '../json.ts'
+import { isList } from '../json.ts'
 import { RecordError } from '../sink.ts'
 import type { CostBudget } from './cost.ts'
 import { type CelNumber, CelDuration, isMap, isNumber, withoutUint, wrongTypes } from './types.ts'

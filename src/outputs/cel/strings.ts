@@ -1,4 +1,4 @@
-import { asBuffer } from '../json.ts'
+import { asBuffer } from '../../message/bytes.ts'
 import { addWork, mapText, more } from '../pausable.ts'
 import { RecordError } from '../sink.ts'
 import { charactersPerStep, type CostBudget } from './cost.ts'

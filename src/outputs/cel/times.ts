@@ -1,5 +1,6 @@
 import { type Instant, isInYearRange } from '../../platform/parse-time.ts'
-import { dayMs, findTimeZone, type TimeZone, timeZoneRule } from '../../platform/time-zone.ts'
+import { findTimeZone, type TimeZone, timeZoneRule } from '../../platform/time-zone.ts'
+import { dayMs } from '../../util/units.ts'
 import { RecordError } from '../sink.ts'
 import { type Overload, overload } from './overload.ts'
 import { CelDuration } from './types.ts'

@@ -1,6 +1,7 @@
 import type pg from 'pg'
 import { copyFrom } from '../../platform/postgres/copy.ts'
-import { acrossTurns, type TurnClock } from '../pausable.ts'
+import type { SliceClock } from '../../util/steps.ts'
+import { acrossTurns } from '../pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
 import type { CopyRows } from './rows.ts'
 import type { TargetTable } from './table.ts'
@@ -21,7 +22,7 @@ interface RowInsertion {
   readonly skipsConflicts: boolean
   /** The last statement of the transaction. It is sent with COMMIT, so a client that hangs never holds its locks. */
   readonly last: string
-  readonly clock: TurnClock
+  readonly clock: SliceClock
 }
 
 /** Inserts the rows in one transaction. After an error, the caller rolls back. */

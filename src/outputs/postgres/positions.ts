@@ -2,7 +2,7 @@
 // names of outputs can share a database.
 
 import pg from 'pg'
-import { hashOf } from '../../destinations/hash.ts'
+import { hashOf } from '../../util/hash.ts'
 import type { PostgresUrl } from '../../platform/postgres/url.ts'
 import type { Position } from '../sink.ts'
 

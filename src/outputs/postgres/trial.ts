@@ -6,7 +6,8 @@
 // With `onConflict`, a row with a stored key fires other triggers than a new one. So the trial also notes how each row was written.
 
 import pg from 'pg'
-import { acrossTurns, joinList, once, type TurnClock } from '../pausable.ts'
+import type { SliceClock } from '../../util/steps.ts'
+import { acrossTurns, joinList, once } from '../pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'
@@ -72,9 +73,9 @@ export class RowTrial {
   readonly #client: pg.Client
   readonly #table: TargetTable
   readonly #skipsConflicts: boolean
-  readonly #clock: TurnClock
+  readonly #clock: SliceClock
 
-  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean, clock: TurnClock) {
+  constructor(client: pg.Client, table: TargetTable, skipsConflicts: boolean, clock: SliceClock) {
     this.#clock = clock
     this.#client = client
     this.#table = table

@@ -1,9 +1,10 @@
 // Values as the text that the input function of a column's type reads. PostgreSQL checks them.
 
 import { type Buffer, isUtf8 } from 'node:buffer'
+import { asBuffer } from '../../message/bytes.ts'
 import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
-import { asBuffer, isList, toJson } from '../json.ts'
+import { isList, toJson } from '../json.ts'
 import { addWork, encodeText, joinList, mapList, once } from '../pausable.ts'
 import { isNanText, type Payload, type PayloadJson, payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'

@@ -8,6 +8,7 @@ import {
   type X509Certificate,
 } from 'node:crypto'
 import type { PeerCertificate } from '../../host.ts'
+import { dayMs } from '../../util/units.ts'
 import { attempt } from '../attempt.ts'
 import { lazyModule } from '../descriptors.ts'
 import { parseAuthorities } from './authorities.ts'
@@ -15,7 +16,6 @@ import { authorityUri, nodeUri } from './cluster-names.ts'
 
 // The X.509 library is slow to load and rarely needed, so it is loaded on first use.
 
-const dayMs = 86_400_000
 const authorityMs = 3650 * dayMs
 const nodeMs = 365 * dayMs
 /** Tolerance for clocks of other machines that are behind. */

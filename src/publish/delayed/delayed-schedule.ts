@@ -1,7 +1,7 @@
 import type { Clock } from '../../host.ts'
 import type { Message } from '../../message/message.ts'
 import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
-import { DueHeap } from './due-heap.ts'
+import { Heap } from '../../util/heap.ts'
 import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
 
 /** Messages that are published in one turn of the event loop. */
@@ -57,10 +57,10 @@ export class DelayedSchedule implements Timed {
   dueMs = Infinity
   tick = -1
   readonly #context: ScheduleContext
-  /** By the store's time. */
-  readonly #heap = new DueHeap()
+  /** Message numbers by the second of the store's time in which they are due, then by number. */
+  readonly #heap = new Heap<number>((a, b) => a - b)
   /** By Unix time. */
-  readonly #wallHeap = new DueHeap()
+  readonly #wallHeap = new Heap<number>((a, b) => a - b)
   readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
   readonly #linesByFirst = new Map<number, WaitingLine>()
@@ -93,19 +93,19 @@ export class DelayedSchedule implements Timed {
 
   #setTimer(): void {
     const { wheel, clock, store } = this.#context
-    const wallLeftMs = this.#wallHeap.firstSecond * 1000 - clock.wall()
+    const wallLeftMs = this.#wallHeap.firstTime * 1000 - clock.wall()
     const wallDueMs = wallLeftMs === Infinity ? Infinity : clock.now() + Math.min(wallLeftMs, wallCheckMs)
-    wheel.schedule(this, Math.min(this.#heap.firstSecond * 1000 - store.offsetMs, wallDueMs))
+    wheel.schedule(this, Math.min(this.#heap.firstTime * 1000 - store.offsetMs, wallDueMs))
   }
 
   /** The heap whose first message is next. Undefined: none is due. */
-  #dueHeap(): DueHeap | undefined {
+  #dueHeap(): Heap<number> | undefined {
     const [heap, wallHeap] = [this.#heap, this.#wallHeap]
     const [nowSeconds, wallSeconds] = [this.#nowSeconds, this.#context.clock.wall() / 1000]
-    if (wallHeap.firstSecond > wallSeconds) return heap.firstSecond <= nowSeconds ? heap : undefined
-    if (heap.firstSecond > nowSeconds) return wallHeap
-    const laterSeconds = wallHeap.firstSecond - Math.round(wallSeconds - nowSeconds) - heap.firstSecond
-    return (laterSeconds || wallHeap.firstNumber - heap.firstNumber) > 0 ? heap : wallHeap
+    if (wallHeap.firstTime > wallSeconds) return heap.firstTime <= nowSeconds ? heap : undefined
+    if (heap.firstTime > nowSeconds) return wallHeap
+    const laterSeconds = wallHeap.firstTime - Math.round(wallSeconds - nowSeconds) - heap.firstTime
+    return (laterSeconds || wallHeap.first - heap.first) > 0 ? heap : wallHeap
   }
 
   readonly #run = (): void => {
@@ -113,7 +113,7 @@ export class DelayedSchedule implements Timed {
     this.#isRunning = true
     for (let count = 0, heap = this.#dueHeap(); heap !== undefined; count++, heap = this.#dueHeap()) {
       if (count === messagesPerTurn) return clock.endOfTurn(this.#run)
-      const [from, second] = [heap, heap.firstSecond]
+      const [from, second] = [heap, heap.firstTime]
       const seq = from.take()
       if (!messages.has(seq)) {
         this.#finish(seq)

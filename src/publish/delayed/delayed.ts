@@ -1,4 +1,4 @@
-import { itemsPerStep, type Steps } from '../../access/steps.ts'
+import { itemsPerStep, type Steps } from '../../util/steps.ts'
 import type { Clock } from '../../host.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'

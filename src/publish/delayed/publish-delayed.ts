@@ -10,7 +10,7 @@ import type { PublishSteps } from '../publish-port.ts'
 import type { DelayedMessages } from './delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import type { Steps } from '../../access/steps.ts'
+import type { Steps } from '../../util/steps.ts'
 
 export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections'> {
   readonly delayed: DelayedMessages

@@ -1,4 +1,4 @@
-import type { Steps } from '../../access/steps.ts'
+import type { Steps } from '../../util/steps.ts'
 import type { BufferRooms } from '../../destinations/output/buffer-rooms.ts'
 import { Message } from '../../message/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../message/message-properties.ts'

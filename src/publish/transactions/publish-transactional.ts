@@ -20,7 +20,7 @@ import type { BrokerServices } from '../../broker-services.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
 import { parsePublisher, userDeleted } from '../../authorization/stored-publisher.ts'
-import type { Steps } from '../../access/steps.ts'
+import type { Steps } from '../../util/steps.ts'
 
 type TransactionalParts = Pick<
   BrokerServices,

@@ -1,4 +1,4 @@
-import { RepeatedCopy } from '../../message/bytes.ts'
+import { asBuffer, RepeatedCopy } from '../../message/bytes.ts'
 
 // Fields of records. Numbers are little-endian. A varint is LEB128: seven bits in each byte, the lowest first.
 
@@ -154,7 +154,7 @@ export class RecordReader {
 
   /** Starts to read `bytes[start, end)`. */
   over(bytes: Uint8Array, start: number, end: number): this {
-    if (bytes !== this.buffer) this.buffer = Buffer.isBuffer(bytes) ? bytes : bufferOver(bytes)
+    if (bytes !== this.buffer) this.buffer = asBuffer(bytes)
     this.at = start
     this.end = end
     return this
@@ -232,10 +232,6 @@ export class RecordReader {
   #need(count: number): void {
     if (this.end - this.at < count) throw new CorruptRecordError('a record is shorter than its fields say')
   }
-}
-
-function bufferOver(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 const empty = Buffer.alloc(0)

@@ -1,4 +1,5 @@
 import type { Clock, DiskError } from '../../host.ts'
+import { MiB } from '../../util/units.ts'
 import type { DurationHistogram } from '../duration-histogram.ts'
 import { keyOf } from './frame-format.ts'
 import { GroupCommit, type GroupCommitSource } from './group-commit.ts'
@@ -23,7 +24,6 @@ export interface WalOptions extends Pick<DiskStoreOptions, StoreOption> {
   readonly time: Pick<StoreTime, 'now'>
 }
 
-const MiB = 1024 * 1024
 const maxPageBytes = 256 * 1024
 
 /**

@@ -1,4 +1,5 @@
 import type { Bytes, Clock, HttpSender, Log, Random } from '../../../host.ts'
+import { backOff } from '../../../util/back-off.ts'
 
 /** A finished span. Times are monotonic milliseconds. */
 export interface Span {
@@ -95,7 +96,7 @@ export class SpanExporter {
         this.#dropped += this.#waiting.splice(0).length
         return
       }
-      const backOffMs = Math.min(maxBackOffMs, periodMs * 2 ** (this.#failures - 1))
+      const backOffMs = backOff(periodMs, maxBackOffMs, this.#failures - 1)
       const askedMs = isAnswered ? answer.retryAfterMs : undefined
       this.#retryAtMs = clock.now() + (askedMs ?? backOffMs - random.below(backOffMs / 2))
       return

@@ -1,6 +1,7 @@
 import { isUnreachable } from '../../../admin/control.ts'
 import { alarmsOf } from '../../../api/alarm-kinds.ts'
 import { api } from '../../../api/index.ts'
+import { dayMs } from '../../../util/units.ts'
 import { parseEndpoint } from '../../support/client/endpoint.ts'
 import { AdminClient, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
@@ -86,7 +87,6 @@ export async function queue(flags: AdminFlags & { readonly client?: string }, io
   return { text: `${plural(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
 
-const dayMs = 86_400_000
 
 export async function certificate(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const name = 'godwit_certificate_expiry_timestamp_seconds'

@@ -26,6 +26,7 @@ import { listening } from '../../../platform/net/sockets.ts'
 import { Volume } from '../../../platform/files/volume.ts'
 import { maxSockets } from '../../../platform/process.ts'
 import { TlsContexts } from '../../../platform/tls/contexts.ts'
+import { dayMs } from '../../../util/units.ts'
 import type { AdminClient } from '../../support/admin/client.ts'
 import { checkNamedFiles } from '../config/check.ts'
 import { warningsOf } from '../replica/status.ts'
@@ -51,7 +52,6 @@ export function warning(subject: string, message: string, advice: string): Findi
   return { level: 'warning', subject, message, advice }
 }
 
-const dayMs = 86_400_000
 const warningDays = 21
 
 /** Checks the configuration, the files that it names, and its certificates. */

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import { isName } from '../../../access/identity.ts'
 import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
-import { finish } from '../../../access/steps.ts'
+import { finish } from '../../../util/steps.ts'
 import { type FileUser, openUsers, parseUsers, type UsersText } from '../../../access/login/users-file.ts'
 import { usersFileOf } from '../../../config/auth.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'

@@ -61,7 +61,7 @@ export class Slices {
 }
 
 /** Runs the steps in `Slices`. */
-export async function inSlices<T>(steps: Steps<T>, clock: SliceClock): Promise<T> {
+export async function inSlices<T>(steps: Iterator<void, T>, clock: SliceClock): Promise<T> {
   const slices = new Slices(clock, 1)
   for (;;) {
     const { done, value } = steps.next()

@@ -1,4 +1,4 @@
-import type { Clock } from '../../host.ts'
+import type { Clock } from '../host.ts'
 
 /** Limits the time that work takes in each turn of the event loop, and continues it in the next turns. */
 export class TimeSlice {

@@ -1,13 +1,14 @@
+import { fnv } from './hash.ts'
+
 export const bucketCount = 4096
 
 /** Nodes compare their buckets, so this function must never change. */
 export function bucketOf(key: string): number {
-  let hash = 0x811c9dc5
-  for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key.charCodeAt(at), 0x01000193)
+  const hash = fnv(key)
   return (hash ^ (hash >>> 16)) & (bucketCount - 1)
 }
 
-/** A map for millions of keys. V8 copies a `Map` when it grows, which would stop the broker for 0.2 s. */
+/** A map for millions of keys without long pauses. Unlike `ShardedMap` it can delete keys, and does not keep their order. */
 export class BucketMap<V> {
   readonly #buckets = new Map<number, Map<string, V>>()
   #size = 0
