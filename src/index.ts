@@ -24,6 +24,9 @@ export type {
 } from './access/hooks.ts'
 export type {
   AdminMethods,
+  BanMethods,
+  DeadLetterMethods,
+  DelayedMethods,
   Explanation,
   KickOptions,
   PageOptions,
@@ -45,10 +48,8 @@ export type { SessionDetails, SessionSummary } from './api/sessions.ts'
 export type { GroupSummary, SourceDetails, SourceSummary } from './api/destinations.ts'
 export type { SourceMessage, StreamMethods, WorkQueueMethods } from './admin/destinations/methods.ts'
 export type { OutputExplanation, OutputPreview, OutputSummary } from './api/outputs.ts'
-export type { BanMethods } from './admin/ban-methods.ts'
 export type { BanItem, LoopItem } from './api/bans.ts'
 export type { OutputMethods } from './admin/outputs/methods.ts'
-export type { DeadLetterMethods, DelayedMethods } from './admin/stored/methods.ts'
 export type { DeadLetterItem, DelayedItem } from './api/stored-messages.ts'
 export type { Recipient, SubscriptionSummary } from './api/subscriptions.ts'
 export { defaultLimits, type Limits } from './limits/limits.ts'

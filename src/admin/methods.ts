@@ -1,5 +1,6 @@
+import type { BanItem, LoopItem } from '../api/bans.ts'
 import type { Check, RecentMessageRecord } from '../api/diagnostics.ts'
-import { api } from '../api/index.ts'
+import { api, type InputOf } from '../api/index.ts'
 import type { MessageContent, ShownContent } from '../api/messages.ts'
 import type { ListPage } from '../api/pages.ts'
 import type { Purged, PurgeOptions, QueueItem, QueueSearch } from '../api/queue.ts'
@@ -10,11 +11,10 @@ import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
-import { type BanMethods, banMethods } from './ban-methods.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
 import { type OutputMethods, outputMethods } from './outputs/methods.ts'
-import { type DeadLetterMethods, deadLetterMethods, type DelayedMethods, delayedMethods } from './stored/methods.ts'
+import { type RouteMethods, routeMethods } from './route-methods.ts'
 import type { PossibleMessage } from './why.ts'
 
 export interface PageOptions {
@@ -83,6 +83,34 @@ export interface Explanation extends Verdict {
   /** What happened to earlier messages on the topic. */
   readonly recent: readonly RecentMessageRecord[]
 }
+
+export interface BanMethods {
+  /** The newest first. */
+  list(options?: InputOf<typeof api.bans.list>): Promise<ListPage<BanItem>>
+  /** Disconnects and refuses the clients that match all given fields, on all nodes. */
+  add(ban: InputOf<typeof api.bans.add>): Promise<BanItem>
+  /** Removes the bans that have the given fields. */
+  delete(target: InputOf<typeof api.bans.delete>): Promise<{ readonly removed: number }>
+  /** Clients that have reconnected in a loop in the last ten minutes. */
+  loops(options?: InputOf<typeof api.bans.loops>): Promise<ListPage<LoopItem>>
+}
+
+const deadLetters = {
+  /** The latest first. With filters, follow `next` also after a short or empty page. */
+  list: ['list', 'options?'],
+  /** Sends the selected letters again, and removes them. Those that cannot be sent are counted in `remaining`. */
+  replay: ['replayAll', 'options'],
+  delete: ['deleteAll', 'options'],
+} as const
+export type DeadLetterMethods = RouteMethods<typeof api.deadLetters, typeof deadLetters>
+
+const delayed = {
+  /** The next one first. */
+  list: ['list', 'options?'],
+  /** Cancels the selected messages. */
+  delete: ['deleteAll', 'options'],
+} as const
+export type DelayedMethods = RouteMethods<typeof api.delayed, typeof delayed>
 
 /** Shows and changes the state of the broker; in a cluster, of all nodes. The methods reject with an `AdminProblem`. */
 export interface AdminMethods extends AccessMethods {
@@ -168,9 +196,14 @@ export function adminMethods(server: Api): AdminMethods {
     queues: workQueueMethods(call),
     streams: streamMethods(call),
     outputs: outputMethods(call),
-    bans: banMethods(call),
-    deadLetters: deadLetterMethods(call),
-    delayed: delayedMethods(call),
+    bans: routeMethods(call, api.bans, {
+      list: ['list', 'options?'],
+      add: ['add', 'options'],
+      delete: ['delete', 'options'],
+      loops: ['loops', 'options?'],
+    }),
+    deadLetters: routeMethods(call, api.deadLetters, deadLetters),
+    delayed: routeMethods(call, api.delayed, delayed),
     async why(client, topic, options = {}) {
       const about = { ...options, topic }
       const { from } = options

@@ -224,8 +224,7 @@ export class Evidence {
     suspect.isWitnessed = false
     if (suspect.witnesses === 0) return this.#trustsHint(suspect, nowMs)
     // Slow failures leave the other messages half of the time.
-    suspect.dueMs =
-      nowMs + Math.max(elapsedMs, backOff(strikes.firstDelayMs, strikes.maxDelayMs, suspect.strikes++))
+    suspect.dueMs = nowMs + Math.max(elapsedMs, backOff(strikes.firstDelayMs, strikes.maxDelayMs, suspect.strikes++))
     const leastMs = suspect.witnesses > 1 ? trialMs.more : trialMs.oneWitness
     suspect.isOnTrial = suspect.strikes < this.#neededStrikes() || nowMs < suspect.sinceMs + leastMs
     if (suspect.isOnTrial || (suspect.witnesses < 2 && !this.#hasHeardAll())) return false

@@ -7,7 +7,10 @@ export interface HeapItem {
 
 /** Items by expiry time. They know their index, so one that is replaced or cleared can be removed at once. */
 export class ExpiryHeap<T extends HeapItem> {
-  readonly #heap = new Heap<T>(() => 0, (item, index) => (item.heapIndex = index))
+  readonly #heap = new Heap<T>(
+    () => 0,
+    (item, index) => (item.heapIndex = index),
+  )
 
   /** The item that expires first, if it has expired at `nowMs`. */
   firstExpired(nowMs: number): T | undefined {

@@ -37,7 +37,6 @@ export interface DiskStoreOptions {
   readonly durability?: Durability
 }
 
-
 export type StoreSizes = Required<Pick<DiskStoreOptions, 'segmentBytes' | 'reserveBytes' | 'batchBytes'>>
 
 /** The given sizes, or defaults that depend on the volume. @throws DiskError */

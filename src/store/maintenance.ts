@@ -16,7 +16,6 @@ import type { Tables } from './tables/tables.ts'
 import { keyOf } from './wal/frame-format.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
 
-
 /** Longest delay before settled messages are recorded. */
 const settledMs = 200
 const tickMs = 1000

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
+import { connect, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { oldestRelease } from '../../src/cluster/oldest-release.ts'
 import { format } from '../../src/store/index/format.ts'
@@ -55,7 +55,7 @@ test.skipIf(!hasReleases).each(releases)(
 
 test.skipIf(!hasReleases)(`a node of ${tooOld} is refused, and joins with its data after its upgrade`, async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
-  const cluster = await Cluster.start(['a', 'b'], () => place)
+  const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
   const [a, b] = [cluster.node('a'), cluster.node('b')]
   const upgrade = async (node: Node): Promise<void> => {
     await node.stop()

@@ -4,6 +4,7 @@ import type { ListPage } from '../../api/pages.ts'
 import type { GivenPosition } from '../destinations/methods.ts'
 import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
+import { routeMethods } from '../route-methods.ts'
 
 export interface OutputMethods {
   list(options?: PageOptions): Promise<ListPage<OutputSummary>>
@@ -28,14 +29,16 @@ export interface OutputMethods {
 export function outputMethods(call: ApiCall): OutputMethods {
   const { outputs } = api
   return {
-    list: (options = {}) => call(outputs.list, options),
+    ...routeMethods(call, outputs, {
+      list: ['list', 'options?'],
+      pause: ['pause', 'name'],
+      resume: ['resume', 'name'],
+      rewind: ['rewind', 'name', 'to'],
+      delete: ['delete', 'name'],
+      test: ['test', 'name', 'options'],
+      preview: ['preview', 'name', 'options?'],
+    }),
     get: (name) => unlessMissing(call(outputs.show, { name })),
-    pause: (name) => call(outputs.pause, { name }),
-    resume: (name) => call(outputs.resume, { name }),
-    rewind: (name, to) => call(outputs.rewind, { name, to }),
-    delete: (name) => call(outputs.delete, { name }),
-    test: (name, sample) => call(outputs.test, { ...sample, name }),
-    preview: (name, options) => call(outputs.preview, { ...options, name }),
     why: async (sample) => (await call(outputs.why, sample)).outputs,
   }
 }
