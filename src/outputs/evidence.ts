@@ -73,6 +73,7 @@ interface Suspect {
 }
 
 const untried = { round: -1, isWitnessed: false, witnesses: 0, strikes: 0, sinceMs: 0, isOnTrial: false, dueMs: 0 }
+const unprobed = { probes: 0, farFailures: 0, searchEndMs: Infinity }
 
 /** Decides which message is tried next while the first one fails, and when a message is bad. It keeps nothing across a restart. */
 export class Evidence {
@@ -86,8 +87,10 @@ export class Evidence {
   #next = 0
   /** Where the search for a witness goes on, for each of the `traits`. */
   #far = traits.map(() => 0)
+  /** The trait in which the last witness differs from many suspects, or -1. Such messages do not wait for the trials. */
+  #goodTrait = -1
   #reach = reach.first
-  #round = { number: 0, startMs: 0, probes: 0, farFailures: 0 }
+  #round = { number: 0, startMs: 0, ...unprobed }
   /** Rounds in a row in which nothing was accepted, and those of them that have tried later messages. */
   #fruitless = { rounds: 0, probing: 0 }
   /** Rounds that try only the first message. */
@@ -140,6 +143,7 @@ export class Evidence {
     if (!this.#expectsBad) this.#reach = reach.first
     this.#next = offset + 1
     this.#far.fill(offset + 1)
+    if (!this.#expectsBad) this.#goodTrait = -1
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
     this.#needsTwoWitnesses = false
@@ -155,6 +159,10 @@ export class Evidence {
     if (this.#pause?.endsRound === true) this.#beginRound()
     this.#pause = undefined
     const suspect = this.#leader ?? this.#dueSuspect(nowMs)
+    // A witness may only show that an outage has ended, so the first suspect is tried once before others overtake it.
+    const mayPass = this.#goodTrait >= 0 && (suspect !== this.#suspects[0] || suspect!.witnesses > 0)
+    const good = mayPass && this.#source.progress.rejected.length < maxDoneAhead && this.#search(this.#goodTrait)
+    if (good) return good
     if (suspect !== undefined) return { type: 'again', from: suspect.offset, to: suspect.offset + 1 }
     const probe = this.#probe(nowMs)
     if (probe !== undefined) return probe
@@ -198,11 +206,14 @@ export class Evidence {
     }
     if (suspect !== undefined) this.#reach = reach.first
     else if (probe.type === 'far') this.#reach = Math.min(reach.most, this.#reach * 4)
+    const isRun = this.#goodTrait >= 0 || this.#suspects.length > reach.first
+    const record = suspect === undefined && isRun && this.#source.read(offset, true)
+    this.#goodTrait = traits.findLastIndex((trait, at) => record && !this.#failing(at).has(trait(record)))
     // A dry run can be repeated for the second witness.
     if (!this.#isDry) this.#advance(probe, offset + 1)
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
-    this.#round = { ...this.#round, startMs: this.#clock.now(), probes: 0, farFailures: 0 }
+    this.#round = { ...this.#round, startMs: this.#clock.now(), ...unprobed }
   }
 
   /**
@@ -216,6 +227,7 @@ export class Evidence {
     if (probe.type !== 'again') this.#round.probes++
     if (probe.type === 'far') {
       this.#round.farFailures++
+      if (probe.trait === this.#goodTrait) this.#goodTrait = -1
       return false
     }
     const suspect = this.#suspects.find((one) => one.offset === offset) ?? this.#add(offset, failure)
@@ -291,28 +303,45 @@ export class Evidence {
     const { end, progress } = this.#source
     const first = this.#suspects[0]!
     const { startMs, probes } = this.#round
-    const isLate = nowMs > startMs + roundMs
+    const isLate = nowMs > startMs + roundMs && probes > 0
     const isNeeded = first.witnesses < 2 && !first.isWitnessed
-    if (this.#plainRounds > 0 || (isLate && probes > 0)) return undefined
+    if (this.#plainRounds > 0 || (isLate && (this.#isDry || nowMs < this.#openedMs + topicOrderMs))) return undefined
     if (this.#isDry) return isNeeded && this.#far[0]! < end ? { type: 'far', from: this.#far[0]!, to: end } : undefined
     if (this.#next >= end || (!isNeeded && progress.rejected.length >= maxDoneAhead)) return undefined
+    // With slow answers, the suspects would take many rounds to fill the reach.
+    if (isLate) return this.#traitProbe(nowMs)
     const unproved = this.#suspects.reduce((sum, one) => sum + Number(one.witnesses === 0), 0)
     if (unproved < this.#reach && this.#suspects.length < reach.most) return this.#nextProbe(nowMs)
-    return this.#reach < reach.inOutage ? undefined : this.#farProbe(nowMs)
+    return this.#reach < reach.inOutage ? undefined : (this.#traitProbe(nowMs) ?? this.#newestProbe())
   }
 
   /** A round has one failing request for each trait, and one for the newest message. It may end earlier, so the traits take turns. */
-  #farProbe(nowMs: number): MessageProbe | undefined {
+  #traitProbe(nowMs: number): MessageProbe | undefined {
+    const round = this.#round
+    round.searchEndMs = Math.min(round.searchEndMs, nowMs + roundMs / 2)
+    for (; round.farFailures < traits.length && nowMs < round.searchEndMs; round.farFailures++) {
+      const probe = this.#search((this.#fruitless.probing + round.farFailures) % traits.length)
+      if (probe !== undefined) return probe
+    }
+    return undefined
+  }
+
+  #search(trait: number): MessageProbe | undefined {
+    const { end } = this.#source
+    const from = this.#far[trait]!
+    if (from >= end) return undefined
+    const failing = this.#failing(trait)
+    const leavesOut = (record: OutputRecord): boolean => failing.has(traits[trait]!(record))
+    return { type: 'far', from, to: Math.min(end, from + searchSpan), trait, leavesOut }
+  }
+
+  #failing(trait: number): Set<string> {
+    return new Set(this.#suspects.map((suspect) => suspect.traits[trait]!))
+  }
+
+  #newestProbe(): MessageProbe | undefined {
     const { end } = this.#source
     const round = this.#round
-    for (; round.farFailures < traits.length && nowMs < round.startMs + roundMs / 2; round.farFailures++) {
-      const trait = (round.number + round.farFailures) % traits.length
-      const from = this.#far[trait]!
-      if (from >= end) continue
-      const failing = new Set(this.#suspects.map((suspect) => suspect.traits[trait]))
-      const leavesOut = (record: OutputRecord): boolean => failing.has(traits[trait]!(record))
-      return { type: 'far', from, to: Math.min(end, from + searchSpan), trait, leavesOut }
-    }
     if (round.farFailures > traits.length) return undefined
     round.farFailures = traits.length + 1
     const isSlow = this.#suspects[0]!.failure.symptom === 'late'
@@ -329,7 +358,7 @@ export class Evidence {
   }
 
   #beginRound(): void {
-    this.#round = { number: this.#round.number + 1, startMs: this.#clock.now(), probes: 0, farFailures: 0 }
+    this.#round = { number: this.#round.number + 1, startMs: this.#clock.now(), ...unprobed }
     // What has failed during an outage may be accepted now.
     this.#far = this.#far.map((far) => (far >= this.#source.end ? this.#next : far))
   }
@@ -338,7 +367,7 @@ export class Evidence {
     const { end } = this.#source
     const { startMs, probes } = this.#round
     const fruitless = this.#fruitless
-    const hasTriedAll = this.#far[0]! >= end
+    const hasTriedAll = this.#far[Math.max(0, this.#goodTrait)]! >= end
     // While requests hang, an outage ends during one of them. That should mostly be the first message.
     const isSlow = !this.#isDry && probes > 0 && nowMs > startMs + roundMs
     this.#plainRounds = isSlow ? 2 : Math.max(0, this.#plainRounds - 1)

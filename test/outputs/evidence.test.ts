@@ -135,6 +135,53 @@ test.each(['user', 'client'] as const)('another %s passes bad messages on many t
   expect(world.start().run(30_000).sink.rows).toEqual([251])
 })
 
+test.each([
+  [10, 300],
+  [50, 300],
+  [200, 300],
+  [500, 300],
+  [50, 30],
+])('with answers after %d ms, another user passes runs of %d bad messages', slow, (answerMs, run) => {
+  const world = worldOf('webhook')
+  world.later = (then) => void world.clock.after(answerMs, then)
+  const publish = (content: Content, user: string, topic: string): void => {
+    world.topic = topic
+    Object.assign(world.publish(content).source.records.at(-1)!, { client: user, user })
+  }
+  for (let at = 1; at <= 300; at++) {
+    publish('failing', 'eve', `bad/${at}`)
+    if (at % run === 0) publish('good', 'ann', 'good')
+  }
+  world.start()
+  for (let seconds = 0; seconds < 1500; seconds += 5) {
+    const due = world.offsetsOf('good').length
+    publish('good', 'ann', 'good')
+    world.run(5000)
+    if (seconds >= 30) expect(world.sink.rows.length, `after ${seconds} s`).toBeGreaterThanOrEqual(due)
+  }
+  expectDone(world)
+  expect(world.sink.rows).toEqual(world.offsetsOf('good'))
+})
+
+test.each(['chance', 'outages'])(
+  'with slow answers and many topics, failures by %s make no dead letter',
+  slow,
+  (cause) => {
+    for (let seed = 1; seed <= 20; seed++) {
+      const world = worldOf('webhook', seed)
+      const { clock, random } = world
+      world.later = (then) => void clock.after(seed * 30, then)
+      const fails = (): boolean => (cause === 'chance' ? random.chance(0.7) : clock.now() % 100_000 > 30_000)
+      world.sink.intercept = () => (fails() ? down : undefined)
+      for (let at = 0; at < 200; at++) {
+        world.topic = `t${random.below(50)}`
+        world.publish('good')
+      }
+      expectDone(world.start().run(100_000_000))
+    }
+  },
+)
+
 test('with every second message bad, the good ones keep flowing', slow, () => {
   const world = worldOf('webhook')
   for (let pair = 0; pair < 300; pair++) world.publish('failing', 'good')
