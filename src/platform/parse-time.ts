@@ -21,10 +21,9 @@ const extended = new RegExp(
   'i',
 )
 /** As Unix times, these digits would be in 1970 or after 2500. */
-const basic = new RegExp(
-  String.raw`^(19\d\d|20\d\d)(\d\d)(\d\d)(?:(?:T|(?=\d{6}$))(\d\d)(\d\d)(?:(\d\d)${zonePart}`,
-  'i',
-)
+const basic = new RegExp(String.raw`^(19\d\d|20\d\d)(\d\d)(\d\d)(?:T(\d\d)(\d\d)(?:(\d\d)${zonePart}`, 'i')
+/** The same without the `T`, up to minutes, seconds or milliseconds. It may be a number. */
+const compact = /^(19\d\d|20\d\d)(\d\d)(\d\d)(\d\d)(\d\d)(?:(\d\d)(\d{3})?)?$/
 
 /** Whether a time is in the years 1 to 9999. */
 export function isInYearRange(ms: number): boolean {
@@ -39,11 +38,14 @@ export function isInYearRange(ms: number): boolean {
  * @returns undefined if it is no time. The result may be outside of `isInYearRange`
  */
 export function parseTime(value: string | number | bigint, zone = utc, nowMs = -Infinity): Instant | undefined {
-  if (typeof value === 'number') return fromDouble(value)
   const text = String(value).trim()
   if (text.length > maxLength) return undefined
-  const parts = typeof value === 'string' && (extended.exec(text) ?? basic.exec(text))
-  return parts ? fromCalendar(parts, zone, nowMs) : fromDigits(text)
+  const parts = compact.exec(text) ?? (typeof value === 'string' && (extended.exec(text) ?? basic.exec(text)))
+  if (parts) return fromCalendar(parts, zone, nowMs)
+  // Meters send YYMMDDhhmmss, which cannot be told from DDMMYYhhmmss or from milliseconds.
+  const short = text.length === 12 && compact.exec(`20${text}`)
+  if (short && Math.abs((fromCalendar(short, utc, nowMs)?.ms ?? NaN) - nowMs) < 366 * dayMs) return undefined
+  return typeof value === 'number' ? fromDouble(value) : fromDigits(text)
 }
 
 /** The number of digits between the unit of a Unix time and nanoseconds. */

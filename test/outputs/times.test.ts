@@ -21,6 +21,10 @@ test.for([
   '2026-01-15T09:59:60Z',
   '20260115T100000Z',
   '20260115100000',
+  20260115100000,
+  '202601151000',
+  202601151000,
+  '20260115100000000',
   ' 1768471200\n',
   '1768471200.000',
   '1768471200000',
@@ -105,4 +109,11 @@ test('a number is an offset if the stream has reached it, or if it is too small 
 
 test('all spellings of a zone share its memory', () => {
   expect(findTimeZone('eUROPE/bERLIN')).toBe(findTimeZone('Europe/Berlin'))
+})
+
+test('digits that may be a current date with a short year are no Unix time', () => {
+  for (const given of ['260115100000', 260115100000, 251231100000])
+    expect(parseTime(given, undefined, tenOClock)).toBeUndefined()
+  expect(parseTime(900115100000, undefined, tenOClock)?.ms).toBe(900115100000)
+  expect(parseTime(20260115, undefined, tenOClock)?.ms).toBe(20260115000)
 })

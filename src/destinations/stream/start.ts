@@ -27,7 +27,7 @@ export function parseStart(given: string, zone = utc): StreamStart | undefined {
 /** Unix seconds look like an offset. They are a time if the stream, which ends at `end`, has not reached that offset. */
 export function resolvedStart(start: StreamStart, end: number): StreamStart {
   const isTime = typeof start === 'object' && 'offset' in start && start.offset > end && start.offset >= firstSeconds
-  return isTime ? { atMs: start.offset * 1000 } : start
+  return isTime ? { atMs: parseTime(start.offset)?.ms ?? start.offset * 1000 } : start
 }
 
 /** The offset of a place in a stream. May wait for the disk. */

@@ -28,7 +28,9 @@ function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord
 function payload(record: OutputRecord): Value {
   const readings = payloadOf(record)
   const value = readings.value()
-  return value === undefined ? (readings.plainText ?? record.message.payload()) : value
+  // An id such as 12E345 is a number in JSON, but no double can hold it.
+  const isText = value === undefined || value === Infinity || value === -Infinity
+  return isText ? (readings.plainText ?? record.message.payload()) : value
 }
 
 /** User properties by name. Of several with one name, the first counts. */
