@@ -8,7 +8,7 @@ import { isList } from './json.ts'
 import { inTurns, largeSize } from './pausable.ts'
 import { NothingToSend, type OutputRecord, RecordError } from './sink.ts'
 
-const maxElements = 10_000
+export const maxElements = 10_000
 /** Each part may repeat the whole message. */
 const maxPartsMiB = 16
 

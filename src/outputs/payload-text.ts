@@ -14,6 +14,9 @@ export interface PayloadText {
   readonly isAsPublished: boolean
 }
 
+/** For a text that outlasts its message. It may be a slice, which would keep the whole payload in memory. */
+export const copyOfText = (text: string): string => ` ${text}`.slice(1)
+
 /** Most payloads are short, and need no repair. Undefined: this one needs `decodeInSteps`. */
 export function decodeAtOnce(bytes: Buffer): PayloadText | undefined {
   if (bytes.length > bytesPerStep || bytes[0] === 0xef || bytes[bytes.length - 1] === 0) return undefined

@@ -20,7 +20,9 @@ interface TypeConflict {
 }
 
 /** Beyond this, all are forgotten. */
-const maxEntries = 100_000
+const maxBytes = 16 * 2 ** 20
+/** About what an entry takes besides its names. */
+const entryBytes = 450
 /** The shortest shard. */
 const hourNs = 3_600_000_000_000n
 /** The longest shard by default. */
@@ -64,7 +66,7 @@ export function withoutConflicts(points: readonly NamedPoint[], answer: string):
 export class NumberFields {
   /** By measurement, field and week: whether it holds numbers. */
   readonly #fields = new Map<string, Map<string, Map<number, boolean>>>()
-  #size = 0
+  #bytes = 0
 
   /** The point with other names for its values that are no numbers, in fields of numbers. */
   reserve(point: NamedPoint): NamedPoint {
@@ -75,25 +77,25 @@ export class NumberFields {
   }
 
   stored(point: NamedPoint): void {
-    if (this.#size >= maxEntries) this.#forget()
+    if (this.#bytes >= maxBytes) this.#forget()
     const week = weekOf(point)
     let fields = this.#fields.get(point.measurement)
-    if (fields === undefined) this.#fields.set(point.measurement, (fields = new Map<string, Map<number, boolean>>()))
     for (const { name, kind, isRenamed } of point.fields) {
       if (isRenamed) continue
+      if (fields === undefined) this.#fields.set(point.measurement, (fields = new Map<string, Map<number, boolean>>()))
       let weeks = fields.get(name)
       if (weeks === undefined) fields.set(name, (weeks = new Map<number, boolean>()))
       const isNumber = kind === 'number'
       // A number among texts may have been the first value of a shard.
       if (weeks.get(week) === isNumber || (isNumber && holdsNumbers(weeks, week) === false)) continue
       weeks.set(week, isNumber)
-      this.#size++
+      this.#bytes += entryBytes + 2 * (point.measurement.length + name.length)
     }
   }
 
   #forget(): void {
     this.#fields.clear()
-    this.#size = 0
+    this.#bytes = 0
   }
 }
 

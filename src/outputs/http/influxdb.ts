@@ -5,9 +5,10 @@ import { influxdbFailure } from './answers.ts'
 import { type NamedPoint, NumberFields, withoutConflicts } from './field-types.ts'
 import { type HttpTarget, HttpSink, type PostParts } from './http-sink.ts'
 import { type Point, pointOf, type PointSettings } from './points.ts'
+import { requestBytes } from './requests.ts'
 
-/** An answer names only one conflict of types, so a request may be repeated for each field. */
-const maxRepeats = 100
+/** An answer names only one conflict of types, so a request may be repeated for each field. Other messages wait meanwhile. */
+const maxRepeats = { small: 256, full: 8 }
 /** A request is written in one turn. */
 const maxPoints = 5000
 /** Stands for `probeLine`, which has no field, so a database refuses it. */
@@ -62,22 +63,26 @@ function verified(post: PostParts<Point>, confirming: Set<number>): PostParts<Po
   }
 }
 
+/** @param budget the share of `maxRepeats` that is left for all parts of a divided request */
 async function write(
   points: readonly NamedPoint[],
   post: PostParts<Point>,
   numbers: NumberFields,
+  budget = { left: 1 },
 ): Promise<SendResult> {
   for (let count = 0; ; count++) {
     const { result, refusal } = await post(points)
     if (result.type === 'confirmed') for (const point of points) numbers.stored(point)
-    if (refusal === undefined || count === maxRepeats) return result
+    if (refusal === undefined || budget.left <= 0) return result
+    const fullness = Math.min(1, points.reduce((sum, { bytes }) => sum + bytes, 0) / requestBytes)
+    budget.left -= Math.max(1 / maxRepeats.small, fullness / maxRepeats.full)
     // If a request gives a new field two types, version 1 stores the first, and names the field only in the next answer.
     if (count === 0 && refusal.startsWith('{"error":"field type conflict"}')) continue
     const [first, second] = withoutConflicts(points, refusal)
     if (first === undefined) return result
     if (second !== undefined) {
-      const firstResult = await write(first, post, numbers)
-      return firstResult.type === 'confirmed' ? write(second, post, numbers) : firstResult
+      const firstResult = await write(first, post, numbers, budget)
+      return firstResult.type === 'confirmed' ? write(second, post, numbers, budget) : firstResult
     }
     points = first
   }

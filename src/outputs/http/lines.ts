@@ -1,7 +1,7 @@
 // Line protocol from a message is parsed and written again. So it can neither break the other points of a request, nor mean something
 // else in another version of InfluxDB.
 
-import type { Splitter } from '../each.ts'
+import { maxElements, type Splitter } from '../each.ts'
 import { type Expression, whyNoValue } from '../expression.ts'
 import { NothingToSend, RecordError } from '../sink.ts'
 import { type Field, fieldOf } from './line-protocol.ts'
@@ -22,6 +22,7 @@ interface ParsedLine {
 const maxLineLength = 4 * 65_536
 const maxMembers = 1000
 const maxNs = 2n ** 63n - 2n
+const yearNs = 365n * 86_400n * nsPerUnit.s
 
 /** The key of a line is its number. */
 export function linesOf(expression: Expression): Splitter {
@@ -42,6 +43,7 @@ const linePattern = /[ \t]*(?:#[^\n]*|(?:\\[^\n]|[^ \n])*(?:\\[^\n]|="(?:\\[^]|[
 
 function* split(text: string): Generator<[bigint, string]> {
   for (let at = 0, number = 1n; at < text.length; number++) {
+    if (number > maxElements) throw new RecordError(`the message has more than ${maxElements} lines`)
     linePattern.lastIndex = 0
     const [line] = linePattern.exec(text.slice(at, at + maxLineLength + 1))!
     if (line.length > maxLineLength) throw new RecordError(`line ${number} has more than ${maxLineLength} characters`)
@@ -92,6 +94,8 @@ export function parseLine(written: string, precision: Precision): ParsedLine {
   const time = digits === undefined ? undefined : BigInt(digits) * nsPerUnit[precision]
   if (time !== undefined && (time > maxNs || time < -maxNs))
     throw new RecordError(`the time is not between the years 1678 and 2262 with precision: ${precision}`)
+  if (Number(digits) >= 1e9 && time! < yearNs)
+    throw new RecordError(`the time is in 1970 with precision: ${precision}, so it probably has a larger unit`)
   return { measurement, tags, fields, time }
 }
 
@@ -106,7 +110,8 @@ function addOnce<T>(map: Map<string, T>, what: string, name: string, value: T): 
 function parseField(name: string, text: string): Field {
   if (/^"(?:\\.|[^"\\])*"$/s.test(text)) return fieldOf(name, text.slice(1, -1).replace(/\\(["\\])/g, '$1'), false)
   if (/^-?\d{1,20}i$/.test(text)) return fieldOf(name, BigInt(text.slice(0, -1)), true)
-  if (/^\d{1,20}u$/.test(text) && BigInt(text.slice(0, -1)) < 2n ** 64n) return { kind: 'number', text }
+  if (/^\d{1,20}u$/.test(text) && BigInt(text.slice(0, -1)) < 2n ** 64n)
+    return { kind: 'number', text: `${BigInt(text.slice(0, -1))}u` }
   if (/^-?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(text)) return fieldOf(name, Number(text), false)
   if (/^(t|T|true|True|TRUE|f|F|false|False|FALSE)$/.test(text)) return fieldOf(name, /^t/i.test(text), false)
   throw new RecordError(

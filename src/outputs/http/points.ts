@@ -5,6 +5,7 @@ import { isSmallPart, keysIn, memberOf } from '../large-object.ts'
 import { isList } from '../json.ts'
 import { atOnce, kept, mapList, someOf } from '../pausable.ts'
 import { isNanText } from '../payload.ts'
+import { copyOfText } from '../payload-text.ts'
 import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import {
@@ -45,6 +46,8 @@ export interface Point {
 /** Each field of a point repeats the names of its parents, so a payload must not have any number and depth of them. */
 const maxFields = 1000
 const maxNameLength = 256
+/** Of all points of a message. A field takes far more memory than its text. */
+const maxMessageFields = 100_000
 const wholePayload = compileExpression('payload')
 /** As printf writes one, which JSON does not allow. */
 const paddedNumber = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)\s*$/
@@ -52,7 +55,10 @@ const paddedNumber = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)\s*$/
 /** @throws RecordError */
 export function pointOf(record: OutputRecord, settings: PointSettings): Point {
   try {
-    return settings.precision ? linePoint(record, settings, settings.precision) : valuePoint(record, settings)
+    const point = settings.precision ? linePoint(record, settings, settings.precision) : valuePoint(record, settings)
+    if (record.element && count(record, 'fields', point.fields.length) > maxMessageFields)
+      throw new RecordError(`the message gives more than ${maxMessageFields} fields`)
+    return point
   } catch (error) {
     if (!(error instanceof RecordError) || record.message.payloadLength > 0) throw error
     // An empty payload deletes a retained message.
@@ -71,7 +77,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   const measurement = labelOf(settings.measurement.evaluate(record), 'the measurement')
   return assemble(measurement, tags, fields, (series) => {
     const ms = timeOf(record, settings.timestamp)
-    const repeats = record.element ? countRepeats(record, `${series} ${Math.floor(ms)}`) : 0
+    const repeats = record.element ? count(record, `${series} ${Math.floor(ms)}`, 1) - 1 : 0
     return { time: timestampOf(ms, record.firstOffset ?? record.offset, repeats), repeats }
   })
 }
@@ -84,17 +90,20 @@ function linePoint(record: OutputRecord, settings: PointSettings, precision: Pre
   return assemble(measurement, sorted, fields, (series) => {
     if (time !== undefined) return { time: String(time), repeats: 0 }
     // Lines with different fields are one point, as in a request without times.
-    const repeats = Math.max(...[...fields.keys()].map((name) => countRepeats(record, `${series}\n${name}`)))
-    for (const name of fields.keys()) record.element!.shared.set(`${series}\n${name}`, repeats + 1)
+    const { shared } = record.element!
+    const counts = (shared.get(`${series}\n`) as Map<string, number> | undefined) ?? new Map<string, number>()
+    shared.set(`${series}\n`, counts)
+    const repeats = Math.max(...[...fields.keys()].map((name) => counts.get(name) ?? 0))
+    for (const name of fields.keys()) counts.set(name, repeats + 1)
     return { time: timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats), repeats }
   })
 }
 
-/** How often the elements of a message have given a text before. */
-function countRepeats({ element }: OutputRecord, text: string): number {
-  const count = (element!.shared.get(text) as number | undefined) ?? 0
-  element!.shared.set(text, count + 1)
-  return count
+/** Adds to a sum over the elements of a message, and returns it. */
+function count({ element }: OutputRecord, key: string, added: number): number {
+  const sum = ((element!.shared.get(key) as number | undefined) ?? 0) + added
+  element!.shared.set(key, sum)
+  return sum
 }
 
 function assemble(
@@ -104,6 +113,7 @@ function assemble(
   placeOf: (series: string) => { readonly time: string; readonly repeats: number },
 ): Point {
   if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
+  measurement = copyOfText(measurement)
   let series = measurementOf(measurement)
   for (const [name, text] of tags) {
     const what = `the tag ${JSON.stringify(name.slice(0, 100))}`
@@ -114,7 +124,8 @@ function assemble(
   if (repeats > 0) series += `,godwit_repeat=${repeats}`
   let bytes = Buffer.byteLength(series) + time.length + 2
   const fields = []
-  for (const [name, { kind, text }] of values) {
+  for (const [given, { kind, text }] of values) {
+    const name = copyOfText(given)
     const escapedName = nameOf(name, 'the name of a field')
     fields.push({ name, escapedName, kind, text })
     bytes += Buffer.byteLength(escapedName) + (kind === 'text' ? Buffer.byteLength(text) : text.length) + 2

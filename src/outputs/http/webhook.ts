@@ -54,7 +54,9 @@ function contentOf(record: OutputRecord, { body, batch }: WebhookSettings): Cont
   if (value === undefined) throw new RecordError(`body: ${whyNoValue(body, record)}`)
   if (batch > 1) return { type: types.json, content: `{"id":"${record.id()}","body":${toJson(value)}}` }
   if (value instanceof Uint8Array) return { type: types.bytes, content: Buffer.from(value) }
-  return typeof value === 'string' ? { type: types.text, content: value } : { type: types.json, content: toJson(value) }
+  // The text may be a slice, which would keep the whole payload in memory.
+  if (typeof value === 'string') return { type: types.text, content: encodeText(value) }
+  return { type: types.json, content: toJson(value) }
 }
 
 function messageJson(record: OutputRecord): string {

@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { addWork, encodeText, inSteps, largeSize, mapText, more } from '../pausable.ts'
+import { copyOfText } from '../payload-text.ts'
 import { RecordError } from '../sink.ts'
 import type { Cell } from './values.ts'
 
@@ -41,7 +42,7 @@ export class CopyRows {
     const long = line.length < largeSize ? undefined : encodeText(line)
     this.characters += line.length
     if (long === undefined) {
-      this.#text += line
+      this.#text += copyOfText(line)
       if (this.#text.length < pieceCharacters) return
     }
     addWork(this.#text.length / 8)

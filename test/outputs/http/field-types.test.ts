@@ -108,3 +108,18 @@ test.each([1, 3] as const)(
     expect(requests.length).toBeLessThanOrEqual(3 * first.size)
   },
 )
+
+test.each([
+  ['hours', 400, (at: number) => `m v=1 ${now + at * hour}`, 520],
+  ['fields', 500, (at: number) => `m,t=${'x'.repeat(1000)} v${at}=1`, 10],
+])('a message with conflicts in too many %s is rejected', { tags: ['slow'] }, async (_, count, lineOf, most) => {
+  const { port, requests } = await receiver((response, { body }) => {
+    const name = / (v\d*)=/.exec(String(body))?.[1]
+    const error = `field type conflict: input field "${name}" on measurement "m" is type float, already exists as type string`
+    response.writeHead(name ? 400 : 204).end(name && JSON.stringify({ error }))
+  })
+  const sink = await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot`, lines: 'text', precision: 's' })
+  const lines = Array.from({ length: count }, (_, at) => lineOf(at))
+  expect(await send(sink, recordOf(lines.join('\n')))).toMatchObject({ type: 'rejected' })
+  expect(requests.length).toBeLessThanOrEqual(most)
+})

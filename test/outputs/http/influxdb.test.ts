@@ -19,6 +19,7 @@ test.each<[string | Buffer, object, string]>([
   ['+5', { tags: {} }, 'out value=5,text="+5"'],
   ['{"a":1e999,"b":1}', { tags: {} }, 'out a="Infinity",b=1'],
   ['{"a":"n/a","b":1}', { tags: {}, integers: ['a', 'b'] }, 'out a="n/a",b=1i'],
+  ['12E345', { tags: {} }, 'out text="12E345"'],
   ['ON', { tags: {} }, 'out text="ON"'],
   ['true', { tags: {} }, 'out flag=true'],
   [Buffer.of(0xff), { tags: {} }, 'out text="/w=="'],
@@ -171,4 +172,12 @@ test.each([
 ])('the answer %d %s', async (status, text, type) => {
   const { port } = await receiver((response) => response.writeHead(status).end(text))
   expect((await send(await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot` }), recordOf('1'))).type).toBe(type)
+})
+
+test.each([
+  ['1700000000', 'ns'],
+  ['1700000000000000', 'ns'],
+  ['1700000000', 'ms'],
+])('the time %s of a line is refused with precision %s', async (time, precision) => {
+  await expect(lineOf({ lines: 'text', precision }, recordOf(`m v=1 ${time}`))).rejects.toThrow('1970 with precision')
 })
