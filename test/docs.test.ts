@@ -106,9 +106,9 @@ test('each function and variable in docs/architecture.md exists', () => {
   expect(names.filter((name) => !sources.some((source) => new RegExp(`\\b${name}\\b`).test(source)))).toEqual([])
 })
 
-test('each message in docs/guides/troubleshooting.md is in the source', () => {
+test.each(['guides/troubleshooting', 'reference/errors'])('each message in docs/%s.md is in the source', (page) => {
   const isCommandOrSetting = /^(godwit (?!needs)|node |chmod |--|[\w.]+: \w+$)/
-  const parts = matches(textOf('docs/guides/troubleshooting.md').replace(/```[^]*?```/g, ''), /`([^`]+)`/g)
+  const parts = matches(textOf(`docs/${page}.md`).replace(/```[^]*?```/g, ''), /`([^`]+)`/g)
     .filter((text) => text.includes(' ') && !isCommandOrSetting.test(text))
     // An ellipsis stands for a variable part.
     .flatMap((text) => text.split('…').map((part) => part.trim()))
