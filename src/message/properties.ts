@@ -102,6 +102,9 @@ export class CheckedProperties {
   }
 }
 
+/** Bridges of other releases recognise this reason string. */
+export const tooManyProperties = 'too many user properties'
+
 /**
  * Checks the property block at the reader's position.
  * @throws MqttError 0x81 for an unknown, misplaced or incomplete property, 0x82 for a repeated one or an invalid value,
@@ -134,7 +137,7 @@ export function checkProperties(
       reader.skipText()
       pairBytes += reader.at - at
       if (++pairs > limits.userProperties || pairBytes > limits.userPropertyBytes)
-        throw new MqttError(Reason.quotaExceeded, 'MQTT-2.2.2.2', 'too many user properties')
+        throw new MqttError(Reason.quotaExceeded, 'MQTT-2.2.2.2', tooManyProperties)
       continue
     }
     const bit = 1 << (id & 31)

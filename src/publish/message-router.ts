@@ -4,7 +4,7 @@ import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../message/message.ts'
-import { markOutdated } from '../message/sender-note.ts'
+import { allOutputs, markOutdated } from '../message/sender-note.ts'
 import { parseFilter, type Topic } from '../message/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-port/cluster-port.ts'
@@ -435,6 +435,7 @@ export class MessageRouter {
 
 /** True: the store's record of the message has begun and must be completed. */
 function deliver(message: Message, delivery: Delivery<LocalSubscriber>): boolean {
+  if (message.retain && !delivery.retainAsPublished && message.sender?.[0] === allOutputs) return false
   return delivery.subscriber.deliver(message, delivery, delivery.retainAsPublished && message.retain)
 }
 

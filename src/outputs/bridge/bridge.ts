@@ -77,7 +77,8 @@ export class Bridge implements Sink {
 
   get warning(): string | undefined {
     const { incoming, subscriptions } = this.#connection ?? {}
-    return [this.#outgoing.warning, subscriptions?.warning, incoming?.warning].filter(Boolean).join('; ') || undefined
+    const { warning, flight } = this.#outgoing
+    return [warning, flight?.warning, subscriptions?.warning, incoming?.warning].filter(Boolean).join('; ') || undefined
   }
 
   get #broker(): Broker {

@@ -12,7 +12,7 @@ import type { LoopMark } from './loop-mark.ts'
  *   live       a new message
  *   copy       the retained message of the remote broker, which differs from the local one
  *   outdated   the same, but a newer local one waits in the buffer. So it is not retained
- *   repeated   the same, but it was published without its retain flag before. So outputs have it
+ *   repeated   the same, but it was published without its retain flag before. So subscribers and outputs have it
  */
 export type ImportKind = 'live' | 'copy' | 'outdated' | 'repeated'
 
@@ -59,8 +59,8 @@ export class ImportedMessages {
       publisher,
     )
     // Another bridge needs the retain flag.
-    const isForSubscribers = kind === 'repeated' && this.#broker.parts.mesh.bridgesWith(topic) < 2
-    message.sender = isForSubscribers ? senderNote(allOutputs, this.#publisher.clientId, '') : this.#sender
+    const isOnlyRetained = kind === 'repeated' && this.#broker.parts.mesh.bridgesWith(topic) < 2
+    message.sender = isOnlyRetained ? senderNote(allOutputs, this.#publisher.clientId, '') : this.#sender
     return message
   }
 

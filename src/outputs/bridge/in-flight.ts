@@ -19,6 +19,7 @@ export class InFlightMessages {
   readonly link: BridgeLink
   /** The remote broker is a godwit, which removes repeats. */
   readonly hasOffsets: boolean
+  warning: string | undefined = undefined
   count = 0
   /** The size of the largest message since none was in flight. */
   largestBytes = 0
@@ -116,6 +117,10 @@ export class InFlightMessages {
     if (first === First.pubrec) {
       if (this.#ids.stepOf(message, packetId) === undefined) return
       if (reason < 0x80) return this.#ids.release(message, packetId)
+      this.#ids.refused(packetId)
+    } else if (first === First.puback && this.#ids.stepOf(message, packetId) !== undefined) {
+      // RabbitMQ 3 lowers the QoS, and stops answering at a PUBREL.
+      this.warning = 'the remote broker has no QoS 2: set `qos: 1`'
       this.#ids.refused(packetId)
     }
     this.#byId[packetId] = undefined

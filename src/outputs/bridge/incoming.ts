@@ -3,6 +3,7 @@ import { bufferAddress } from '../../destinations/address.ts'
 import type { Host } from '../../host.ts'
 import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
 import { Message } from '../../message/message.ts'
+import { noPropertyLimits } from '../../message/message-properties.ts'
 import { checkPayloadFormat } from '../../mqtt/packets.ts'
 import { CheckedProperties, checkProperties, forwardedProperties, PropertyPlace } from '../../message/properties.ts'
 import { ByteReader, malformed } from '../../message/reader.ts'
@@ -211,7 +212,7 @@ export class BridgeIncoming {
     const reader = this.#reader
     const source = reader.bytes
     const block = this.#properties
-    if (this.#link.version === 5) checkProperties(reader, PropertyPlace.publish, limits, block)
+    const hasTooMany = this.#link.version === 5 && !this.#readProperties()
     const { at: payloadStart, end: payloadEnd } = reader
     const payload = source.subarray(payloadStart, payloadEnd)
     const properties = forwardedProperties(source, block)
@@ -235,7 +236,20 @@ export class BridgeIncoming {
     const limit =
       packetBytes > limits.packetBytes ? 'packetBytes' : payload.length > limits.payloadBytes && 'payloadBytes'
     if (limit) throw this.#keepAsLetter('too-large', message, kind !== 'live', `it is larger than limits.${limit}`)
+    if (hasTooMany) throw this.#keepAsLetter('too-large', message, kind !== 'live', 'it has too many user properties')
     return imported.formOf(message, kind)
+  }
+
+  /** False: they are valid, but above the limits. */
+  #readProperties(): boolean {
+    const { bytes, at, end } = this.#reader
+    try {
+      checkProperties(this.#reader, PropertyPlace.publish, this.#broker.parts.limits, this.#properties)
+      return true
+    } catch {
+      checkProperties(this.#reader.over(bytes, at, end), PropertyPlace.publish, noPropertyLimits, this.#properties)
+      return false
+    }
   }
 
   /** The remote broker has acknowledged the message to its publisher, and does not send it again. */

@@ -1,8 +1,9 @@
 import mqttPacket, { type IConnackPacket, type IConnectPacket, type Packet } from 'mqtt-packet'
 import type { Bytes, ByteStream, Clock, StreamEvents } from '../../host.ts'
 import { FrameDecoder, type FrameSink } from '../../mqtt/frame-decoder.ts'
+import { tooManyProperties } from '../../message/properties.ts'
 import { protocolError } from '../../message/reader.ts'
-import { MqttError, reasonName } from '../../message/reason.ts'
+import { MqttError, Reason, reasonName } from '../../message/reason.ts'
 
 /** First bytes of packets. */
 export const First = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 } as const
@@ -192,8 +193,10 @@ export class BridgeLink implements StreamEvents, FrameSink {
     else if (packet.cmd === 'suback') this.#events.subscribed((packet.granted[0] ?? 0x80) as number)
     else if (packet.cmd === 'unsuback') this.#events.subscribed(0)
     else if (packet.cmd === 'disconnect') {
-      const reason = packet.reasonCode ?? 0
-      this.#end({ why: `the remote broker has disconnected: ${reasonName(reason)}`, isByRemote: true, reason })
+      const hasTooMany = packet.properties?.reasonString === tooManyProperties
+      const reason = hasTooMany ? Reason.packetTooLarge : (packet.reasonCode ?? 0)
+      const cause = hasTooMany ? tooManyProperties : reasonName(reason)
+      this.#end({ why: `the remote broker has disconnected: ${cause}`, isByRemote: true, reason })
     } else throw protocolError('MQTT-4.13.1-1', `it has sent ${packet.cmd}`)
   }
 

@@ -20,6 +20,8 @@ const temporary = new Set<number>([
 /** Most batches that wait for an answer. */
 export const batchWindow = 32
 const pauseMs = 1000
+/** A probe ends the back-off of the output, so the wait after a failed one grows up to this many pauses. */
+const maxPauses = 30
 /** Refusals that become dead letters after each accepted message. */
 const trustedRefusals = 100
 const maxDeniedTopics = 1000
@@ -181,17 +183,25 @@ export class BridgeOutgoing {
     if (first === undefined || count === 0) return false
     if (nowMs - this.#progressMs > this.timeoutMs)
       this.#bytesPerSecond = Math.max(bytesPerSecond.least, this.#bytesPerSecond / 4)
-    if (!isByRemote || temporary.has(reason) || nowMs - this.#sentMs >= disconnectWithinMs) return false
+    // A quota that ends the connection may be one for a single message.
+    const isTemporary = temporary.has(reason) && reason !== Reason.quotaExceeded
+    if (!isByRemote || isTemporary || nowMs - this.#sentMs >= disconnectWithinMs) return false
+    if (invalidContent.has(reason)) {
+      // Otherwise the next connection finds the message, because it begins with one at a time.
+      if (count === 1) this.#settle(this.#probe ?? first, why)
+      this.#batches[0]!.done({ type: 'retry', why, isBroken: true, isWorking: true })
+      return true
+    }
     const wasProbe = this.#probe !== undefined
     if (wasProbe) this.#suspect.topics.add(topicOf(this.#probe!))
     if (count === 1 && !wasProbe) this.#disconnectedAt(first, why)
     const lacksProbe = this.#needsProbe && this.#unsettled(2).length < 2
     if (lacksProbe) this.#needsProbe = false
     // A probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
-    const afterMs = wasProbe || lacksProbe ? pauseMs : 0
     const isWorking = nowMs - this.#acceptedMs < workingMs
-    const retry = { type: 'retry', why, isBroken: true, afterMs, isWorking } as const
-    this.#batches[0]!.done(retry)
+    const pauses = wasProbe && !isWorking ? Math.min(this.#suspect.disconnects, maxPauses) : 1
+    const afterMs = wasProbe || lacksProbe ? pauses * pauseMs : 0
+    this.#batches[0]!.done({ type: 'retry', why, isBroken: true, afterMs, isWorking: isWorking || this.#needsProbe })
     return true
   }
 
@@ -268,6 +278,11 @@ export class BridgeOutgoing {
     // Each message that this one overtakes has a refused topic, so the order of the others is kept.
     const refused = this.#probed.size > 0 ? this.#probed : this.#suspect.topics
     let probe = others.find((other) => !refused.has(topicOf(other)))
+    if (probe !== undefined && refused === this.#suspect.topics && refused.size > 2) {
+      // Each try costs a connection, so a long series of bad topics is skipped. The order within each topic is kept.
+      const newest = topicOf(others.findLast((other) => !refused.has(topicOf(other)))!)
+      probe = others.find((other) => topicOf(other) === newest)
+    }
     if (probe === undefined && others.length > 0) {
       // The cause may be the content. The next message changes the order least, but it may be refused for the same reason.
       const turn = this.#suspect.probes++

@@ -99,7 +99,7 @@ export class RemotePacketIds {
     this.#link.delayOutput(this.#whenStored)
   }
 
-  /** A PUBREC has refused the message. */
+  /** A PUBREC has refused the message, or a PUBACK its QoS. */
   refused(packetId: number): void {
     this.#record(packetId, undefined)
     this.#isFree[packetId] = 1

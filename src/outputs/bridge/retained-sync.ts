@@ -43,9 +43,12 @@ interface CheckedTopic {
   readonly rule: BridgeRule
 }
 
+/** The local message at the start of a check, and whether the remote broker has one. */
+type CheckResult = readonly [local: Message, isThere: boolean]
+
 /** Brokers that look for retained messages in the background get this time for the next one. */
 const waitMs = { replay: 1000, check: 200, marker: 50 }
-/** Longest wait for the next one on a connection that has no lull: after the first one, and before it. */
+/** Longest wait for the next one on a connection that has no lull: after the backlog has passed, and before. */
 const busyWaitMs = { begun: 5000, notBegun: 60_000 }
 const stepTopics = 1000
 const maxUnansweredChecks = 3
@@ -277,7 +280,7 @@ export class RetainedSync implements SubscriptionEvents {
     const { lull, memory } = this.#parts
     for (let isOver = false; !isOver;) {
       yield
-      const busyMs = replay.hasBegun ? busyWaitMs.begun : busyWaitMs.notBegun
+      const busyMs = replay.hasBegun || lull.hadRoomMs > replay.changedMs ? busyWaitMs.begun : busyWaitMs.notBegun
       // Messages that wait for a full recipient have not been seen yet.
       if (lull.isBlocked()) replay.changedMs = this.#nowMs
       const isQuiet = lull.reached(replay.changedMs + (replay.isPastMarker ? leastMs : waitMs.marker), this.#nowMs)
@@ -309,8 +312,19 @@ export class RetainedSync implements SubscriptionEvents {
     return !memory.hidden.has(topic) && !(this.#hidesOwn && context.buffer!.state.get(BridgeKey.showsOwn) === false)
   }
 
-  /** @returns the local messages at the start of the check, and whether the remote broker has one */
-  *#ask(topics: readonly CheckedTopic[]): Generator<void, (readonly [local: Message, isThere: boolean])[]> {
+  /** Other messages may have filled the remote queue. So a missing one is asked for again, until none of its series comes. */
+  *#ask(topics: readonly CheckedTopic[], followsEmpty = false): Generator<void, CheckResult[]> {
+    const { packets } = this.#parts.lull
+    const results = yield* this.#askOnce(topics)
+    const found = results.filter(([, isThere]) => isThere)
+    if (found.length === 0 && (followsEmpty || packets === this.#parts.lull.packets)) return results
+    const missing = results.flatMap(([local, isThere]) =>
+      !isThere && this.#isCurrent(local) ? this.#checkedTopic(local.topic.name) : [],
+    )
+    return [...found, ...(yield* this.#ask(missing, found.length === 0))]
+  }
+
+  *#askOnce(topics: readonly CheckedTopic[]): Generator<void, CheckResult[]> {
     const { settings, subscriptions, memory } = this.#parts
     const readable = topics.filter(({ remote }) => subscriptions.includes(remote))
     if (readable.length === 0 || memory.unansweredChecks >= maxUnansweredChecks) return []

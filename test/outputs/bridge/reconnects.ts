@@ -25,7 +25,7 @@ export async function bridgedTo(port: number, settings: object) {
       await local.connected()
     },
     /** Returns when the remote broker has the message. */
-    setThere: async (topic: string, payload: string, qos: 0 | 1 = 0): Promise<void> => {
+    setThere: async (topic: string, payload: string, qos: 0 | 1 | 2 = 0): Promise<void> => {
       await there.client.publishAsync(topic, payload, { qos, retain: true })
       await there.client.publishAsync('sync', '', { qos: 1 })
     },

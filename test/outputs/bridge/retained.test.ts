@@ -77,3 +77,16 @@ test('a live message of a godwit passes, also if it comes in place of an equal r
   await local.configure({ url: remote.url, in: 't/#' })
   await here.has(['t/a x', 't/b x', 't/b x'])
 })
+
+test('with plain MQTT 3.1.1, subscribers do not get a message again when it is retained', async () => {
+  const site = await bridgedTo((await startSite()).port, { in: 't/#', qos: 2, ...variants['plain MQTT 3.1.1'] })
+  await site.setThere('t/a', 'old', 2)
+  await site.connect()
+  await site.setThere('t/a', '', 2)
+  await site.setThere('t/b', 'live', 2)
+  await site.here.has(['t/a old', 't/a ', 't/b live'])
+  await site.interrupt(() => site.setThere('t/c', 'queued', 2))
+  await eventually(() => ['t/a', 't/b', 't/c'].map(site.local.retained)).toEqual([undefined, 'live', 'queued'])
+  site.local.publish('t/d', 'end')
+  await site.here.has(['t/a old', 't/a ', 't/b live', 't/c queued', 't/d end'])
+})

@@ -30,7 +30,13 @@ export class SimulatedPair {
   #close = (): void => {}
   readonly #clients = new Map<Side, TestClient>()
 
-  constructor(changes: Partial<BridgeSettings>, seed = 1, buffer: Partial<BufferDefinition> = {}) {
+  /** @param prepare called for each machine before its first start */
+  constructor(
+    changes: Partial<BridgeSettings>,
+    seed = 1,
+    buffer: Partial<BufferDefinition> = {},
+    prepare?: (machine: Machine, world: TestCluster) => void,
+  ) {
     const settings = { ...bridgeSettings, ...changes }
     const withBroker = (broker: Broker, { name }: Machine): void => {
       if (name !== 'here') return
@@ -48,6 +54,7 @@ export class SimulatedPair {
     for (const side of ['there', 'here', 'spare'] as const) {
       if (side === 'spare' && !settings.urls.includes(side)) continue
       this.world.machines.set(side, new Machine(side, this.world, []))
+      prepare?.(this.world.machine(side), this.world)
       this.#start(side)
     }
   }

@@ -2,6 +2,7 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import type { Broker } from '../../../src/broker/broker.ts'
+import { Reason } from '../../../src/message/reason.ts'
 import { Bridge } from '../../../src/outputs/bridge/bridge.ts'
 import type { DialUrl } from '../../../src/outputs/bridge/settings.ts'
 import { Outputs } from '../../../src/outputs/outputs.ts'
@@ -13,7 +14,7 @@ import { numbers } from './kit.ts'
 import { bridgeSettings, rule } from './simulated-remote.ts'
 
 /** A bridge whose uplink takes all bytes at once, and passes them on at a rate. The remote broker disconnects at the payload `bad`. */
-function setUp(qos: 0 | 1 | 2, bytesPerSecond: number) {
+function setUp(qos: 0 | 1 | 2, bytesPerSecond: number, reasonCode?: number) {
   const remote = { connections: 0, received: [] as string[], isSilent: false }
   const dialFrom =
     (process: Process): DialUrl =>
@@ -40,6 +41,7 @@ function setUp(qos: 0 | 1 | 2, bytesPerSecond: number) {
           send({ cmd: 'pubcomp', messageId })
         } else if (packet.cmd === 'publish') {
           const text = packet.payload.toString().trim()
+          if (text === 'bad' && reasonCode !== undefined) send({ cmd: 'disconnect', reasonCode })
           if (text === 'bad') return close()
           if (packet.qos === 2) held.set(messageId, text)
           else remote.received.push(text)
@@ -122,4 +124,24 @@ test.for([
   }
   cluster.run(3000)
   expect(remote.received).toEqual(numbers(40))
+})
+
+test.for([undefined, Reason.topicNameInvalid, Reason.quotaExceeded])(
+  'many topics that end the connection with the reason %s do not hold the others',
+  (reason) => {
+    const { cluster, remote, publish } = setUp(1, 1e6, reason)
+    for (const n of numbers(100)) publish('bad', 0, `out/${n}`)
+    for (const n of numbers(3)) publish(n)
+    cluster.run(20_000)
+    expect(remote.received).toEqual(numbers(3))
+  },
+)
+
+test('a message that has ended connections for a long time does not hold a later one', () => {
+  const { cluster, remote, publish } = setUp(1, 1e6)
+  publish('bad')
+  cluster.run(40_000)
+  publish('later')
+  cluster.run(35_000)
+  expect(remote.received).toEqual(['later'])
 })
