@@ -1,0 +1,103 @@
+// @run slow
+import { cpSync, existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { describe, expect, test } from 'vitest'
+import { adminMethods } from '../../src/admin/methods.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { partsOf, startSite, watch } from '../outputs/bridge/kit.ts'
+import { both, SimulatedPair } from '../outputs/bridge/simulated-pair.ts'
+import { rule } from '../outputs/bridge/simulated-remote.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { loadFolder, saveFolder } from './golden/folders.ts'
+import { persistent, sizes } from './golden/make-state.ts'
+import { hourMs, machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+
+// Stores with rows that only rare events write.
+// To add a new format: MAKE_GOLDEN=state-8 npx vitest run test/store/golden-rows.test.ts
+
+const here = fileURLToPath(new URL('golden/', import.meta.url))
+const bridge = { ...both(), urls: ['there', 'spare'], sessionExpirySeconds: 86_400 }
+const copyTo = (topic: string) => partsOf({ outputs: { b: { filter: 'a', to: 'topic', topic, retain: true } } })
+
+const made = process.env.MAKE_GOLDEN
+if (made !== undefined)
+  test.each([makeBridge, makeWithdrawnClaim, makeDeletion])(`make ${made}: %#`, (make) =>
+    make(join(here, made, 'rows')),
+  )
+
+describe.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'rows'))))('%s', (name) => {
+  const golden = join(here, name, 'rows')
+
+  test('a bridge knows what its first URL has missed, and its former entry of `in`', () => {
+    const pair = new SimulatedPair(bridge, 2, {}, (machine, world) => {
+      world.time.setMs = hourMs
+      if (machine.name !== 'spare') loadFolder(join(golden, machine.name), machine.disk)
+    })
+    pair.world.run(6000)
+    expect([pair.retained('here'), pair.retained('there')]).toEqual([['t/changed new'], ['t/changed new']])
+    expect(pair.world.machine('here').broker.parts.deadLetters.size).toBe(1)
+  })
+
+  test('a node knows a withdrawn claim, so its backlog reaches the moved session', () => {
+    const cluster = machinesOf(nodeFolders(golden))
+    cluster.machine('a').replaceDisk()
+    startAll(cluster)
+    cluster.run(20_000)
+    expect(received(cluster, 'b', 's')).toEqual(['waiting'])
+  })
+
+  test('a topic output knows that it has deleted a retained message, so it retains no replay', async () => {
+    const data = temporaryFolder()
+    cpSync(join(golden, 'output'), data, { recursive: true })
+    const site = await startSite(undefined, { data, config: copyTo('payload.absent') })
+    const copies = await watch(site.port, 'copy')
+    site.publish('a', '{}')
+    await site.shows({ deadLetters: 1 })
+    await site.reload(undefined, copyTo("'copy'"))
+    await adminMethods(() => site.node.api).deadLetters.replay({ all: true })
+    await copies.has(['copy {}'])
+    expect(site.retained('copy')).toBeUndefined()
+  })
+})
+
+function makeBridge(to: string): void {
+  const pair = new SimulatedPair({ ...bridge, in: [...bridge.in, rule('former')] })
+  for (const topic of ['t/deleted', 't/changed']) pair.publish('here', topic, 'old')
+  pair.world.run(3000)
+  pair.cut()
+  pair.onlyUrl = 'spare'
+  pair.reconnect()
+  pair.publish('here', 't/deleted', '')
+  pair.publish('here', 't/changed', 'new')
+  pair.publish('there', 'former', 'waiting')
+  pair.world.run(3000)
+  save(pair.world, ['here', 'there'], to)
+}
+
+function makeWithdrawnClaim(to: string): void {
+  const cluster = new TestCluster(['a', 'b', 'c'], { keeps: sizes, joinsAll: true })
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  cluster.run(5000)
+  cluster.partition(['c'], ['a', 'b'])
+  cluster.run(8000)
+  cluster.publish(cluster.client('c', 'p'), 't', ['waiting'], 2)
+  cluster.client('b', 's', persistent).disconnect()
+  cluster.heal()
+  cluster.partition(['c'], ['a'])
+  cluster.run(8000)
+  save(cluster, ['a', 'b', 'c'], to)
+}
+
+async function makeDeletion(to: string): Promise<void> {
+  const site = await startSite(undefined, { config: copyTo("'copy'") })
+  site.publish('a', '')
+  await site.shows({ sent: 1 })
+  await site.node.close()
+  for (const part of ['store.json', 'log', 'index'])
+    cpSync(join(site.data, part), join(to, 'output', part), { recursive: true })
+}
+
+function save(cluster: TestCluster, names: readonly string[], to: string): void {
+  for (const name of names) saveFolder(cluster.machine(name).disk, name.charCodeAt(0), join(to, name))
+}
