@@ -1,9 +1,8 @@
 import { silentLog } from '../api/log-level.ts'
 import type { Log } from '../host.ts'
 import type { TopicTable } from '../message/topic.ts'
-import { checksum } from '../platform/files/checksum.ts'
 import { openDataFolder } from '../platform/files/data-folder.ts'
-import { nodeHost } from '../platform/host.ts'
+import { clock } from '../platform/host.ts'
 import { openDiskStore } from '../store/disk-store.ts'
 import { AedesPersistence, type OpenedStore } from './persistence.ts'
 
@@ -40,8 +39,7 @@ async function open(data: string, log: Log, topics: TopicTable): Promise<OpenedS
   const folder = await openDataFolder(data, true)
   try {
     const { disk, lmdb, storeId } = folder
-    const { clock } = nodeHost(log)
-    const { store, recovered } = openDiskStore({ disk, lmdb, clock, log, storeId, topics, checksum })
+    const { store, recovered } = openDiskStore({ disk, lmdb, clock, log, storeId, topics })
     return { clock, store, recovered, close: () => folder.close() }
   } catch (error) {
     await folder.close()

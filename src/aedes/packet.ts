@@ -1,4 +1,5 @@
 import { asBuffer } from '../message/bytes.ts'
+import { attempt } from '../platform/attempt.ts'
 import { Message } from '../message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { QoS, TopicTable } from '../message/topic.ts'
@@ -104,7 +105,8 @@ function packetFrom(
 ): AedesPacket {
   const own = Buffer.from(payload)
   // Messages that another broker has written have no such property.
-  const { payload: text, ...rest } = readFields(properties) ?? { cmd: 'publish', qos, retain, dup: false }
+  const fields = properties && attempt(() => decodeFields(properties))
+  const { payload: text, ...rest } = fields ?? { cmd: 'publish', qos, retain, dup: false }
   return { ...rest, topic, payload: text === undefined ? own : own.toString() }
 }
 
@@ -121,15 +123,6 @@ function encodeFields({ topic: _topic, payload, ...rest }: AedesPacket): Uint8Ar
     at = end
   }
   return Buffer.concat(parts)
-}
-
-/** Undefined: the properties are not from Aedes. */
-function readFields(properties: Uint8Array | undefined): Partial<AedesPacket> | undefined {
-  try {
-    return properties && decodeFields(properties)
-  } catch {
-    return undefined
-  }
 }
 
 function decodeFields(properties: Uint8Array): Partial<AedesPacket> | undefined {

@@ -210,7 +210,7 @@ export class AedesPersistence {
 
   /** The wills of all brokers that are not in `brokers`. */
   streamWill(brokers: { readonly [id: string]: unknown } = {}): ReadableStream {
-    return readable(willsOfOtherBrokers(this.#openState.state.wills(), brokers))
+    return readable(this.#openState.state.willsExcept(brokers))
   }
 
   /** Rejects if the persistence is not open. */
@@ -249,11 +249,4 @@ export class AedesPersistence {
     opened.durable.assertRoom()
     return opened
   }
-}
-
-function* willsOfOtherBrokers(
-  wills: Iterable<AedesPacket>,
-  brokers: { readonly [id: string]: unknown },
-): Generator<AedesPacket> {
-  for (const will of wills) if (will.brokerId === undefined || !brokers[will.brokerId]) yield will
 }

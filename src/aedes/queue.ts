@@ -1,4 +1,4 @@
-import { Entry, type Lsn, type QueueView } from '../store/port.ts'
+import { Entry, type Lsn, type QueueView, isAlive } from '../store/port.ts'
 
 /** A message in a queue, without its content. */
 export interface AedesQueueItem {
@@ -25,8 +25,8 @@ export interface AedesQueueItem {
  *   assign(7, 31)    items {7, 8}   unsent {"2 x": [8]}               sent {31: [7]}
  */
 export class AedesQueue implements QueueView {
-  #head = 0
-  #next = 0
+  head = 0
+  next = 0
   readonly #items = new Map<number, AedesQueueItem>()
   readonly #unsent = new Map<string, AedesQueueItem[]>()
   readonly #sent = new Map<number, AedesQueueItem[]>()
@@ -34,23 +34,15 @@ export class AedesQueue implements QueueView {
   /** Copies a queue that was read from the store. */
   restore(kept: QueueView): void {
     const { head, next } = kept
-    this.#head = head
-    this.#next = next
+    this.head = head
+    this.next = next
     for (let seq = head; seq < next; seq++) {
       const entry = kept.entryOf(seq)
-      if ((entry & Entry.stateBits) === Entry.gone) continue
+      if (!isAlive(entry)) continue
       const lsn = kept.lsnOf(seq)
       this.#items.set(seq, { seq, entry, lsn, identity: undefined, messageId: undefined, isEnding: false })
     }
     this.#trim()
-  }
-
-  get head(): number {
-    return this.#head
-  }
-
-  get next(): number {
-    return this.#next
   }
 
   get size(): number {
@@ -79,7 +71,7 @@ export class AedesQueue implements QueueView {
   }
 
   push(lsn: Lsn, entry: number): AedesQueueItem {
-    const item = { seq: this.#next++, lsn, entry, identity: undefined, messageId: undefined, isEnding: false }
+    const item = { seq: this.next++, lsn, entry, identity: undefined, messageId: undefined, isEnding: false }
     this.#items.set(item.seq, item)
     return item
   }
@@ -129,7 +121,7 @@ export class AedesQueue implements QueueView {
   }
 
   #trim(): void {
-    while (this.#head < this.#next && !this.#items.has(this.#head)) this.#head++
+    while (this.head < this.next && !this.#items.has(this.head)) this.head++
   }
 }
 

@@ -92,7 +92,11 @@ export class AedesState implements StateSource {
     return session.lastChange
   }
 
-  *wills(): Generator<AedesPacket, void, void> {
-    for (const [, { will }] of this.sessions.clients()) if (will) yield packetOfWill(will)
+  /** The wills that belong to none of these brokers. */
+  *willsExcept(brokers: { readonly [id: string]: unknown }): Generator<AedesPacket, void, void> {
+    for (const [, session] of this.sessions.clients()) {
+      const will = session.will && packetOfWill(session.will)
+      if (will && (will.brokerId === undefined || !brokers[will.brokerId])) yield will
+    }
   }
 }

@@ -1,3 +1,4 @@
+import { attempt } from '../platform/attempt.ts'
 import { parseFilter, parseTopicName, type TopicTable } from '../message/topic.ts'
 import { type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
@@ -95,7 +96,7 @@ export class AedesSubscriptions {
 
   matching(topic: string): (AedesSubscription & { readonly clientId: string })[] {
     // The topic is from a client and may not be valid. An error here would end the whole broker.
-    if (!isTopicName(topic)) return []
+    if (attempt(() => parseTopicName(topic)) === undefined) return []
     const { deliveries } = this.#tree.match(this.#topics.named(topic))
     const found = deliveries.map(({ subscriber: { clientId, topic, grant } }) => ({
       clientId,
@@ -134,15 +135,6 @@ export class AedesSubscriptions {
     this.#tree.unsubscribe(recipient, parseFilter(topic))
     recipients.delete(topic)
     if (recipients.size === 0) this.#byClient.delete(clientId)
-  }
-}
-
-function isTopicName(topic: string): boolean {
-  try {
-    parseTopicName(topic)
-    return true
-  } catch {
-    return false
   }
 }
 

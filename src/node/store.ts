@@ -1,7 +1,6 @@
 import type { Config } from '../config/config.ts'
 import type { DiskError, Host } from '../host.ts'
 import type { TopicTable } from '../message/topic.ts'
-import { checksum } from '../platform/files/checksum.ts'
 import { openDataFolder } from '../platform/files/data-folder.ts'
 import { openDiskStore } from '../store/disk-store.ts'
 import { MemoryStore } from '../store/memory-store.ts'
@@ -83,7 +82,6 @@ export async function openStore(
       storeId,
       topics,
       entryPages,
-      checksum,
       // Other nodes wait for the sync of a node's own records, also when its clients do not.
       durability: config.cluster && durability !== 'replicated' ? 'fsync' : durability,
     })

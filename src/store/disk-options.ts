@@ -1,8 +1,8 @@
+import type { FrameKey } from './wal/frame-format.ts'
 import type { Clock, Disk, Log } from '../host.ts'
 import type { TopicTable } from '../message/topic.ts'
 import { MiB } from '../util/units.ts'
 import type { DurationHistogram } from './duration-histogram.ts'
-import type { Checksum } from './wal/crc.ts'
 import type { LmdbEntry } from './index/lmdb-entries.ts'
 import type { QueueEntryPages } from './queue-entry-pages.ts'
 import type { Durability, StoreReplica } from './port.ts'
@@ -32,7 +32,7 @@ export interface DiskStoreOptions {
   readonly collectBytesPerSecond?: number
   /** It copies the files of `disk`. */
   readonly replica?: StoreReplica | undefined
-  readonly checksum?: Checksum
+  readonly checksum?: FrameKey['checksum']
   /** For changes of sessions. Messages have their own. Default: the highest one. */
   readonly durability?: Durability
 }

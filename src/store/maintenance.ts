@@ -134,7 +134,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       segments: segments.length,
       logBytes: segments.reduce((sum, { first, end }) => sum + end - first, 0),
       liveBytes: this.#compaction.liveBytes(),
-      replayBytes: this.next - Math.max(this.#replayFrom, segments[0]?.first ?? 0),
+      replayBytes: this.log.next - Math.max(this.#replayFrom, segments[0]?.first ?? 0),
       freeBytes: this.space.freeBytes,
       checkpointAgeSeconds: (this.clock.now() - this.#checkpointMs) / 1000,
       commitLatency: this.log.commitLatency,
@@ -152,7 +152,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   setStateSource(source: StateSource): void {
     this.source = source
     // After a long replay: the next start need not repeat it.
-    if (this.next >= this.#checkpointAt) this.#checkpoint.start()
+    if (this.log.next >= this.#checkpointAt) this.#checkpoint.start()
   }
 
   /** Starts a checkpoint, unless one is running. */
@@ -163,9 +163,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   /** The log has grown, or more of it is on disk, or the disk has become full. */
   progress(): void {
     this.#checkpoint.progress()
-    if (this.next >= this.#checkpointAt && !this.#closed && this.source !== noState) this.#checkpoint.start()
+    if (this.log.next >= this.#checkpointAt && !this.#closed && this.source !== noState) this.#checkpoint.start()
     if (this.log.full) this.#checkpointEnded?.()
-    if (this.space.isOutdated(this.next)) this.#checkSpace()
+    if (this.space.isOutdated(this.log.next)) this.#checkSpace()
   }
 
   fail(error: DiskError): void {
@@ -194,14 +194,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   }
 
   // ── CheckpointContext ────────────────────────────────────────────────────────────────────────────────────────────
-
-  get next(): Lsn {
-    return this.log.next
-  }
-
-  get durable(): Lsn {
-    return this.log.durable
-  }
 
   checkpointStarted(): void {
     // The checkpoint may write queue entries that are settled while it runs. Their segments stay until the next
@@ -239,7 +231,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       this.#options.log.warn({ fault: error.message }, 'the index cannot be opened; it will be tried again')
     else if (!isDiskFull(error)) this.fail(error)
     else this.#options.log.warn({ fault: error.message }, 'the index has no room on the disk; it will be tried again')
-    this.#checkpointAt = this.next + this.#checkpointBytes / 4
+    this.#checkpointAt = this.log.next + this.#checkpointBytes / 4
     this.#reclaimAtMs = this.clock.now() + retryMs
     this.#checkpointEnded?.()
   }
@@ -259,8 +251,8 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#reclaim()
     if (this.#time.wasSet) this.log.commitSoon()
     const nowMs = this.clock.now()
-    if (this.next !== this.#idleNext) {
-      this.#idleNext = this.next
+    if (this.log.next !== this.#idleNext) {
+      this.#idleNext = this.log.next
       this.#idleSinceMs = nowMs
     } else if (this.dirtySessions.online > 0 && nowMs - this.#idleSinceMs >= aliveMs && !this.log.full) {
       // After a crash, sessions that were online count as disconnected at the time of the last record.
@@ -293,7 +285,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   }
 
   #checkSpace(): void {
-    if (this.space.update(this.next, this.log.written)) this.#events.spaceChanged()
+    if (this.space.update(this.log.next, this.log.written)) this.#events.spaceChanged()
   }
 
   #removeSegments(): void {

@@ -62,11 +62,7 @@ class MemoryFile implements DiskFile {
 
   write(pieces: readonly Uint8Array[], position: number, done: DiskCallback): void {
     const end = pieces.reduce((at, { length }) => at + length, position)
-    if (end > this.#buffer.length) {
-      const buffer = Buffer.alloc(end * 2)
-      this.#buffer.copy(buffer, 0, 0, this.size)
-      this.#buffer = buffer
-    }
+    if (end > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], end * 2)
     let at = position
     for (const piece of pieces) {
       this.#buffer.set(piece, at)

@@ -1,7 +1,6 @@
 import type { Config } from '../../config/config.ts'
 import type { Host } from '../../host.ts'
 import { TopicTable } from '../../message/topic.ts'
-import { checksum } from '../../platform/files/checksum.ts'
 import { DataFolderError } from '../../platform/files/data-folder.ts'
 import { isSystemError } from '../../platform/files/file-system.ts'
 import { type FileBytes, fileVersion, ImportFolder, openFileBytes } from '../../platform/files/import-files.ts'
@@ -67,7 +66,7 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
   const source = new MosquittoFile(bytes)
   log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
   const disk = folder.begin()
-  const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable(), checksum })
+  const { store } = openDiskStore({ ...config.store, disk, clock, log, storeId, topics: new TopicTable() })
   const transfer = new MosquittoTransfer(source, store, host, {
     limits: config.limits,
     bridges: config.outputs?.filter(({ kind }) => kind === 'bridge') ?? [],

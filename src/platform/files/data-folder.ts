@@ -1,3 +1,4 @@
+import { parseJson } from '../attempt.ts'
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -126,7 +127,7 @@ export function identityOf(root: string): FolderIdentity | undefined {
 }
 
 function parseIdentity(root: string, text: string): FolderIdentity {
-  const { store, format, id } = fieldsOf(text)
+  const { store, format, id } = Object(parseJson(text)) as Record<string, unknown>
   // Checked first, because a newer version may have changed the other fields.
   if (store === 'godwit' && typeof format === 'number' && format > dataFormat)
     throw new DataFolderError(
@@ -140,14 +141,6 @@ function parseIdentity(root: string, text: string): FolderIdentity {
       `${join(root, identityName)} is damaged, or not written by godwit; restore it from a backup`,
     )
   return { format, id }
-}
-
-function fieldsOf(text: string): { readonly [name in 'store' | 'format' | 'id']?: unknown } {
-  try {
-    return Object(JSON.parse(text)) as object
-  } catch {
-    return {}
-  }
 }
 
 /** Atomic and durable. */

@@ -1,11 +1,4 @@
-import {
-  createHash,
-  createPrivateKey,
-  createPublicKey,
-  type KeyObject,
-  randomBytes,
-  X509Certificate,
-} from 'node:crypto'
+import { hash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, X509Certificate } from 'node:crypto'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { attempt } from '../attempt.ts'
@@ -163,13 +156,14 @@ export class ClusterDirectory {
   }
 
   #sign(node: string, publicKey: KeyObject): Promise<string> {
-    if (!this.#isUpdated(node)) writeSecret(this.#file(fileNames.updated, node), `${hashOf(this.authorities)}\n`)
+    if (!this.#isUpdated(node))
+      writeSecret(this.#file(fileNames.updated, node), `${hash('sha256', this.authorities)}\n`)
     return issue({ certificate: this.certificate, key: this.#key }, this.clusterId, node, publicKey, Date.now())
   }
 
   #isUpdated(node: string): boolean {
     const folder = join(this.#root, fileNames.updated)
-    return !existsSync(folder) || readSecret(join(folder, node))?.trim() === hashOf(this.authorities)
+    return !existsSync(folder) || readSecret(join(folder, node))?.trim() === hash('sha256', this.authorities)
   }
 
   /** Each step of a key rotation replaces the secret. @throws JoinRefusal when that happened since the directory was read */
@@ -189,7 +183,7 @@ export class ClusterDirectory {
 
   #takeName(node: string, publicKey: KeyObject): void {
     this.#checkName(node, publicKey)
-    this.#claim(fileNames.nodes, node, keyHash(publicKey), ([hash]) => hash === keyHash(publicKey))
+    this.#claim(fileNames.nodes, node, keyHash(publicKey), ([known]) => known === keyHash(publicKey))
   }
 
   /** Creates a file. @returns false when it exists with other content, as `same` decides */
@@ -247,15 +241,11 @@ export function authorityOf(pem: string, source: string): string {
 
 /** SHA-256 of a certificate. */
 export function fingerprintOf(pem: string): Buffer {
-  return createHash('sha256').update(new X509Certificate(pem).raw).digest()
+  return hash('sha256', new X509Certificate(pem).raw, 'buffer')
 }
 
 export function keyHash(publicKey: KeyObject): string {
-  return hashOf(publicKey.export({ type: 'spki', format: 'der' }))
-}
-
-function hashOf(data: string | Buffer): string {
-  return createHash('sha256').update(data).digest('hex')
+  return hash('sha256', publicKey.export({ type: 'spki', format: 'der' }))
 }
 
 /** A name and a public key as they came over the wire. @throws JoinRefusal */

@@ -15,9 +15,7 @@ export interface CheckpointContext {
   /** A frame of this size is written. */
   readonly frameBytes: number
   readonly source: StateSource
-  /** Lsn of the next record of the log. */
-  readonly next: Lsn
-  readonly durable: Lsn
+  readonly log: { readonly next: Lsn; readonly durable: Lsn }
   /** Segments that are needed now must stay until the next checkpoint. */
   checkpointStarted(): void
   /** Appends an empty record that is synced, together with everything before it. Returns its lsn. */
@@ -75,9 +73,9 @@ export class Checkpoint {
   /** Does nothing if a checkpoint is running. */
   start(): void {
     if (this.running) return
-    const { dirtySessions, tables, next, index } = this.#context
+    const { dirtySessions, tables, log, index } = this.#context
     this.#context.checkpointStarted()
-    this.#replayFrom = next
+    this.#replayFrom = log.next
     this.#sessionsLeft = dirtySessions.dirty
     this.#topicsLeft = dirtySessions.dirtyTopics
     dirtySessions.dirty = []
@@ -99,7 +97,7 @@ export class Checkpoint {
 
   /** More of the log is durable. */
   progress(): void {
-    if (this.#mark === 0 || this.#context.durable <= this.#mark) return
+    if (this.#mark === 0 || this.#context.log.durable <= this.#mark) return
     this.#mark = 0
     this.#frame.checkpoint(this.#context.meta(this.#replayFrom))
     this.#context.index.finish(this.#frame.frame, (refusal) => {
@@ -215,7 +213,7 @@ export class Checkpoint {
   }
 
   *#encodeSession(tracked: TrackedSession): Generator<void, void, void> {
-    const { source, next, offsetMs } = this.#context
+    const { source, log, offsetMs } = this.#context
     const { number, headChanged, queueChanged, appendedFrom, changedChunks } = tracked
     tracked.dirty = tracked.headChanged = tracked.queueChanged = false
     tracked.appendedFrom = undefined
@@ -226,13 +224,13 @@ export class Checkpoint {
       return yield
     }
     tracked.indexed = true
-    if (headChanged) this.#frame.session(state, next, offsetMs)
+    if (headChanged) this.#frame.session(state, log.next, offsetMs)
     if (queueChanged) {
       const { queue } = state
       const head = queue?.head ?? 0
       const end = queue?.next ?? 0
       tracked.indexedNext = end
-      this.#frame.queue(number, next, head, end, state.incoming())
+      this.#frame.queue(number, log.next, head, end, state.incoming())
       // Changes of the queue while its chunks are encoded are in the log behind `next`, and are replayed.
       const from = chunkOf(head)
       const appended = appendedFrom === undefined ? Infinity : Math.max(from, chunkOf(appendedFrom))

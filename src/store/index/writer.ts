@@ -37,7 +37,6 @@ type WriteStep = (next: IndexWriteDone) => void
  */
 export class IndexWriter {
   readonly #options: IndexWriterOptions
-  readonly #disk: Disk
   /** `position` is that of the next frame. */
   #end: IndexEnd = { generation: 0, position: 0, basePosition: 0 }
   /** The generation has a complete checkpoint, and the next one may be appended. */
@@ -49,7 +48,6 @@ export class IndexWriter {
 
   constructor(options: IndexWriterOptions) {
     this.#options = options
-    this.#disk = options.disk
     this.#isAppendable = options.end !== undefined
     if (options.end) this.#end = options.end
   }
@@ -66,8 +64,8 @@ export class IndexWriter {
     }
     this.#isAppendable = false
     this.#closeFiles()
-    this.#disk.makeFolder(indexFolder)
-    this.#end = { generation: (generationsIn(this.#disk)[0] ?? 0) + 1, position: 0, basePosition: 0 }
+    this.#options.disk.makeFolder(indexFolder)
+    this.#end = { generation: (generationsIn(this.#options.disk)[0] ?? 0) + 1, position: 0, basePosition: 0 }
     try {
       for (const copy of copies) this.#open(copy, true)
     } catch (error) {
@@ -114,9 +112,9 @@ export class IndexWriter {
 
   readonly #syncNames: WriteStep = (next) => {
     const root = this.#orFail(next)
-    this.#disk.syncFolder(
+    this.#options.disk.syncFolder(
       indexFolder,
-      this.#orFail(() => this.#disk.syncFolder('', root)),
+      this.#orFail(() => this.#options.disk.syncFolder('', root)),
     )
   }
 
@@ -187,7 +185,8 @@ export class IndexWriter {
     const { position, basePosition } = this.#end
     // Both generations must fit on the disk.
     return (
-      position > basePosition * 2 + this.#options.spareBytes && this.#disk.freeBytes() > position * copies.length * 2
+      position > basePosition * 2 + this.#options.spareBytes &&
+      this.#options.disk.freeBytes() > position * copies.length * 2
     )
   }
 
@@ -208,7 +207,7 @@ export class IndexWriter {
   }
 
   #open(copy: number, create: boolean): DiskFile {
-    const file = this.#disk.open(fileName(this.#end.generation, copy), create)
+    const file = this.#options.disk.open(fileName(this.#end.generation, copy), create)
     this.#files.push(file)
     return file
   }
@@ -224,7 +223,7 @@ export class IndexWriter {
 
   #remove(isOld: (generation: number) => boolean): void {
     try {
-      removeGenerations(this.#disk, isOld)
+      removeGenerations(this.#options.disk, isOld)
     } catch (error) {
       this.#options.log.warn({ fault: String(error) }, 'old files of the index could not be removed')
     }

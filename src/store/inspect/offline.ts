@@ -92,7 +92,12 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const all = new Segments(disk)
   for (const loss of losses.all) damage.push(damageOf(loss, all))
   if (end < floor)
-    damage.push({ ...describeRange(all, end, floor), what: 'missing at the end', records: undefined, copies: noCopies })
+    damage.push({
+      place: describeRange(all, end, floor),
+      what: 'missing at the end',
+      records: undefined,
+      copies: noCopies,
+    })
   const tornBytes =
     files.reduce((bytes, file) => bytes + between(file, end, Infinity), 0) +
     losses.allTorn.reduce((bytes, { from, to }) => bytes + to - from, 0)
@@ -114,19 +119,19 @@ function between(file: { readonly first: Lsn; readonly end: Lsn }, from: Lsn, to
 }
 
 /** Describes the position of [from, to) for users: a file and a range of bytes. */
-export function describeRange(segments: Segments, from: Lsn, to: Lsn): { readonly place: string } {
+export function describeRange(segments: Segments, from: Lsn, to: Lsn): string {
   const file = segments.all().findLast(({ first }) => first + segmentHead <= from)
-  if (file === undefined) return { place: `${logFolder}, addresses ${from} to ${to}` }
+  if (file === undefined) return `${logFolder}, addresses ${from} to ${to}`
   // The end of the file or the next file is missing.
-  if (from >= file.end) return { place: `${file.name}, behind its end` }
-  return { place: `${file.name}, bytes ${from - file.first} to ${to - file.first}` }
+  if (from >= file.end) return `${file.name}, behind its end`
+  return `${file.name}, bytes ${from - file.first} to ${to - file.first}`
 }
 
 const noCopies: ReadonlyMap<string, number> = new Map()
 
 function damageOf({ from, to, file, records, copies }: LogLoss, segments: Segments): Damage {
   const what = file === '' ? 'missing' : 'not as it was written'
-  return { ...describeRange(segments, from, to), what, records, copies }
+  return { place: describeRange(segments, from, to), what, records, copies }
 }
 
 function sessionOf({ head, subscriptions, incoming, queue }: SessionBuilder): OfflineSession {

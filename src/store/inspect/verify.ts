@@ -103,14 +103,8 @@ class StoreVerification {
   }
 
   #damaged(from: Lsn, to: Lsn, what: string): void {
-    this.#found.push({
-      ...describeRange(this.#segments, from, to),
-      from,
-      to,
-      what,
-      records: undefined,
-      copies: new Map(),
-    })
+    const place = describeRange(this.#segments, from, to)
+    this.#found.push({ place, from, to, what, records: undefined, copies: new Map() })
   }
 
   /** Verifies the records of a frame, and returns their number. */
@@ -165,7 +159,7 @@ class StoreVerification {
     const segment = this.#segments.of(lsn)
     let found = elsewhere.get(segment)
     if (found) return found
-    const place = segment?.name ?? describeRange(this.#segments, lsn, lsn).place
+    const place = segment?.name ?? describeRange(this.#segments, lsn, lsn)
     const what = segment ? 'queues have messages here that are not there' : 'missing, and queues have messages there'
     found = { place, from: lsn, to: lsn, what, records: undefined, copies: new Map<string, number>() }
     elsewhere.set(segment, found)

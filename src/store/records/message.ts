@@ -179,6 +179,8 @@ export class MessageReader {
   wide = false
   arrivalMs = 0
   readonly #reader = new RecordReader()
+  /** Reads single fields, so that `#reader` stays at the next recipient. */
+  readonly #fields = new RecordReader()
   #topicStart = 0
   #topicEnd = 0
   #propertiesStart = -1
@@ -267,22 +269,19 @@ export class MessageReader {
   /** Subscription ids of the recipient, in a new array. */
   ids(): number[] | undefined {
     if (this.#idsAt < 0) return undefined
-    const reader = this.#reader
-    const back = reader.at
-    reader.at = this.#idsAt
+    const reader = this.#fieldAt(this.#idsAt)
     const ids = new Array<number>(reader.varint())
     for (let i = 0; i < ids.length; i++) ids[i] = reader.varint()
-    reader.at = back
     return ids
   }
 
   /** The shared subscription of the recipient. */
   filter(): string | undefined {
-    return this.#textAt(this.#filterAt)
+    return this.#filterAt < 0 ? undefined : this.#fieldAt(this.#filterAt).text()
   }
 
   note(): string | undefined {
-    return this.#textAt(this.#noteAt)
+    return this.#noteAt < 0 ? undefined : this.#fieldAt(this.#noteAt).text()
   }
 
   /** @throws MqttError when the topic name is not valid */
@@ -305,11 +304,7 @@ export class MessageReader {
   /** The stamp of a retained message. @throws CorruptRecordError */
   stamp(): Stamp | undefined {
     if (this.#stampAt < 0) return undefined
-    const reader = this.#reader
-    const back = reader.at
-    reader.at = this.#stampAt
-    const stamp = readStamp(reader)
-    reader.at = back
+    const stamp = readStamp(this.#fieldAt(this.#stampAt))
     return { ...stamp, node: this.#nodeOf(stamp.node) }
   }
 
@@ -442,13 +437,10 @@ export class MessageReader {
   }
 
   #readOrigin(message: Message): void {
-    const reader = this.#reader
-    const back = reader.at
-    reader.at = this.#originAt
+    const reader = this.#fieldAt(this.#originAt)
     const node = reader.text()
     if (node !== '') message.origin = this.#nodeOf(node)
     message.serial = reader.varint()
-    reader.at = back
   }
 
   #nodeOf(name: string): string {
@@ -457,14 +449,8 @@ export class MessageReader {
     return node ?? name
   }
 
-  #textAt(at: number): string | undefined {
-    if (at < 0) return undefined
-    const reader = this.#reader
-    const back = reader.at
-    reader.at = at
-    const text = reader.text()
-    reader.at = back
-    return text
+  #fieldAt(at: number): RecordReader {
+    return this.#fields.over(this.#reader.buffer, at, this.#reader.end)
   }
 
   /** Skips a text, and returns its position. */

@@ -40,23 +40,10 @@ export const RecordType = {
   row: 13,
 } as const
 
-/** `SessionHead` on disk: its times are those of the store. */
-export interface HeadRecord {
-  number: number
-  clientId: string
-  epoch: number
-  expirySeconds: number
-  username: string | undefined
-  /** From format 6 on. */
-  authName?: string | undefined
-  /** From format 7 on. */
-  account?: string | undefined
-  will: WillPacket | undefined
-  /** Infinity: never, or the session is online. */
-  endDueStoreMs: number
-  willDueStoreMs: number
-  online: boolean
-  sentTo: number | undefined
+/** `SessionHead` on disk: its times are those of the store. Format 6 added `authName`, and format 7 `account`. */
+export interface HeadRecord extends Omit<SessionHead, 'endDueMs' | 'willDueMs'> {
+  readonly endDueStoreMs: number
+  readonly willDueStoreMs: number
 }
 
 const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32 } as const
@@ -159,7 +146,7 @@ export function writeSettled(writer: RecordWriter, number: number, head: number,
   writer.varint(head)
   if (gone === undefined) return writer.varint(0)
   // The head has usually passed most of them.
-  gone = gone.filter((seq) => seq >= head).sort(ascending)
+  gone = gone.filter((seq) => seq >= head).sort((a, b) => a - b)
   let ranges = 0
   forRanges(gone, () => ranges++)
   writer.varint(ranges)
@@ -177,10 +164,6 @@ function forRanges(sorted: readonly number[], range: (start: number, length: num
     while (at < sorted.length && sorted[at]! <= end) end = Math.max(end, sorted[at++]! + 1)
     range(start, end - start)
   }
-}
-
-function ascending(a: number, b: number): number {
-  return a - b
 }
 
 /** Client id of the publisher, for the option No Local [MQTT-3.8.3-3]. */

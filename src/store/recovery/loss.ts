@@ -57,10 +57,6 @@ export class LogLosses {
     return this.#losses.filter((loss) => this.#isTorn(loss))
   }
 
-  get any(): boolean {
-    return this.#losses.length > 0
-  }
-
   get count(): number {
     return this.#losses.length
   }

@@ -15,12 +15,10 @@ export function readOnlyDisk(disk: Disk): Disk {
 
 function readOnly(file: DiskFile): DiskFile {
   return {
+    ...emptyFile,
     size: file.size,
-    write: (_pieces, _position, done) => done(undefined),
-    sync: (done) => done(undefined),
     read: (into, position, done) => file.read(into, position, done),
     readNow: (into, position) => file.readNow(into, position),
-    truncate: () => undefined,
     close: () => file.close(),
   }
 }

@@ -55,8 +55,7 @@ export class RecoveredQueue implements QueueView {
 
   /** Sets an entry from the index; 0: the message is gone. */
   setEntry(seq: number, entry: number, lsn: Lsn, expirySeconds: number): void {
-    if (seq < this.head || seq >= this.next) return
-    this.#set(seq, entry, lsn, expirySeconds)
+    if (this.#has(seq)) this.#set(seq, entry, lsn, expirySeconds)
   }
 
   /** The number of the next message, whose low 16 bits are `low`. */
@@ -119,11 +118,8 @@ export class RecoveredQueue implements QueueView {
 
   /** Removes all messages for which `keeps` returns false. */
   filter(keeps: (seq: number, lsn: Lsn) => boolean): void {
-    for (let seq = this.head; seq < this.next; seq++) {
-      if (!isAlive(this.entryOf(seq)) || keeps(seq, this.lsnOf(seq))) continue
-      this.#page.entries[this.#slotOf(seq)] = Entry.gone
-      this.#markChanged(seq)
-    }
+    for (let seq = this.head; seq < this.next; seq++)
+      if (isAlive(this.entryOf(seq)) && !keeps(seq, this.lsnOf(seq))) this.markGone(seq)
     while (this.head < this.next && this.entryOf(this.head) === Entry.gone) this.head++
   }
 

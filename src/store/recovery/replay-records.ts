@@ -165,7 +165,7 @@ export class RecordReplay implements WalVisitor {
   finish(): void {
     this.#countSegment()
     this.#byClient.clear()
-    if (!this.losses.any) return
+    if (this.losses.count === 0) return
     for (const { queue, head } of this.sessions.values())
       queue.filter((_, lsn) => !this.losses.addIfLost(lsn, head.clientId))
   }
@@ -234,16 +234,10 @@ export class RecordReplay implements WalVisitor {
     switch (type) {
       case RecordType.moved:
         return this.#applyMoved(lsn, bytes, start, end)
-      case RecordType.qos2Held: {
-        const restored = this.#sessionForQueue(reader.varint(), lsn)
-        restored?.holdPacketId(reader.u16())
-        return
-      }
-      case RecordType.pubrel: {
-        const restored = this.#sessionForQueue(reader.varint(), lsn)
-        restored?.releasePacketId(reader.u16())
-        return
-      }
+      case RecordType.qos2Held:
+        return this.#sessionForQueue(reader.varint(), lsn)?.holdPacketId(reader.u16())
+      case RecordType.pubrel:
+        return this.#sessionForQueue(reader.varint(), lsn)?.releasePacketId(reader.u16())
       case RecordType.pubrec:
         return this.#sessionForQueue(reader.varint(), lsn)?.queue.markReleased(reader.varint())
       case RecordType.settled:
@@ -261,11 +255,8 @@ export class RecordReplay implements WalVisitor {
         restored?.subscriptions.set(filter, readGrant(reader))
         return
       }
-      case RecordType.unsubscribed: {
-        const restored = this.#sessionForHead(reader.varint(), lsn)
-        restored?.subscriptions.delete(reader.text())
-        return
-      }
+      case RecordType.unsubscribed:
+        return void this.#sessionForHead(reader.varint(), lsn)?.subscriptions.delete(reader.text())
       case RecordType.row:
         return this.tables.load(reader, false)
       case RecordType.alive:

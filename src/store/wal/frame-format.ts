@@ -1,4 +1,4 @@
-import { type Checksum, crc32 } from './crc.ts'
+import { checksum as crc32 } from '../../platform/files/checksum.ts'
 import type { Lsn } from '../port.ts'
 
 // The format of the log. Numbers are little-endian.
@@ -35,7 +35,7 @@ const frameMagicNumber = frameMagic.readUInt32LE(0)
 /** Identifies the frames of one store. */
 export interface FrameKey {
   readonly storeId: number
-  readonly checksum: Checksum
+  readonly checksum: typeof crc32
 }
 
 export function keyOf({ storeId, checksum = crc32 }: Pick<FrameKey, 'storeId'> & Partial<FrameKey>): FrameKey {

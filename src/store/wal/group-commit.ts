@@ -52,10 +52,7 @@ export class GroupCommit {
   fault: DiskError | undefined
   /** Time from the oldest record of each synced batch to the end of the sync. */
   readonly latency = new DurationHistogram()
-  readonly #disk: Disk
-  readonly #clock: Clock
-  readonly #segments: Segments
-  readonly #source: GroupCommitSource
+  readonly #options: GroupCommitOptions
   /** The segment of the last write. Its file stays open. */
   #tail: Segment | undefined
   /** It is being written, or waits for space. */
@@ -71,12 +68,9 @@ export class GroupCommit {
   #folderDirty = true
   #stopRetry: (() => void) | undefined
 
-  constructor({ disk, clock, segments, source, written }: GroupCommitOptions) {
-    this.#disk = disk
-    this.#clock = clock
-    this.#segments = segments
-    this.#source = source
-    this.written = this.durable = written
+  constructor(options: GroupCommitOptions) {
+    this.#options = options
+    this.written = this.durable = options.written
   }
 
   get full(): boolean {
@@ -92,17 +86,17 @@ export class GroupCommit {
     this.#syncRequested ||= sync
     if (this.#busy || this.fault) return
     this.#busy = true
-    const nowMs = this.#clock.now()
+    const nowMs = this.#options.clock.now()
     // Records of this batch may have waited since the beginning of the previous commit.
     this.#oldestMs = Math.min(this.#beganMs, nowMs)
     this.#beganMs = nowMs
-    this.#batch = this.#source.take()
+    this.#batch = this.#options.source.take()
     if (this.#batch) this.#write(this.#batch)
     else if (this.#syncRequested && this.durable < this.written) this.#sync(this.#finish)
     else {
       this.#syncRequested = this.#busy = false
       this.#beganMs = Infinity
-      this.#source.idle()
+      this.#options.source.idle()
     }
   }
 
@@ -123,12 +117,12 @@ export class GroupCommit {
     const batch = this.#batch!
     const { segment } = batch
     try {
-      this.#segments.create(segment)
+      this.#options.segments.create(segment)
     } catch (error) {
       return this.#onFault(error as DiskError)
     }
     segment.users++
-    if (this.#tail) this.#segments.release(this.#tail)
+    if (this.#tail) this.#options.segments.release(this.#tail)
     this.#tail = segment
     this.#writeTo(segment, batch)
   }
@@ -143,7 +137,7 @@ export class GroupCommit {
     if (this.#tail!.isDraft) return this.#tail!.file!.sync(this.#onFirstSync)
     this.#batchWritten(to)
     if (!sync && !this.#syncRequested && to - this.durable < maxUnsyncedBytes) return this.#finish()
-    this.#source.progress()
+    this.#options.source.progress()
     this.#sync(this.#batchSynced)
   }
 
@@ -151,23 +145,23 @@ export class GroupCommit {
   readonly #onFirstSync = (error: DiskError | undefined): void => {
     if (error) return this.fail(error)
     try {
-      this.#segments.publish(this.#tail!)
+      this.#options.segments.publish(this.#tail!)
     } catch (error) {
       return this.#onFault(error as DiskError)
     }
     this.#syncRequested = false
     this.#batchWritten(this.#batch!.to)
-    this.#source.progress()
-    this.#disk.syncFolder(logFolder, this.#onFolderSynced)
+    this.#options.source.progress()
+    this.#options.disk.syncFolder(logFolder, this.#onFolderSynced)
   }
 
   readonly #onFolderSynced = (error: DiskError | undefined): void => {
     if (error) return this.fail(error)
     if (this.#folderDirty) {
       this.#folderDirty = false
-      return this.#disk.syncFolder('', this.#onFolderSynced)
+      return this.#options.disk.syncFolder('', this.#onFolderSynced)
     }
-    this.#segments.truncateReplaced()
+    this.#options.segments.truncateReplaced()
     this.durable = this.written
     this.#batchSynced()
   }
@@ -181,13 +175,13 @@ export class GroupCommit {
   /** On a full disk or without file descriptors, the same batch is written again to the same position. */
   #onFault(error: DiskError): void {
     if (!isDiskFull(error) && !lacksDescriptors(error)) return this.fail(error)
-    this.#stopRetry = this.#clock.every(retryMs, () => {
+    this.#stopRetry = this.#options.clock.every(retryMs, () => {
       this.stopRetrying()
       this.#write(this.#batch!)
     })
     const already = this.full
     this.fullFault = error
-    if (!already) this.#source.progress()
+    if (!already) this.#options.source.progress()
   }
 
   #sync(then: () => void): void {
@@ -202,20 +196,20 @@ export class GroupCommit {
   }
 
   readonly #batchSynced = (): void => {
-    this.latency.add(this.#clock.now() - this.#oldestMs)
+    this.latency.add(this.#options.clock.now() - this.#oldestMs)
     this.#finish()
   }
 
   readonly #finish = (): void => {
     this.#busy = false
     this.run(false)
-    this.#source.progress()
+    this.#options.source.progress()
   }
 
   fail(error: DiskError): void {
     if (this.fault) return
     this.stopRetrying()
     this.fault = error
-    this.#source.failed(error)
+    this.#options.source.failed(error)
   }
 }

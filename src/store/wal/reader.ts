@@ -31,7 +31,6 @@ type DamageListener = (from: Lsn, to: Lsn, file: string) => void
 /** Reads frames from the files into the cache, and reports damage. */
 export class WalReader {
   readonly #options: WalReaderOptions
-  readonly #segments: Segments
   readonly #cache: WalReadCache
   readonly #reads: RecordRead[] = []
   readonly #listeners: DamageListener[] = []
@@ -39,7 +38,6 @@ export class WalReader {
 
   constructor(options: WalReaderOptions) {
     this.#options = options
-    this.#segments = options.segments
     this.#cache = options.cache
   }
 
@@ -75,7 +73,7 @@ export class WalReader {
   #begin(read: RecordRead): void {
     const { clock } = this.#options
     try {
-      this.#segments.use(read.segment)
+      this.#options.segments.use(read.segment)
     } catch (error) {
       if (!lacksDescriptors(error as DiskError)) return clock.endOfTurn(() => this.#finish(read, error as DiskError))
       return clock.endOfTurn(() => this.#readWithSpare(read))
@@ -96,7 +94,7 @@ export class WalReader {
 
   #readBlocking(read: RecordRead): DiskError | undefined {
     try {
-      this.#segments.withFile(read.segment, (file) => {
+      this.#options.segments.withFile(read.segment, (file) => {
         for (let more = true; more;) {
           const into = this.#cache.buffers.take(read.length)
           more = read.take(into, file.readNow(into.subarray(0, read.length), read.position))
@@ -113,7 +111,7 @@ export class WalReader {
     const into = this.#cache.buffers.take(length)
     segment.file!.read(into.subarray(0, length), position, (error, count) => {
       if (!error && read.take(into, count)) return this.#readStep(read)
-      this.#segments.release(segment)
+      this.#options.segments.release(segment)
       this.#finish(read, error)
     })
   }
@@ -142,7 +140,7 @@ export class WalReader {
 
   /** The segment of `lsn`; undefined behind the end of the log. */
   #segmentOf(lsn: Lsn): Segment | undefined {
-    const segment = this.#segments.of(lsn)
+    const segment = this.#options.segments.of(lsn)
     return segment && lsn < segment.end ? segment : undefined
   }
 
@@ -167,7 +165,7 @@ export class WalReader {
     segment.isExamined = true
     const { first, end } = segment
     try {
-      this.#segments.withFile(segment, (file) => {
+      this.#options.segments.withFile(segment, (file) => {
         const gap = (from: Lsn, to: Lsn) => this.#reportDamage(from, to, bytesAt(file, first, from, to))
         const visitor = { head: () => undefined, frame: () => undefined, gap }
         const whole = scanSegment(file, segment, this.#options.key, visitor)

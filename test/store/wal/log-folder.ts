@@ -1,5 +1,5 @@
 import type { Clock, Log } from '../../../src/host.ts'
-import { crc32 } from '../../../src/store/wal/crc.ts'
+import { checksum as crc32 } from '../../../src/platform/files/checksum.ts'
 import { WriteAheadLog, type WalOptions, type WalVisitor } from '../../../src/store/wal/wal.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { SimDisk } from '../../sim/disk.ts'

@@ -1,4 +1,3 @@
-import { checksum } from '../../../platform/files/checksum.ts'
 import { type ReadableFolder, readDataFolder } from '../../../platform/files/data-reader.ts'
 import { type OfflineStore, readStore } from '../../../store/inspect/offline.ts'
 import { dataFault } from '../../support/errors.ts'
@@ -20,7 +19,7 @@ export async function withStore<T>(directory: string, use: (opened: OpenedData) 
     const folder = await readDataFolder(directory)
     const { path, disk, storeId, lmdb } = folder
     try {
-      return use({ path, folder, store: readStore({ disk, lmdb, storeId, checksum }) })
+      return use({ path, folder, store: readStore({ disk, lmdb, storeId }) })
     } finally {
       await folder.close()
     }
