@@ -1,3 +1,4 @@
+import type { Destinations } from './destinations.ts'
 import type { Clock, Log } from '../host.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import type { Message } from '../message/message.ts'
@@ -12,33 +13,12 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
 import { destinationKey, filtersOf } from './address.ts'
 import { Backlog } from './backlog.ts'
-import type { EarlyMessages } from './creation/early-messages.ts'
-import type { PendingStreams } from './creation/pending-streams.ts'
 import type { Definition, Definitions } from './definition.ts'
-import type { FormerFilters } from './former-filters.ts'
-import type { HostedDestination } from './hosted-destination.ts'
 
 interface AbsenceContext extends StoredContext {
   readonly cluster: Cluster
   readonly clock: Clock
   readonly log: Log
-}
-
-/** What `Destinations` knows. */
-interface DestinationLocations {
-  readonly self: string
-  readonly configured: Definitions
-  readonly hosted: ReadonlyMap<string, HostedDestination>
-  readonly pending: Pick<PendingStreams, 'version' | 'filters'>
-  readonly formerFilters: FormerFilters
-  readonly earlyMessages: EarlyMessages
-  readonly directory: {
-    readonly version: number
-    nodesOf(address: string): string[]
-    isCopied(address: string): boolean
-    isRetiredOn(node: string, address: string): boolean
-    takesMessages(address: string): boolean
-  }
 }
 
 /** A configured or pending destination that takes no new messages. */
@@ -72,7 +52,7 @@ const retryMs = 5000
 export class AbsentDestinations implements DestinationBacklog {
   /** Counts the copies that `keepPublished` has kept. The ledger counts them only when their destination gets them. */
   keptCopies = 0
-  readonly #broker: { readonly destinations: DestinationLocations }
+  readonly #broker: { readonly destinations: Destinations }
   readonly #context: AbsenceContext
   /** By address. */
   readonly #backlogs = new Map<string, Backlog>()
@@ -85,7 +65,7 @@ export class AbsentDestinations implements DestinationBacklog {
   #pendingVersion = -1
   #configured: Definitions | undefined = undefined
 
-  constructor(context: AbsenceContext, broker: { readonly destinations: DestinationLocations }) {
+  constructor(context: AbsenceContext, broker: { readonly destinations: Destinations }) {
     this.#broker = broker
     this.#context = context
     this.#log = new LogThrottle(context.clock)
@@ -141,7 +121,7 @@ export class AbsentDestinations implements DestinationBacklog {
       const backlog = this.#backlogOf(address)
       backlog.filters = filters
       if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
-      else this.#lose('queue-full', address, message)
+      else this.#context.queues.ledger.loseUncounted('queue-full', { clientId: destinationKey(address) }, message)
     }
     this.keptCopies += backlogs.length
     let isRecorded = false
@@ -332,11 +312,12 @@ export class AbsentDestinations implements DestinationBacklog {
   /** False: the destination takes no messages now. */
   #sendOldest(address: string, backlog: Backlog): boolean {
     const { head } = backlog
+    const key = destinationKey(address)
     const endBytes = backlog.bytes - runBytes
     while (backlog.size > 0 && backlog.bytes > endBytes) {
       const message = backlog.oldest()
-      if (message === undefined) this.#lose('damaged', address, undefined)
-      else if (!this.#deliver(destinationKey(address), message)) break
+      if (message === undefined) this.#context.queues.ledger.loseUncounted('damaged', { clientId: key })
+      else if (!this.#deliver(key, message)) break
       backlog.remove(backlog.head)
     }
     if (backlog.head === head) return backlog.size === 0
@@ -354,13 +335,6 @@ export class AbsentDestinations implements DestinationBacklog {
     ledger.topics.of(message.topic).copies++
     if (delivery.subscriber.deliver(message, delivery, false)) store.endMessage(message)
     return true
-  }
-
-  #lose(loss: 'queue-full' | 'damaged', address: string, message: Message | undefined): void {
-    const { ledger } = this.#context.queues
-    ledger.copies++
-    if (message !== undefined) ledger.topics.of(message.topic).copies++
-    ledger.lose(loss, { clientId: destinationKey(address) }, message)
   }
 }
 

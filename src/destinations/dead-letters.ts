@@ -1,16 +1,16 @@
 import type { Clock } from '../host.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
-import { MqttError } from '../message/reason.ts'
+import { MqttError, orRefusal } from '../message/reason.ts'
 import { type FirstArrival, firstArrivalOf, noteAbout, parseSenderNote } from '../message/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
-import { dateOf } from '../platform/host.ts'
+import { timeText } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../message/topic.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
-import { anonymous, ownerOf, type Quota, userOfOwner } from '../store/quotas.ts'
+import { anonymous, ownerOf, type Quota, userOfOwner, fitQuotas } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import { isDestinationKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
@@ -200,19 +200,8 @@ export class DeadLetters extends StoredMessages {
   /** Whether the letters of an output would be stored on disk without replacing others. */
   hasRoom(destination: string, letters: readonly (readonly [message: Message, bytes: number])[]): boolean {
     this.#removeExpired()
-    const taken = letters.map(([message, bytes]) => [this.#ownerOfRejected(destination, message), bytes] as const)
-    let count = 0
-    for (const [owner, bytes] of taken) {
-      if ((this.countQuota.refusal(owner, 1) ?? this.bytesQuota.refusal(owner, bytes)) !== undefined) break
-      this.countQuota.take(owner, 1)
-      this.bytesQuota.take(owner, bytes)
-      count++
-    }
-    for (const [owner, bytes] of taken.slice(0, count)) {
-      this.countQuota.release(owner, 1)
-      this.bytesQuota.release(owner, bytes)
-    }
-    return count === letters.length && !this.context.store.full
+    const demands = letters.map(([message, bytes]) => ({ owner: this.#ownerOfRejected(destination, message), bytes }))
+    return fitQuotas(this, demands) && !this.context.store.full
   }
 
   /** A message that an output has rejected uses the share of its publisher, so that it replaces no letter of another user. */
@@ -288,7 +277,7 @@ export class DeadLetters extends StoredMessages {
       [names.reason, loss],
       [names.topic, shown],
       [names.client, client],
-      [names.time, dateOf(this.#context.clock.wall()).toISOString()],
+      [names.time, timeText(this.#context.clock.wall())],
       [names.count, String(before + (failures || 1))],
       ...(failures === undefined ? [] : [[names.source, client] as const]),
       ...(detail === undefined ? [] : [[names.detail, asPropertyText(detail)] as const]),
@@ -301,13 +290,9 @@ export class DeadLetters extends StoredMessages {
 
   #topic(tenantPrefix: string, loss: string, shown: string): Topic {
     const { topics } = this.#context
-    try {
-      return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}/${shown}`)
-    } catch (error) {
-      // The topic is too long with these levels.
-      if (error instanceof MqttError) return topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`)
-      throw error
-    }
+    const topic = orRefusal(() => topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}/${shown}`))
+    // The topic can be too long with these levels.
+    return topic instanceof MqttError ? topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`) : topic
   }
 
   #keep([letter, owner, sender]: OwnedLetter): void {
@@ -347,10 +332,7 @@ export class DeadLetters extends StoredMessages {
 
   /** Only now is the message lost. */
   #drop(seq: number, loss: MessageLoss = 'dead-letters-full'): void {
-    if (!this.remove(seq)) return
-    const { ledger } = this.context
-    ledger.copies++
-    ledger.lose(loss, this, undefined)
+    if (this.remove(seq)) this.context.ledger.loseUncounted(loss, this)
   }
 
   /** The search visits all owners, so its result is used for as many calls as there are owners. */

@@ -1,3 +1,4 @@
+import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { AddedProperties } from './added-properties.ts'
@@ -54,7 +55,7 @@ import type { BrokerServices } from '../broker-services.ts'
 interface DestinationParts
   extends
     HostedDestinationParts,
-    Pick<BrokerServices, 'host' | 'clock' | 'cluster' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants'> {
+    Pick<BrokerServices, 'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants'> {
   readonly deadLetters: DeadLetters
   readonly senders: Senders
   readonly absentDestinations: { has(address: string): boolean }
@@ -78,6 +79,7 @@ export class Destinations {
   readonly formerFilters: FormerFilters
   /** The name of this node; empty without a cluster. */
   readonly self: string
+  readonly clock: Clock
   readonly outputNodes: OutputNodes
   /** With the buffers of outputs. */
   configured: Definitions
@@ -99,6 +101,7 @@ export class Destinations {
 
   constructor(parts: DestinationParts, configured: Definitions = new Map()) {
     this.#parts = parts
+    this.clock = parts.clock
     this.configured = configured
     this.consumerFilters = new ConsumerFilters(parts)
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
@@ -123,13 +126,11 @@ export class Destinations {
     this.directory = new Directory(channel, parts.fullQueues)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
     this.formerHosts = votes.formerHosts
-    const { cluster, store, clock, host } = parts
-    this.formerFilters = new FormerFilters(channel, cluster, clock)
+    const { cluster, store } = parts
+    this.formerFilters = new FormerFilters(channel, parts)
     const isKept = (address: string): boolean => parts.absentDestinations.has(address)
     this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
-    this.pending = new PendingStreams({ cluster, store, clock, log: host.log }, votes, this.directory, (...stream) =>
-      this.declare(...stream, 'api'),
-    )
+    this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
     const destinations = destinationContext(parts)
     this.#context = {
       parts,
@@ -144,13 +145,7 @@ export class Destinations {
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
     const outputNodes = (this.outputNodes = new OutputNodes(cluster.channel, (any) => (parts.senders.areNoted = any)))
-    const moveContext = {
-      ...this.#context,
-      outputNodes,
-      services: parts,
-      hosted: this.hosted,
-      newId: () => this.#newId(),
-    }
+    const moveContext = { ...this.#context, outputNodes, hosted: this.hosted, newId: () => this.#newId() }
     this.moves = new Moves(moveContext, (address) => this.configured.get(address))
     // Before the first client connects.
     if (!parts.cluster.ready) parts.cluster.whenReady(() => this.#createConfigured())
@@ -194,9 +189,9 @@ export class Destinations {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
     if (known) return known
-    const createdSeconds = Math.floor(this.#parts.clock.wall() / 1000)
+    const createdSeconds = Math.floor(this.clock.wall() / 1000)
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
-    this.#context.earlyMessages.created(address)
+    this.earlyMessages.created(address)
     const hosted = this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false, ...range }, [])
     this.formerHosts.end(address)
     this.#reserveOffsets(hosted)
@@ -212,7 +207,7 @@ export class Destinations {
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
     if (hosted?.state.isRetired === false) this.formerHosts.deleted(address)
     hosted?.delete()
-    this.#context.earlyMessages.deleted(address)
+    this.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)
     return this.hosted.delete(address)
   }
@@ -246,24 +241,14 @@ export class Destinations {
     return this.#remote.attach(node, consumer, request, attached)
   }
 
-  /** Unix time in milliseconds. */
-  wall(): number {
-    return this.#parts.clock.wall()
-  }
-
-  /** Monotonic milliseconds. */
-  now(): number {
-    return this.#parts.clock.now()
-  }
-
   tick(nowMs: number): void {
     this.#votes.tick(nowMs)
     this.#createConfigured()
     this.pending.tick(nowMs)
-    if (this.#parts.cluster.ready) this.#context.earlyMessages.tick()
+    if (this.#parts.cluster.ready) this.earlyMessages.tick()
     this.formerFilters.tick()
     this.moves.tick(nowMs)
-    const wallMs = this.wall()
+    const wallMs = this.clock.wall()
     for (const hosted of this.#nextToTick()) {
       if (hosted.isLeaving) continue
       hosted.correctCreation(wallMs)
@@ -303,7 +288,7 @@ export class Destinations {
     this.#check(request)
     this.#definitionFor(request)
     const later = new LaterAttachment(attached)
-    this.#parts.clock.endOfTurn(() =>
+    this.clock.endOfTurn(() =>
       this.#votes.request(address, this.configured.get(address)?.node === this.self, (why) =>
         later.begin(() => {
           if (why === undefined || this.hosted.has(address)) return this.#attachNow(consumer, request, attached)
@@ -323,7 +308,7 @@ export class Destinations {
     const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
     if (isCopied || (known?.isLeaving ?? this.moves.has(address))) {
       // During a move, a consumer tries again with each tick.
-      this.#parts.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
+      this.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
       return new LaterAttachment(attached)
     }
     const hosted = known ?? this.declare(address, ...this.#definitionFor(request))
@@ -335,7 +320,7 @@ export class Destinations {
       : destination.attach(consumer, request)
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
-    if (this.#parts.store.full) this.#parts.clock.endOfTurn(() => attached(offset, id))
+    if (this.#parts.store.full) this.clock.endOfTurn(() => attached(offset, id))
     else this.whenEffective(hosted, () => attached(offset, id))
     return hosted.attachments.add(consumer, attachment)
   }
@@ -522,7 +507,7 @@ export class Destinations {
 
   /** The position of the store differs even if the clock repeats itself. */
   #newId(): string {
-    return [this.self, Math.floor(this.wall()), this.#parts.store.next, ++this.#ids].join('/')
+    return [this.self, Math.floor(this.clock.wall()), this.#parts.store.next, ++this.#ids].join('/')
   }
 
   /** Also deletes the parts that a crash during a deletion, or damage, has left. */

@@ -1,8 +1,7 @@
-import type { Clock } from '../host.ts'
+import type { BrokerServices } from '../broker-services.ts'
 import type { Message } from '../message/message.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { Channel } from '../cluster-port/channel.ts'
-import type { Cluster } from '../cluster-port/cluster-port.ts'
 import { filtersOf } from './address.ts'
 import type { Definition } from './definition.ts'
 import type { HostedDestination } from './hosted-destination.ts'
@@ -30,19 +29,17 @@ export class FormerFilters {
   sourceInUse = (_address: string): HostedDestination | undefined => undefined
   readonly #arrivals = new WeakMap<HostedDestination, Map<string, LateArrival>>()
   readonly #channel: Channel
-  readonly #cluster: Cluster
-  readonly #clock: Clock
+  readonly #parts: Pick<BrokerServices, 'cluster' | 'clock'>
   #attemptEndMs = 0
 
-  constructor(channel: Channel, cluster: Cluster, clock: Clock) {
+  constructor(channel: Channel, parts: Pick<BrokerServices, 'cluster' | 'clock'>) {
     this.#channel = channel
-    this.#cluster = cluster
-    this.#clock = clock
+    this.#parts = parts
   }
 
   /** Those that a destination has after a change of its definition. */
   after(address: string, state: DestinationState, definition: Definition): readonly FormerFilter[] | undefined {
-    if (this.#cluster.alone || state.isRetired) return state.formerFilters
+    if (this.#parts.cluster.alone || state.isRetired) return state.formerFilters
     const current = filtersOf(address, definition)
     const before = filtersOf(address, state.definition).map((filter) => ({ filter, done: [] }))
     const former = [...(state.formerFilters ?? []), ...before].filter(({ filter }) => !current.includes(filter))
@@ -56,7 +53,7 @@ export class FormerFilters {
     this.holders.add(hosted)
     this.#arrivals.delete(hosted)
     this.#attemptEndMs = 0
-    this.#clock.endOfTurn(() => this.tick())
+    this.#parts.clock.endOfTurn(() => this.tick())
   }
 
   /**
@@ -85,8 +82,8 @@ export class FormerFilters {
   }
 
   tick(): void {
-    if (this.holders.size === 0 || !this.#cluster.ready || this.#clock.now() < this.#attemptEndMs) return
-    this.#attemptEndMs = this.#clock.now() + attemptMs
+    if (this.holders.size === 0 || !this.#parts.cluster.ready || this.#parts.clock.now() < this.#attemptEndMs) return
+    this.#attemptEndMs = this.#parts.clock.now() + attemptMs
     const asked = new Set([...this.holders].flatMap(({ state }) => state.formerFilters!))
     const informed = this.#reachable()
     if ([...asked].every(({ done }) => informed.every((node) => done.includes(node)))) return this.#end(asked, [])
@@ -115,7 +112,7 @@ export class FormerFilters {
   #noteArrival(hosted: HostedDestination, filter: string, node: string): void {
     const arrivals = this.#arrivals.get(hosted) ?? new Map<string, LateArrival>()
     const key = `${node}\0${filter}`
-    const toMs = Math.floor(this.#clock.wall())
+    const toMs = Math.floor(this.#parts.clock.wall())
     this.#arrivals.set(hosted, arrivals.set(key, { filter, node, fromMs: arrivals.get(key)?.fromMs ?? toMs, toMs }))
   }
 }

@@ -22,7 +22,7 @@ import type { BrokerServices } from '../broker-services.ts'
 
 export interface HostedDestinationParts extends Pick<
   BrokerServices,
-  'now' | 'store' | 'limits' | 'sessions' | 'tree' | 'ledger'
+  'host' | 'cluster' | 'now' | 'store' | 'limits' | 'sessions' | 'tree' | 'ledger'
 > {
   readonly fullQueues: FullQueues
 }

@@ -1,4 +1,4 @@
-import { MqttError } from '../message/reason.ts'
+import { MqttError, orRefusal } from '../message/reason.ts'
 import type { Attachment } from './consumer.ts'
 import type { Attached } from './remote/frames.ts'
 
@@ -14,12 +14,10 @@ export class LaterAttachment implements Attachment {
 
   /** Does nothing if the consumer has left. @param attach may throw an `MqttError`, which the consumer gets */
   begin(attach: () => Attachment): void {
-    try {
-      if (!this.#isOver) this.#inner = attach()
-    } catch (error) {
-      if (!(error instanceof MqttError)) throw error
-      this.#attached(error)
-    }
+    if (this.#isOver) return
+    const result = orRefusal(attach)
+    if (result instanceof MqttError) this.#attached(result)
+    else this.#inner = result
   }
 
   settle(...settled: Parameters<Attachment['settle']>): void {

@@ -129,3 +129,13 @@ export function asError(thrown: unknown): Error {
 export function assert(condition: boolean, what = 'invariant broken'): asserts condition {
   if (!condition) throw new Error(`godwit bug: ${what}`)
 }
+
+/** The result of `run`, or the `MqttError` that it throws. */
+export function orRefusal<T>(run: () => T): T | MqttError {
+  try {
+    return run()
+  } catch (error) {
+    if (error instanceof MqttError) return error
+    throw error
+  }
+}

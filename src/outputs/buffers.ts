@@ -130,7 +130,7 @@ export class OutputBuffers {
         this.#start(this.#bufferOf(name, hosted))
     }
     if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
-    if (this.#destinations.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
+    if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
   }
 
   /** Also the former buffers of outputs that read a stream now. */
@@ -197,7 +197,7 @@ export class OutputBuffers {
     const { outputNodes, directory } = this.#destinations
     const before = this.#gone.names
     const names = new Set<string>()
-    this.#gone = { names, atMs: this.#destinations.now() }
+    this.#gone = { names, atMs: this.#destinations.clock.now() }
     this.#states.forget((name) => {
       if (outputNodes.nodesOf(name).length === 0 && directory.nodesOf(bufferAddress(name)).length === 0) names.add(name)
       return names.has(name) && before.has(name)

@@ -155,7 +155,7 @@ export class SourceChanges {
     this.#waiting.delete(name)
     if (last.address === address && isIntakeOf(last, own)) return
     const ends = this.#endsOf(intakes, address)
-    const toMs = Math.floor(this.#destinations.wall())
+    const toMs = Math.floor(this.#destinations.clock.wall())
     const { outputs, logs } = own.destination
     // A source with unsent messages keeps the pause, because the output continues with it.
     const isPaused =
@@ -188,7 +188,7 @@ export class SourceChanges {
     const end = intakes.findLast(({ stream }) => stream === own.state.id)?.ends?.[own.state.id!]
     if (last?.stream !== own.state.id && end !== undefined && !this.hasUnsent(name, own, end))
       own.destination.outputs.update(name, { isSending: false })
-    const nowMs = this.#destinations.wall()
+    const nowMs = this.#destinations.clock.wall()
     const intake = last
       ? intakeOf(own, last.stream === own.state.id, nowMs, self)
       : firstIntakeOf(name, own, nowMs, self)
@@ -230,7 +230,7 @@ export class SourceChanges {
     const own = this.#main(last.address)
     if (own?.state.id !== last.stream) return
     const arrivals = this.#destinations.formerFilters.arrivalsOf(own).filter(({ toMs }) => toMs >= last.fromMs)
-    const nowMs = Math.floor(this.#destinations.wall())
+    const nowMs = Math.floor(this.#destinations.clock.wall())
     const fromMs = nowMs < last.fromMs ? nowMs - nodeSkewMs : last.fromMs
     const noted = arrivals.reduce(withLateArrival, { ...last, fromMs })
     if (!isSame(noted, last)) this.#write(name, own, intakes.with(-1, noted))
@@ -252,7 +252,7 @@ export class SourceChanges {
     const { definition } = own.state
     const [node] = directory.nodesOf(address)
     if (definition.kind === 'buffer' && definition.node !== node) own.update({ definition: { ...definition, node } })
-    const nowMs = this.#destinations.now()
+    const nowMs = this.#destinations.clock.now()
     const known = this.#waiting.get(name)
     const waiting = known?.address === address ? known : { address, sinceMs: nowMs }
     this.#waiting.set(name, waiting)

@@ -1,13 +1,8 @@
-import type { Clock } from '../host.ts'
-import type { TimingWheel } from '../sessions/wheel.ts'
+import type { BrokerServices } from '../broker-services.ts'
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
-import type { Channel, ChannelKind, ChannelListener, OpenChannel } from '../cluster-port/channel.ts'
+import type { Channel, ChannelKind, ChannelListener } from '../cluster-port/channel.ts'
 
-export interface NodeCallsContext {
-  readonly channel: OpenChannel
-  readonly wheel: TimingWheel
-  readonly clock: Clock
-}
+export type NodeCallsContext = Pick<BrokerServices, 'cluster' | 'wheel' | 'clock'>
 
 interface CallListener extends Omit<ChannelListener, 'frame'> {
   /** The reader is valid during the call; the answer may be given later. */
@@ -34,7 +29,7 @@ export class NodeCalls {
 
   constructor(kind: ChannelKind, context: NodeCallsContext, listener: CallListener) {
     this.#context = context
-    this.channel = context.channel(kind, {
+    this.channel = context.cluster.channel(kind, {
       ...listener,
       frame: (from, reader) => this.#frame(from, reader, listener),
       linked: (node) => {

@@ -97,6 +97,13 @@ export class Ledger {
     this.listener?.(loss, subscriber.clientId, message)
   }
 
+  /** Like `lose`, for a copy that is not in `copies` yet. */
+  loseUncounted(loss: MessageLoss, subscriber: LosingSubscriber, message?: Message): void {
+    this.copies++
+    if (message !== undefined) this.topics.of(message.topic).copies++
+    this.lose(loss, subscriber, message)
+  }
+
   /** Counts a copy that has become a dead letter. */
   countLetter(loss: MessageLoss, subscriber: LosingSubscriber, message: Message): void {
     this.deadLetters[loss]++

@@ -213,3 +213,27 @@ export class Share {
     this.quota.used += amount
   }
 }
+
+interface QuotaDemand {
+  readonly owner: string
+  readonly bytes: number
+}
+
+/** Whether two quotas have room for all items together. */
+export function fitQuotas(
+  { countQuota, bytesQuota }: { readonly countQuota: Quota; readonly bytesQuota: Quota },
+  demands: readonly QuotaDemand[],
+): boolean {
+  let taken = 0
+  for (const { owner, bytes } of demands) {
+    if ((countQuota.refusal(owner) ?? bytesQuota.refusal(owner, bytes)) !== undefined) break
+    countQuota.take(owner, 1)
+    bytesQuota.take(owner, bytes)
+    taken++
+  }
+  for (const { owner, bytes } of demands.slice(0, taken)) {
+    countQuota.release(owner, 1)
+    bytesQuota.release(owner, bytes)
+  }
+  return taken === demands.length
+}

@@ -67,6 +67,9 @@ export interface LogInSources {
 export type PeerLogIn = Pick<ConnectPacket, 'clientId' | 'username' | 'password' | 'bytes'> &
   Partial<Pick<ConnectPacket, 'authenticationMethod' | 'authenticationData'>>
 
+/** Takes the authentication data for the answer to a successful log-in. */
+type LoggedIn = (data: Uint8Array | undefined) => void
+
 /** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
 const denyingSources = [...sources, 'host-program', 'nobody', 'busy'] as const
 
@@ -91,7 +94,7 @@ interface AuthExchange {
   readonly packet: PeerLogIn | undefined
   /** Undefined: the host program decides. */
   readonly scram: ScramLogIn | undefined
-  readonly then: (data: Uint8Array | undefined) => void
+  readonly then: LoggedIn
 }
 
 interface ScramLogIn {
@@ -145,7 +148,7 @@ export class ClientAuthentication {
   // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Calls `then` with the authentication data for CONNACK when the client is authenticated; else refuses the client. */
-  connect(client: Peer, packet: PeerLogIn, then: (data: Uint8Array | undefined) => void): void {
+  connect(client: Peer, packet: PeerLogIn, then: LoggedIn): void {
     const { authenticationMethod: method, authenticationData: data } = packet
     if (method !== undefined) this.#beginExchange(client, { method, data, step: 'connect' }, packet, then)
     else if (this.#needsLogIn(client, packet.password !== undefined))
@@ -200,7 +203,7 @@ export class ClientAuthentication {
     const refusal = this.#refusal(client, identity)
     if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
-    if (!this.#hostAuthenticates() || client.state === 'connected')
+    if (!this.#parts.hooks.authenticate || client.state === 'connected')
       this.#backoff.succeeded(addressOf(client), username ?? '')
     this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
     if (client.state === 'closed') return
@@ -250,12 +253,7 @@ export class ClientAuthentication {
       })
   }
 
-  #beginExchange(
-    client: Peer,
-    step: ExchangeStep,
-    packet: PeerLogIn | undefined,
-    then: (data: Uint8Array | undefined) => void,
-  ): void {
+  #beginExchange(client: Peer, step: ExchangeStep, packet: PeerLogIn | undefined, then: LoggedIn): void {
     const { hooks } = this.#parts
     const logIns = this.#logInsOf(client)
     const begin = step.method === scramMethod ? logIns?.scram : undefined
@@ -323,17 +321,8 @@ export class ClientAuthentication {
 
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
 
-  #hostAuthenticates(): boolean {
-    return this.#parts.hooks.authenticate !== undefined
-  }
-
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
-  #askHost(
-    client: Peer,
-    { password }: PeerLogIn,
-    data: Uint8Array | undefined,
-    then: (data: Uint8Array | undefined) => void,
-  ): void {
+  #askHost(client: Peer, { password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
     if (!hooks.authenticate) return then(data)
     const hook = () => hooks.authenticate!(clientInfo(client), password)

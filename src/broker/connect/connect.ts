@@ -1,5 +1,5 @@
 import type { IConnackPacket } from 'mqtt-packet'
-import type { Clock, Log } from '../../host.ts'
+import type { Host } from '../../host.ts'
 import { unsupportedBy } from '../../mqtt/listener-rules.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
@@ -29,7 +29,7 @@ export class ConnectHandshake {
   constructor(parts: MqttParts) {
     this.#parts = parts
     this.#refusalLog = new LogThrottle(parts.host.clock)
-    this.#takeoverLoops = new TakeoverLoops(parts.host.clock, parts.host.log)
+    this.#takeoverLoops = new TakeoverLoops(parts.host)
   }
 
   /** Each step either refuses the client or continues with the next step, at once or when an answer has come. */
@@ -240,18 +240,16 @@ const loopTakeovers = 3
  * on, a line with both addresses is logged, at most once a minute.
  */
 class TakeoverLoops {
-  readonly #clock: Clock
-  readonly #log: Log
+  readonly #host: Host
   /** By the client that has the client id now. */
   readonly #series = new WeakMap<Client, TakeoverSeries>()
 
-  constructor(clock: Clock, log: Log) {
-    this.#clock = clock
-    this.#log = log
+  constructor(host: Host) {
+    this.#host = host
   }
 
   takenOver(before: Client, after: Client): void {
-    const nowMs = this.#clock.now()
+    const nowMs = this.#host.clock.now()
     const known = this.#series.get(before)
     const series = known && nowMs - known.lastMs < loopMs ? known : { count: 0, lastMs: nowMs, loggedMs: -Infinity }
     series.count++
@@ -259,7 +257,7 @@ class TakeoverLoops {
     this.#series.set(after, series)
     if (series.count < loopTakeovers || nowMs - series.loggedMs < loopMs) return
     series.loggedMs = nowMs
-    this.#log.warn(
+    this.#host.log.warn(
       { client: after.clientId, remote: after.remote, other: before.remote, times: series.count },
       'two clients use the same client id and disconnect each other: give one of them another id',
     )

@@ -9,7 +9,6 @@ import type { Client } from '../../clients/client.ts'
 import type { PublishSteps } from '../../publish/publish-port.ts'
 import type { Topic } from '../../message/topic.ts'
 import { type LeftBy, parsePublisher, type StoredPublisher } from '../../authorization/stored-publisher.ts'
-import { Timer } from '../../sessions/wheel.ts'
 import { readWill, writeWill } from '../../store/records/records.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -104,11 +103,10 @@ export class Wills {
   }
 
   #resumeWhenReady(restored: readonly (readonly [string, DueWill])[]): void {
-    const timer = new Timer(() => {
+    this.#parts.wheel.at(this.#parts.now() + readyCheckMs, () => {
       if (!this.canRoute) return this.#resumeWhenReady(restored)
       for (const [key, due] of restored) this.#resume(key, due)
     })
-    this.#parts.wheel.schedule(timer, this.#parts.now() + readyCheckMs)
   }
 
   #resume(key: string, { will, publisher }: DueWill): void {

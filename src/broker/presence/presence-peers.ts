@@ -21,7 +21,6 @@ interface PeersContext extends NodeCallsContext {
   readonly sequence: EventSequence
   /** Has a row for each node that does not know yet that it was reported as lost. */
   readonly state: Table<number>
-  isMember(node: string): boolean
   /** The clients of this node. */
   online(): Iterable<readonly [key: string, visit: Visit]>
   /** Another node may have published an outdated event about these clients. */
@@ -104,7 +103,7 @@ export class PresencePeers {
         peer.reported.add(key)
         yield [key, visit, node]
       }
-      if (this.#context.isMember(node)) continue
+      if (this.#context.cluster.isMember(node)) continue
       this.#peers.delete(node)
       state.delete(node)
     }

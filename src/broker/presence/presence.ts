@@ -45,7 +45,7 @@ export class Presence {
   #isOn = false
 
   constructor(parts: PresenceParts, publishing: PublishPort) {
-    const { store, clock, wheel, cluster } = parts
+    const { store, clock } = parts
     this.#parts = parts
     this.#publishing = publishing
     this.#rows = store.table('presence', jsonCodec<Visit>())
@@ -53,8 +53,9 @@ export class Presence {
     const state = store.table('presence-state', numberCodec)
     this.#sequence = new EventSequence(state, clock.wall())
     this.#peers = new PresencePeers({
-      ...{ clock, wheel, state, channel: cluster.channel, sequence: this.#sequence },
-      isMember: (node) => cluster.isMember(node),
+      ...parts,
+      state,
+      sequence: this.#sequence,
       online: () => this.#online,
       outdated: (keys) => this.#repeatLater(keys),
     })

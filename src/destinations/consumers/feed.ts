@@ -1,5 +1,5 @@
 import type { Message } from '../../message/message.ts'
-import { MqttError, Reason } from '../../message/reason.ts'
+import { MqttError, Reason, orRefusal } from '../../message/reason.ts'
 import {
   type Attachment,
   type AttachRequest,
@@ -101,7 +101,7 @@ export class Feed {
       if (streamId !== undefined) this.#positions[streamId] = Math.max(next, this.#positions[streamId] ?? 0)
     // All messages of a new destination were published after the subscription.
     return {
-      ...(same?.resumption(this.#destinations.now()) ?? { ...this.#request, start: 'earliest' }),
+      ...(same?.resumption(this.#destinations.clock.now()) ?? { ...this.#request, start: 'earliest' }),
       positions: { ...this.#positions },
     }
   }
@@ -168,14 +168,13 @@ export class FeedLink implements Consumer {
   }
 
   attach(destinations: Destinations): void {
-    this.#requestedMs = Math.floor(destinations.wall())
-    this.#requestedMonotonicMs = destinations.now()
-    try {
-      this.attachment = destinations.attach(this.node, this, this.request, (...answer) => this.#attached(...answer))
-    } catch (error) {
-      if (!(error instanceof MqttError)) throw error
-      this.refusal = error
-    }
+    this.#requestedMs = Math.floor(destinations.clock.wall())
+    this.#requestedMonotonicMs = destinations.clock.now()
+    const result = orRefusal(() =>
+      destinations.attach(this.node, this, this.request, (...answer) => this.#attached(...answer)),
+    )
+    if (result instanceof MqttError) this.refusal = result
+    else this.attachment = result
   }
 
   /** The request that continues where this link has ended. */

@@ -1,6 +1,6 @@
+import { noteAnnouncement } from '../remote/directory.ts'
+import type { VoteParts } from './stream-votes.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import type { Cluster } from '../../cluster-port/cluster-port.ts'
-import type { Store } from '../../store/port.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 
@@ -20,28 +20,20 @@ export class FormerHosts {
   /** The addresses that this node has deleted, each with the number of its deletion. */
   readonly #own = new Map<string, number>()
   /** The other nodes that have deleted an address. */
-  readonly #others = new Map<string, Set<string>>()
+  readonly #others = new Map<string, Map<string, number>>()
   readonly #rows: Table<number>
   readonly #channel: Channel
-  readonly #store: Store
-  readonly #now: () => number
+  readonly #parts: VoteParts
   #deletions = 0
   #attemptEndMs = 0
   #waiting: { readonly endMs: number; readonly then: () => void }[] = []
 
-  constructor(cluster: Cluster, store: Store, now: () => number) {
-    this.#store = store
-    this.#now = now
+  constructor(parts: VoteParts) {
+    const { cluster, store } = (this.#parts = parts)
     this.#rows = store.table('early-messages', numberCodec)
     this.#channel = cluster.channel(ChannelKind.deletions, {
       frame() {},
-      announced: (node, address, value) => {
-        const nodes = this.#others.get(address) ?? new Set<string>()
-        if (value === 0) nodes.delete(node)
-        else nodes.add(node)
-        if (nodes.size === 0) this.#others.delete(address)
-        else this.#others.set(address, nodes)
-      },
+      announced: (node, address, value) => noteAnnouncement(this.#others, address, node, value),
     })
   }
 
@@ -52,7 +44,10 @@ export class FormerHosts {
 
   /** The nodes that may create the destination again. None: each node may. */
   of(address: string): string[] {
-    return [...(this.#own.has(address) ? [this.#channel.self] : []), ...(this.#others.get(address) ?? [])].sort()
+    return [
+      ...(this.#own.has(address) ? [this.#channel.self] : []),
+      ...(this.#others.get(address)?.keys() ?? []),
+    ].sort()
   }
 
   /** Whether this node needs no vote to create it: each other node knows of the deletion, or takes the destination to exist. */
@@ -72,7 +67,7 @@ export class FormerHosts {
   end(address: string): void {
     if (!this.#own.delete(address)) return
     this.#rows.delete(address)
-    this.#store.whenDurable(this.#store.sync(), () => {
+    this.#parts.store.whenDurable(this.#parts.store.sync(), () => {
       if (!this.#own.has(address)) this.#channel.announce(address, 0)
     })
   }
@@ -80,7 +75,7 @@ export class FormerHosts {
   /** Calls `then` when the deletions so far have ended, or when that is not possible now. */
   whenTried(then: () => void): void {
     if (this.#own.size === 0 || !this.#channel.reachesAll()) return then()
-    const waiting = { endMs: this.#now() + attemptMs, then }
+    const waiting = { endMs: this.#parts.clock.now() + attemptMs, then }
     this.#waiting.push(waiting)
     this.#attempt(() => this.#release((one) => one === waiting))
   }
@@ -94,7 +89,7 @@ export class FormerHosts {
   #attempt(then?: () => void): void {
     const channel = this.#channel
     const last = this.#deletions
-    this.#attemptEndMs = this.#now() + attemptMs
+    this.#attemptEndMs = this.#parts.clock.now() + attemptMs
     const nodes = channel.members().length
     const isWhole = (): boolean => channel.reachesAll() && channel.members().length === nodes
     channel.whenKnown((isKnown) => {

@@ -1,4 +1,3 @@
-import type { Log } from '../../host.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { topicOfAddress } from '../address.ts'
@@ -33,13 +32,13 @@ export class PendingStreams {
   version = 0
   readonly #filters = new Map<string, PendingFilter>()
   readonly #foundMs = new Map<string, number>()
-  readonly #parts: VoteParts & { readonly log: Log }
+  readonly #parts: VoteParts
   readonly #votes: StreamVotes
   readonly #directory: Directory
   readonly #create: (address: string, definition: ClientDefinition) => void
 
   constructor(
-    parts: VoteParts & { readonly log: Log },
+    parts: VoteParts,
     votes: StreamVotes,
     directory: Directory,
     create: (address: string, definition: ClientDefinition) => void,
@@ -69,14 +68,14 @@ export class PendingStreams {
 
   /** Creates a stream on this node, or lets it wait. @param then called when one of the two has happened */
   define(address: string, definition: ClientDefinition, then: () => void): void {
-    const { clock, log } = this.#parts
+    const { clock, host } = this.#parts
     this.#votes.request(address, false, (why) => {
       this.#remove(address)
       if (why === undefined) this.#create(address, definition)
       else {
         this.own.set(address, { definition, createdSeconds: Math.floor(clock.wall() / 1000) })
         this.#announce(address, 1)
-        log.warn({ address, why }, 'a queue or stream cannot be created yet: its messages are kept')
+        host.log.warn({ address, why }, 'a queue or stream cannot be created yet: its messages are kept')
       }
       then()
     })
@@ -102,7 +101,10 @@ export class PendingStreams {
     const foundMs = this.#foundMs.get(address)
     if (foundMs !== undefined) return nowMs - foundMs >= overlapMs ? this.#remove(address) : undefined
     this.#foundMs.set(address, nowMs)
-    this.#parts.log.warn({ address, node }, 'another node has created a pending queue or stream: its settings apply')
+    this.#parts.host.log.warn(
+      { address, node },
+      'another node has created a pending queue or stream: its settings apply',
+    )
   }
 
   #remove(address: string): void {

@@ -1,10 +1,9 @@
-import type { Clock } from '../../host.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import type { Cluster } from '../../cluster-port/cluster-port.ts'
-import { skipsWaiting, type Store } from '../../store/port.ts'
+import { skipsWaiting } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
-import type { Directory } from '../remote/directory.ts'
+import { type Directory, noteAnnouncement } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
 import { type RangeRow, type StreamRange, StreamRanges } from './stream-ranges.ts'
 import { voterKey, Voters } from './voters.ts'
@@ -50,11 +49,7 @@ interface Ballot {
   why: string
 }
 
-export interface VoteParts {
-  readonly cluster: Cluster
-  readonly store: Store
-  readonly clock: Clock
-}
+export type VoteParts = Pick<BrokerServices, 'cluster' | 'store' | 'clock' | 'host'>
 
 /** The address in the vote by which a node becomes a voter. */
 const admission = 'admission'
@@ -92,7 +87,7 @@ export class StreamVotes {
       },
       announced: (node, key, value) => this.#announced(node, key, value),
     }))
-    this.formerHosts = new FormerHosts(cluster, store, () => clock.now())
+    this.formerHosts = new FormerHosts(parts)
     this.#voters = new Voters(channel, store.table('stream-voter', numberCodec))
     this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
     this.ranges = new StreamRanges(store.table('stream-ranges', jsonCodec<StreamRange>()), (row) => {
@@ -235,11 +230,7 @@ export class StreamVotes {
   #announced(node: string, key: string, value: number): void {
     if (key === voterKey) return this.#voters.announced(node, value !== 0)
     if (key.includes(' ')) return this.onAnnounced(node, key, value)
-    const claims = this.#claims.get(key) ?? new Map<string, number>()
-    if (value === 0) claims.delete(node)
-    else claims.set(node, value)
-    if (claims.size === 0) this.#claims.delete(key)
-    else this.#claims.set(key, claims)
+    noteAnnouncement(this.#claims, key, node, value)
   }
 
   #receive(from: string, frame: VoteFrame): void {

@@ -24,8 +24,6 @@ export class DestinationArrival implements LogOwner {
   readonly tailLimit = { offsets: Infinity, bytes: Infinity }
   readonly definition = { compress: false }
   readonly keepsSenders = true
-  readonly address: string
-  readonly attempt: MoveAttempt
   readonly #state = new StateMachine<ArrivalState, MoveStep['type'], ArrivalEvent>(arrivalTransitions, 'offered')
   readonly #context: MoveContext
   readonly #ended: (hosted: HostedDestination | undefined) => void
@@ -37,13 +35,11 @@ export class DestinationArrival implements LogOwner {
 
   /** @param ended gets the destination, unless the move has failed */
   constructor(
-    address: string,
-    attempt: MoveAttempt,
+    readonly address: string,
+    readonly attempt: MoveAttempt,
     context: MoveContext,
     ended: (hosted: HostedDestination | undefined) => void,
   ) {
-    this.address = address
-    this.attempt = attempt
     this.#context = context
     this.#ended = ended
     this.#append = context.destinations.tasks.create(() => this.#appendHeld())
@@ -95,7 +91,7 @@ export class DestinationArrival implements LogOwner {
   }
 
   tick(nowMs: number): void {
-    const { cluster } = this.#context.services
+    const { cluster } = this.#context.parts
     if (this.#state.is('appending')) this.#append()
     if (!this.#state.is('complete')) return
     if (cluster.ready && !cluster.isMember(this.attempt.node) && this.#state.tryAdvance('orphaned')) this.#accept()

@@ -18,8 +18,6 @@ const windowBatches = 4
 
 /** Gives a destination of this node to another one. See `protocol.ts`. */
 export class DestinationDeparture {
-  readonly hosted: HostedDestination
-  readonly attempt: MoveAttempt
   readonly #state = new StateMachine<DepartureState, MoveStep['type'], DepartureEvent>(departureTransitions, 'offered')
   readonly #context: MoveContext
   readonly #ended: (failure: string | undefined) => void
@@ -37,13 +35,11 @@ export class DestinationDeparture {
 
   /** Continues a move that is decided, or prepares a new one. */
   constructor(
-    hosted: HostedDestination,
-    attempt: MoveAttempt,
+    readonly hosted: HostedDestination,
+    readonly attempt: MoveAttempt,
     context: MoveContext,
     ended: (failure: string | undefined) => void,
   ) {
-    this.hosted = hosted
-    this.attempt = attempt
     this.#context = context
     this.#ended = ended
     this.#marks = new SerialMarks(context.channel.self)
@@ -85,7 +81,7 @@ export class DestinationDeparture {
   tick(nowMs: number): void {
     const waitedMs = nowMs - this.#changedMs
     if (this.#state.is('committed')) {
-      const { cluster } = this.#context.services
+      const { cluster } = this.#context.parts
       if (cluster.ready && !cluster.isMember(this.attempt.node)) this.#fail('the node was removed from the cluster')
       else if (waitedMs >= repeatMs) this.#commit()
     } else if (this.#isDecided) return

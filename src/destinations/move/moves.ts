@@ -40,7 +40,7 @@ export class Moves {
   #drainTargets: readonly string[] = []
 
   constructor(context: Omit<MoveContext, 'channel'>, configured: (address: string) => Definition | undefined) {
-    const { cluster } = context.services
+    const { cluster } = context.parts
     const channel = cluster.channel(ChannelKind.moves, {
       frame: (from, reader) => this.#receive(from, reader),
       unlinked: (node) => {
@@ -84,10 +84,10 @@ export class Moves {
 
   /** Moves a destination to the node that its definition names. Call it regularly. */
   follow(hosted: HostedDestination): void {
-    const { channel, services, outputNodes } = this.#context
+    const { channel, parts, outputNodes } = this.#context
     const { definition, isRetired } = hosted.state
     const { node = this.#nodeWithOutput(hosted) } = definition
-    if (node === channel.self || isRetired || services.cluster.draining || services.cluster.isDraining(node)) return
+    if (node === channel.self || isRetired || parts.cluster.draining || parts.cluster.isDraining(node)) return
     if (this.reaches(node) && outputNodes.fits(hosted.destination, node) && this.#mayBegin(hosted, retryMs.named))
       this.#begin(hosted, node, false)
   }
@@ -162,7 +162,7 @@ export class Moves {
 
   /** A node that is not reachable could have messages that it sends only to this one. */
   #mayBegin(hosted: HostedDestination, pauseMs: number): boolean {
-    const { channel, directory, parts, services } = this.#context
+    const { channel, directory, parts } = this.#context
     const { address } = hosted.destination
     return (
       this.#departures.size < maxDepartures &&
@@ -171,7 +171,7 @@ export class Moves {
       !directory.isCopied(address) &&
       !this.#context.earlyMessages.has(address) &&
       hosted.state.formerFilters === undefined &&
-      services.cluster.ready &&
+      parts.cluster.ready &&
       channel.reachesAll()
     )
   }
@@ -185,10 +185,7 @@ export class Moves {
     const departure = new DestinationDeparture(hosted, attempt, this.#context, (why) => {
       this.#departures.delete(address)
       if (why !== undefined) return this.#failed(hosted, attempt.node, why)
-      this.#context.services.host.log.info(
-        { address, node: attempt.node },
-        'a queue or stream has moved to another node',
-      )
+      this.#context.parts.host.log.info({ address, node: attempt.node }, 'a queue or stream has moved to another node')
       this.#unrecorded++
       hosted.destination.whenRecorded(() => this.#unrecorded--)
     })
@@ -197,12 +194,12 @@ export class Moves {
   }
 
   #failed(hosted: HostedDestination, node: string, why: string): void {
-    const { parts, services } = this.#context
+    const { parts } = this.#context
     const fields = { address: hosted.destination.address, node, why }
     const last = this.#failures.get(hosted)
     const repeats = last?.why === why ? last.repeats + 1 : 0
     if (repeats === (why === notLinked ? 1 : 0))
-      services.host.log.warn(fields, 'a queue or stream was not moved, and stays on this node')
+      parts.host.log.warn(fields, 'a queue or stream was not moved, and stays on this node')
     this.#failures.set(hosted, { node, why, atMs: parts.now(), repeats })
   }
 
@@ -226,13 +223,13 @@ export class Moves {
   }
 
   #refusalOf({ address, bytes, needsDisk, isDrain }: Extract<MoveFrame, { type: 'offer' }>): string | undefined {
-    const { channel, hosted, parts, services, space } = this.#context
+    const { channel, hosted, parts, space } = this.#context
     const { store } = parts
     const { node = channel.self } = this.#configured(address) ?? {}
-    if (services.cluster.draining) return 'the node is being drained'
+    if (parts.cluster.draining) return 'the node is being drained'
     if (hosted.has(address) || this.has(address)) return 'the node has a part of it already'
     if (!isDrain && node !== channel.self) return `the configuration there names node ${node}`
-    if (!services.cluster.ready || !channel.reachesAll()) return notLinked
+    if (!parts.cluster.ready || !channel.reachesAll()) return notLinked
     if (needsDisk && !store.hasDisk) return 'the node stores nothing on disk'
     if (store.full) return whyFull(store)
     return space.used + bytes > space.limit ? `it does not fit into ${space.key}` : undefined

@@ -1,5 +1,4 @@
 import type { Channel } from '../../cluster-port/channel.ts'
-import type { BrokerServices } from '../../broker-services.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
@@ -55,7 +54,6 @@ interface MovedRows {
 export type MoveFrame = MoveStep & { readonly address: string; readonly id: string }
 
 export interface MoveContext extends HostContext {
-  readonly services: Pick<BrokerServices, 'host' | 'cluster'>
   readonly channel: Channel
   readonly outputNodes: OutputNodes
   /** A text that is unique in the cluster and over restarts. */

@@ -1,3 +1,4 @@
+import { noteAnnouncement } from '../remote/directory.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import type { Destination } from '../destination.ts'
@@ -59,11 +60,7 @@ export class OutputNodes {
   }
 
   #set(node: string, name: string, claim: number): void {
-    const claims = this.#claims.get(name) ?? new Map<string, number>()
-    if (claim === OutputClaim.none) claims.delete(node)
-    else claims.set(node, claim)
-    if (claims.size === 0) this.#claims.delete(name)
-    else this.#claims.set(name, claims)
+    noteAnnouncement(this.#claims, name, node, claim)
     this.changed(this.#claims.size > 0)
   }
 }

@@ -95,12 +95,8 @@ export class Directory {
   announced(node: string, key: string, value: number): void {
     const space = key.indexOf(' ')
     if (space >= 0) return this.#full.set(node, key.slice(0, space), key.slice(space + 1), value !== 0)
-    const ranks = this.#ranks.get(key) ?? new Map<string, number>()
-    if (value === 0) ranks.delete(node)
-    else ranks.set(node, value)
-    if (ranks.size === 0) this.#ranks.delete(key)
-    else this.#ranks.set(key, ranks)
-    if (ranks.size === 0) this.buffers.delete(key)
+    noteAnnouncement(this.#ranks, key, node, value)
+    if (!this.#ranks.has(key)) this.buffers.delete(key)
     else if (outputOfAddress(key) !== undefined) this.buffers.add(key)
     this.version++
   }
@@ -118,4 +114,18 @@ export class Directory {
     if (definition.node === this.#channel.self) return Rank.named
     return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated
   }
+}
+
+/** Keeps the value that `node` has announced for `key`. 0 withdraws it. */
+export function noteAnnouncement(
+  map: Map<string, Map<string, number>>,
+  key: string,
+  node: string,
+  value: number,
+): void {
+  const byNode = map.get(key) ?? new Map<string, number>()
+  if (value === 0) byNode.delete(node)
+  else byNode.set(node, value)
+  if (byNode.size === 0) map.delete(key)
+  else map.set(key, byNode)
 }

@@ -1,5 +1,5 @@
 import type { Message } from '../../message/message.ts'
-import { MqttError } from '../../message/reason.ts'
+import { MqttError, orRefusal } from '../../message/reason.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome, type Ticket } from '../consumer.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -53,12 +53,9 @@ export class RemoteConsumers {
     const consumer = new RemoteConsumer(sendOnLink, request.prefetch, node, this.#now)
     this.#nodes.set(from, node)
     node.byId.set(id, consumer)
-    try {
-      consumer.attachment = this.#attach(consumer, request, (...answer) => consumer.attached(...answer))
-    } catch (error) {
-      if (!(error instanceof MqttError)) throw error
-      consumer.attached(error)
-    }
+    const result = orRefusal(() => this.#attach(consumer, request, (...answer) => consumer.attached(...answer)))
+    if (result instanceof MqttError) consumer.attached(result)
+    else consumer.attachment = result
   }
 }
 

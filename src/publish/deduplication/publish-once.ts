@@ -29,7 +29,7 @@ export class PublishOnce {
     this.#parts = parts
     this.#steps = steps
     this.#durability = parts.store.highestDurability
-    this.deduplication = new Deduplication({ ...parts, queues: parts.sessions, channel: parts.cluster.channel })
+    this.deduplication = new Deduplication({ ...parts, queues: parts.sessions })
   }
 
   /**

@@ -1,14 +1,10 @@
-import type { Clock } from '../../host.ts'
-import { Timer, type TimingWheel } from '../../sessions/wheel.ts'
-import type { Lsn, Store } from '../../store/port.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { Timer } from '../../sessions/wheel.ts'
+import type { Lsn } from '../../store/port.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 
-export interface RecentKeysContext {
-  readonly store: Store
-  readonly wheel: TimingWheel
-  readonly clock: Clock
-}
+export type RecentKeysContext = Pick<BrokerServices, 'store' | 'wheel' | 'clock'>
 
 const trimMs = 10_000
 // These bound the work of one call when many keys expire together, or belong to owners within their share.

@@ -1,12 +1,9 @@
+import type { BrokerServices } from '../../broker-services.ts'
 import { itemsPerStep, type Steps } from '../../util/steps.ts'
-import type { Clock } from '../../host.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import type { Topic, TopicTable } from '../../message/topic.ts'
+import type { Topic } from '../../message/topic.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
-import type { Tenant } from '../../sessions/tenant.ts'
-import type { TimingWheel } from '../../sessions/wheel.ts'
-import { Entry } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
@@ -21,14 +18,10 @@ const ownersPerTurn = 1000
 /** `#moveOldest` does nothing in a shorter queue. */
 const minimumSlots = 4096
 
-export interface DelayedContext extends StoredContext {
-  readonly topics: TopicTable
-  readonly wheel: TimingWheel
-  readonly clock: Clock
-  readonly tenants: { get(name: string): Tenant }
+export interface DelayedContext
+  extends StoredContext, Pick<BrokerServices, 'topics' | 'wheel' | 'clock' | 'tenants' | 'limits'> {
   readonly quotas: Quotas
   readonly target: () => DueTarget
-  readonly limits: { readonly delayedMessages: number; readonly delayedBytes: number }
 }
 
 /** A delayed message as the admin API lists it. */
@@ -236,7 +229,7 @@ export class DelayedMessages extends StoredMessages {
   // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #take(seq: number, owner: string): void {
-    this.bytesQuota.take(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    this.bytesQuota.take(owner, this.bytesOf(seq))
     const share = this.countQuota.take(owner, 1)
     if (owner !== anonymous) this.#owners.set(seq, share.owner)
   }
@@ -244,7 +237,7 @@ export class DelayedMessages extends StoredMessages {
   #release(seq: number): void {
     const owner = this.#owners.get(seq) ?? anonymous
     this.#owners.delete(seq)
-    this.bytesQuota.release(owner, this.entryOf(seq) >>> Entry.bytesShift)
+    this.bytesQuota.release(owner, this.bytesOf(seq))
     this.countQuota.release(owner, 1)
   }
 
@@ -280,8 +273,7 @@ export class DelayedMessages extends StoredMessages {
     this.context.store.fetch(lsn, (found) => {
       // The message may have been cancelled, or copied to another lsn, meanwhile.
       if (!found && this.has(seq) && this.lsnOf(seq) === lsn) {
-        this.context.ledger.copies++
-        this.context.ledger.lose('damaged', this, undefined)
+        this.context.ledger.loseUncounted('damaged', this)
         this.remove(seq)
       }
       fetched()

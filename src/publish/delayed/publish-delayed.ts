@@ -1,5 +1,5 @@
 import type { Message } from '../../message/message.ts'
-import { MqttError, Reason } from '../../message/reason.ts'
+import { MqttError, Reason, orRefusal } from '../../message/reason.ts'
 import type { DueMessage, DueTarget } from './delayed-schedule.ts'
 import { type Lsn, type Durability, whyFull } from '../../store/port.ts'
 import type { Address } from '../admission/address.ts'
@@ -63,13 +63,8 @@ export class PublishDelayed implements DueTarget {
   /** The form in which a delayed message is kept, or why it is refused. */
   #delayable(message: Message, publisher: StoredPublisher | undefined, durability: Durability): Message | MqttError {
     const { delayed, store } = this.#parts
-    let stored: Message
-    try {
-      stored = delayed.stored(message)
-    } catch (error) {
-      if (error instanceof MqttError) return error
-      throw error
-    }
+    const stored = orRefusal(() => delayed.stored(message))
+    if (stored instanceof MqttError) return stored
     stored.persistent = store.hasDisk && durability !== 'memory'
     const why = stored.persistent && store.full ? whyFull(store) : delayed.refusal(stored, publisher)
     return why === undefined ? stored : noRoom(why)

@@ -1,16 +1,21 @@
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import { withTopic } from '../delayed/delayed.ts'
+import type { StateTransfer } from '../transfer/state-transfer.ts'
+import type { PublishSteps } from '../publish-port.ts'
+import type { FullQueues } from '../../destinations/full-queues.ts'
+import type { Senders } from '../../destinations/output/senders.ts'
+import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../util/steps.ts'
-import type { BufferRooms } from '../../destinations/output/buffer-rooms.ts'
 import { Message } from '../../message/message.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../message/message-properties.ts'
-import type { TopicTable } from '../../message/topic.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
-import type { Quota, Quotas } from '../../store/quotas.ts'
+import type { Quota } from '../../store/quotas.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
 import { convertTransactions } from '../format-4.ts'
 import { OwnerCounts } from '../owner-counts.ts'
-import { type RecentKey, RecentKeys, type RecentKeysContext } from '../deduplication/recent-keys.ts'
+import { type RecentKey, RecentKeys } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import {
   dated,
@@ -24,38 +29,25 @@ import { Action, TransactionOutcome, type TransactionRequest } from './requests.
 import { keyOf, outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
 import { assert } from '../../message/reason.ts'
 
-interface TransactionContext extends RecentKeysContext, StoredContext {
-  readonly topics: TopicTable
-  readonly limits: {
-    readonly transactions: number
-    readonly transactionsPerUser: number
-    readonly transactionMessages: number
-    readonly transactionBytes: number
-    readonly transactionBytesTotal: number
-    readonly transactionSeconds: number
-    readonly transactionChecks: number
-  }
-  readonly quotas: Quotas
+export type TransactionalParts = Pick<
+  BrokerServices,
+  | 'clock'
+  | 'store'
+  | 'cluster'
+  | 'observer'
+  | 'limits'
+  | 'sessions'
+  | 'stored'
+  | 'topics'
+  | 'tenants'
+  | 'wheel'
+  | 'gate'
+> & { readonly senders: Senders; readonly fullQueues: FullQueues }
+
+interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
-  /** `ready`: the subscriptions of the other nodes are known. */
-  readonly cluster: { readonly ready: boolean }
-  /** Calls `then` when a change of a session is on disk, in the order of the calls. */
-  readonly gate: { whenDurable(lsn: Lsn, then: () => void): void }
-  /** Checks the permissions of a producer again. */
-  authorize(
-    origin: 'commit' | 'tx-check',
-    publisher: StoredPublisher,
-    message: Message,
-    then: (verdict: PublishVerdict) => void,
-  ): void
-  /** A half message as it is published, with its publisher and sender. */
-  sentBy(half: Message, producer: Pick<TransactionState, 'client' | 'scope'>, publisher: string | undefined): Message
-  hasRoomFor(message: Message): boolean
-  readonly fullQueues: { readonly rooms: Pick<BufferRooms, 'reserve'> }
-  publish(message: Message, producer: Pick<TransactionState, 'client' | 'scope'>, publisher: string | undefined): Lsn
-  sendCheck(message: Message): void
-  /** Whether a drain is moving the transaction with this key to another node. */
-  isMoving(key: string): boolean
+  readonly steps: PublishSteps
+  readonly transfer: StateTransfer
 }
 
 const maxOutcomes = 100_000
@@ -81,9 +73,9 @@ export class LocalTransactions {
 
   constructor(context: TransactionContext) {
     this.#context = context
-    const { quotas, limits } = context
-    this.countQuota = quotas.create('limits.transactions', () => limits.transactions)
-    this.bytesQuota = quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
+    const { sessions, limits } = context
+    this.countQuota = sessions.quotas.create('limits.transactions', () => limits.transactions)
+    this.bytesQuota = sessions.quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
     this.#states = context.store.table('transactions', jsonCodec<TransactionState>())
     this.#outcomes = new RecentKeys('transaction-outcomes', context, () => maxOutcomes)
     const nouns = ['outcome of a transaction', 'outcomes of transactions'] as const
@@ -125,7 +117,7 @@ export class LocalTransactions {
       const publisher = parsePublisher(copy?.note)
       if (copy === undefined || publisher === undefined) continue
       let answer: PublishVerdict | 'asking' | 'later' = 'asking'
-      this.#context.authorize('commit', publisher, copy.message, (verdict) => {
+      this.#context.steps.admission.authorizeStored('commit', publisher, copy.message, (verdict) => {
         if (answer === 'asking') answer = verdict
         else if (verdict === 'allowed') this.#authorizeFrom(transaction, seq + 1, then)
         else then(verdict)
@@ -234,7 +226,7 @@ export class LocalTransactions {
       return transaction.current.phase === 'open' ? TransactionOutcome.open : TransactionOutcome.committed
     if (this.#outcomes.includes(`+${key}`)) return TransactionOutcome.committed
     if (this.#outcomes.includes(`-${key}`)) return TransactionOutcome.aborted
-    return this.#context.isMoving(key) ? TransactionOutcome.moved : TransactionOutcome.unknown
+    return this.#context.transfer.isMoving(key) ? TransactionOutcome.moved : TransactionOutcome.unknown
   }
 
   #handle(request: TransactionRequest): TransactionOutcome {
@@ -286,24 +278,25 @@ export class LocalTransactions {
   }
 
   #commit(transaction: Transaction, count: number): TransactionOutcome {
-    const context = this.#context
+    const { store, steps, clock, wheel, deduplication, fullQueues } = this.#context
     if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
     // Only their topics, sizes and senders remain valid.
     const distinct = new Map<string | number, Message>()
     for (let seq = 0; seq < transaction.next; seq++) {
       const copy = transaction.copyOf(seq, true)
-      if (!copy || copy.message.expiresAtMs <= context.clock.now())
+      if (!copy || copy.message.expiresAtMs <= clock.now())
         return this.#abort(transaction, TransactionOutcome.incomplete)
-      const message = context.sentBy(copy.message, transaction.current, copy.note)
-      if (!context.hasRoomFor(message)) return TransactionOutcome.noRoom
-      const key = context.deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
+      const message = this.#sentBy(copy.message, transaction.current, copy.note)
+      if (store.full || steps.router.refusal(message, undefined, store.highestDurability) !== undefined)
+        return TransactionOutcome.noRoom
+      const key = deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
       if (!distinct.has(key)) distinct.set(key, message)
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
       return this.#abort(transaction, TransactionOutcome.incomplete)
-    transaction.freeRoom = context.fullQueues.rooms.reserve(distinct.values())
+    transaction.freeRoom = fullQueues.rooms.reserve(distinct.values())
     if (transaction.freeRoom === undefined) return TransactionOutcome.noRoom
-    context.wheel.cancel(transaction)
+    wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.
     this.whenRecorded(() => this.#publishAll(transaction))
@@ -324,16 +317,32 @@ export class LocalTransactions {
 
   /** @param copy undefined: it is damaged */
   #publish(transaction: Transaction, copy: ReturnType<Transaction['copyOf']>): void {
-    const { deduplication, queues } = this.#context
-    if (copy === undefined) {
-      queues.ledger.copies++
-      return queues.ledger.lose('damaged', transaction, undefined)
-    }
+    const { deduplication, queues, observer, steps, store } = this.#context
+    if (copy === undefined) return queues.ledger.loseUncounted('damaged', transaction)
     const { message, note } = copy
-    const publish = (): Lsn => this.#context.publish(message, transaction.current, note)
+    const publish = (): Lsn => {
+      const sent = this.#sentBy(message, transaction.current, note).keep()
+      observer.published?.(sent, clientIdOf(transaction.current.client))
+      return steps.router.inject(sent, store.highestDurability, 'record')
+    }
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()
     else if (deduplication.original(key) === undefined) deduplication.remember(key, scopeOf(transaction), publish)
+  }
+
+  /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
+  #sentBy(half: Message, { client, scope }: TransactionState, note: string | undefined): Message {
+    const { sessions, tenants, senders } = this.#context
+    const tenant = tenantOf(client)
+    const publisher = sessions.get(client) ?? {
+      clientId: client,
+      tenant: tenant && tenants.get(tenant),
+      owner: ownerOfScope(scope),
+    }
+    const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
+    const stored = senders.areNoted ? parsePublisher(note) : undefined
+    if (stored) senders.note(message, { clientId: stored.client, username: stored.username })
+    return message
   }
 
   #abort(transaction: Transaction, why: TransactionOutcome = TransactionOutcome.aborted): TransactionOutcome {
@@ -364,9 +373,9 @@ export class LocalTransactions {
     this.#wait(transaction)
     const check = this.#check(transaction.current)
     const publisher = parsePublisher(transaction.current.checkPublisher)
-    if (publisher === undefined) return this.#context.sendCheck(check)
-    this.#context.authorize('tx-check', publisher, check, (verdict) => {
-      if (verdict === 'allowed' && this.#isOpen(transaction)) this.#context.sendCheck(check)
+    if (publisher === undefined) return void this.#context.steps.submit('tx-check', check)
+    this.#context.steps.admission.authorizeStored('tx-check', publisher, check, (verdict) => {
+      if (verdict === 'allowed' && this.#isOpen(transaction)) this.#context.steps.submit('tx-check', check)
     })
   }
 
@@ -398,4 +407,9 @@ export class LocalTransactions {
 
 function scopeOf({ current }: Transaction): string {
   return current.scope
+}
+
+/** Without the generation of the user's name. */
+function ownerOfScope(scope: string): string {
+  return JSON.stringify((JSON.parse(scope) as unknown[]).slice(0, 2))
 }

@@ -1,9 +1,9 @@
+import { fitQuotas } from '../../store/quotas.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 import {
   type ArrivingItems,
-  fitQuotas,
   type MovableState,
   type MovableItem,
   readNoted,

@@ -1,13 +1,11 @@
 import { Message } from '../../message/message.ts'
 import { decodeMessageProperties } from '../../message/message-properties.ts'
-import { MqttError, Reason } from '../../message/reason.ts'
-import { withTopic } from '../delayed/delayed.ts'
+import { MqttError, Reason, orRefusal } from '../../message/reason.ts'
 import { ClusterTransactions } from './cluster-transactions.ts'
-import { LocalTransactions } from './local-transactions.ts'
+import { LocalTransactions, type TransactionalParts } from './local-transactions.ts'
 import { MovableTransactions } from './movable-transactions.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { parseTransactional } from './topic.ts'
-import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Lsn, Durability } from '../../store/port.ts'
 import { type Address, isTransactionId } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
@@ -16,26 +14,8 @@ import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import { MovableKind } from '../transfer/movable.ts'
 import type { StateTransfer } from '../transfer/state-transfer.ts'
-import type { BrokerServices } from '../../broker-services.ts'
-import type { FullQueues } from '../../destinations/full-queues.ts'
-import type { Senders } from '../../destinations/output/senders.ts'
-import { parsePublisher, userDeleted } from '../../authorization/stored-publisher.ts'
+import { userDeleted } from '../../authorization/stored-publisher.ts'
 import type { Steps } from '../../util/steps.ts'
-
-type TransactionalParts = Pick<
-  BrokerServices,
-  | 'clock'
-  | 'store'
-  | 'cluster'
-  | 'observer'
-  | 'limits'
-  | 'sessions'
-  | 'stored'
-  | 'topics'
-  | 'tenants'
-  | 'wheel'
-  | 'gate'
-> & { readonly senders: Senders; readonly fullQueues: FullQueues }
 
 /** A PUBLISH packet for a transaction. A message that is stored but not committed yet is called a half message. */
 interface Received {
@@ -44,8 +24,6 @@ interface Received {
   readonly receiptId: number
   readonly request: TransactionRequest
 }
-
-type Producer = Pick<TransactionRequest, 'client' | 'scope'>
 
 const error = (reason: Reason, text: string): MqttError => new MqttError(reason, 'godwit', text)
 const wrongCount = error(Reason.payloadFormatInvalid, 'the payload of $commit must be empty or the number of messages')
@@ -101,27 +79,20 @@ export class PublishTransactional {
   readonly #cluster: ClusterTransactions
 
   constructor(parts: TransactionalParts, steps: PublishSteps, once: PublishOnce, transfer: StateTransfer) {
-    const { cluster, store } = parts
     this.#parts = parts
     this.#steps = steps
-    this.#durability = store.highestDurability
+    this.#durability = parts.store.highestDurability
     this.#once = once
     this.#local = new LocalTransactions({
       ...parts,
       queues: parts.sessions,
-      quotas: parts.sessions.quotas,
       deduplication: once.deduplication,
-      authorize: (origin, publisher, message, then) =>
-        steps.admission.authorizeStored(origin, publisher, message, then),
-      sentBy: (half, producer, note) => this.#sentBy(half, producer, note),
-      hasRoomFor: (message) => !store.full && steps.router.refusal(message, undefined, this.#durability) === undefined,
-      publish: (half, producer, note) => this.#deliver(half, producer, note),
-      sendCheck: (message) => void steps.submit('tx-check', message),
-      isMoving: (key) => transfer.isMoving(key),
+      steps,
+      transfer,
     })
     transfer.register(MovableKind.transactions, new MovableTransactions(parts, this.#local))
     transfer.register(MovableKind.outcomes, this.#local.movableOutcomes)
-    this.#cluster = new ClusterTransactions(this.#local, { ...parts, channel: cluster.channel })
+    this.#cluster = new ClusterTransactions(this.#local, parts)
   }
 
   /** Ends the transactions of deleted users and banned clients. */
@@ -160,7 +131,8 @@ export class PublishTransactional {
     if (responseTopic === undefined) return this.#add(received)
     const fail = ({ reason, message }: MqttError): void =>
       this.#fail(received, error(reason, `response topic: ${message}`))
-    const address = this.#checkAddress(message.topic.tenantPrefix + responseTopic)
+    const name = message.topic.tenantPrefix + responseTopic
+    const address = orRefusal(() => admission.address('tx-check', this.#parts.topics.named(name)))
     if (address instanceof MqttError) return fail(address)
     const { topic } = address
     const check = new Message(topic, 1, false, Buffer.from(request.id))
@@ -169,15 +141,6 @@ export class PublishTransactional {
       const checkPublisher = JSON.stringify(admission.publishers.remember(from, topic))
       this.#add({ ...received, request: { ...request, checkTopic: topic.name, checkPublisher } })
     })
-  }
-
-  #checkAddress(name: string): Address | MqttError {
-    try {
-      return this.#steps.admission.address('tx-check', this.#parts.topics.named(name))
-    } catch (fault) {
-      if (fault instanceof MqttError) return fault
-      throw fault
-    }
   }
 
   #add(received: Received): void {
@@ -258,32 +221,6 @@ export class PublishTransactional {
       receipts.deny(from, message, receiptId, fault)
     else receipts.reject(from, message, receiptId, fault.message, fault.reason)
   }
-
-  #deliver(half: Message, producer: Producer, note: string | undefined): Lsn {
-    const message = this.#sentBy(half, producer, note).keep()
-    this.#parts.observer.published?.(message, clientIdOf(producer.client))
-    return this.#steps.router.inject(message, this.#durability, 'record')
-  }
-
-  /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
-  #sentBy(half: Message, { client, scope }: Producer, note: string | undefined): Message {
-    const { sessions, tenants, senders } = this.#parts
-    const tenant = tenantOf(client)
-    const publisher = sessions.get(client) ?? {
-      clientId: client,
-      tenant: tenant && tenants.get(tenant),
-      owner: ownerOfScope(scope),
-    }
-    const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
-    const stored = senders.areNoted ? parsePublisher(note) : undefined
-    if (stored) senders.note(message, { clientId: stored.client, username: stored.username })
-    return message
-  }
-}
-
-/** Without the generation of the user's name. */
-function ownerOfScope(scope: string): string {
-  return JSON.stringify((JSON.parse(scope) as unknown[]).slice(0, 2))
 }
 
 /** The number in the payload of a commit. 0: it is empty. Undefined: it is something else. */

@@ -1,4 +1,4 @@
-import { MqttError } from '../../message/reason.ts'
+import { MqttError, orRefusal } from '../../message/reason.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { RecordReader } from '../../store/records/codec.ts'
@@ -6,7 +6,7 @@ import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { NodeCalls } from '../node-calls.ts'
 import { TransferAnswer, type TransferBatch, TransferCall } from './batch.ts'
-import type { ArrivingItems, MovableState } from './movable.ts'
+import type { MovableState } from './movable.ts'
 
 export type TransferParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'wheel' | 'host'>
 
@@ -75,8 +75,9 @@ export class BatchReceiver {
       const bytes = reader.buffer.subarray(reader.at, reader.end)
       if (cluster.draining) return answer(TransferAnswer.draining)
       if (store.full) return answer(TransferAnswer.storeFull)
-      const items = movable && readItems(movable, reader, shiftMs)
-      if (items === undefined) return answer(TransferAnswer.unreadable)
+      // Reading fails if a topic is over the limits of this node.
+      const items = movable && orRefusal(() => movable.read(reader, shiftMs))
+      if (items === undefined || items instanceof MqttError) return answer(TransferAnswer.unreadable)
       if (!items.fit()) return answer(TransferAnswer.overLimit)
       if (call === TransferCall.offer) return answer(TransferAnswer.yes)
       store.atomically(() => {
@@ -137,14 +138,4 @@ function heldKey(sender: string): string {
 function steadyShift(measuredMs: number, last: BatchReceipt | undefined): number {
   if (last !== undefined && Math.abs(measuredMs - last.shiftMs) < sameShiftMs) return last.shiftMs
   return Math.abs(measuredMs) < latencyMs ? 0 : Math.round(measuredMs)
-}
-
-/** Undefined: a topic is over the limits of this node. */
-function readItems(movable: MovableState, reader: RecordReader, shiftMs: number): ArrivingItems | undefined {
-  try {
-    return movable.read(reader, shiftMs)
-  } catch (error) {
-    if (error instanceof MqttError) return undefined
-    throw error
-  }
 }

@@ -1,3 +1,4 @@
+import { fitQuotas } from '../../store/quotas.ts'
 import { type DeadLetters, parseLetterNote } from '../../destinations/dead-letters.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { ownerOfPublisher, parsePublisher } from '../../authorization/stored-publisher.ts'
@@ -5,7 +6,6 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import type { DelayedMessages } from '../delayed/delayed.ts'
 import {
   type ArrivingItems,
-  fitQuotas,
   type MovableState,
   type MovableItem,
   type NotedMessage,
@@ -127,9 +127,7 @@ function messageItem(
     write: (writer) => copy && writeNoted(writer, copy, store.offsetMs),
     remove() {
       messages.remove(seq)
-      if (copy !== undefined) return
-      ledger.copies++
-      ledger.lose('damaged', messages, undefined)
+      if (copy === undefined) ledger.loseUncounted('damaged', messages)
     },
   }
 }

@@ -1,7 +1,6 @@
 import type { Message } from '../../message/message.ts'
 import type { TopicTable } from '../../message/topic.ts'
 import type { HoldingKind } from '../../cluster-port/holdings.ts'
-import type { Quota } from '../../store/quotas.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 
@@ -72,28 +71,4 @@ export function readToEnd<T>(reader: RecordReader, read: () => T): T[] {
   const items: T[] = []
   while (reader.left > 0) items.push(read())
   return items
-}
-
-export interface QuotaDemand {
-  readonly owner: string
-  readonly bytes: number
-}
-
-/** Whether two quotas have room for all items together. */
-export function fitQuotas(
-  { countQuota, bytesQuota }: { readonly countQuota: Quota; readonly bytesQuota: Quota },
-  demands: readonly QuotaDemand[],
-): boolean {
-  let taken = 0
-  for (const { owner, bytes } of demands) {
-    if ((countQuota.refusal(owner) ?? bytesQuota.refusal(owner, bytes)) !== undefined) break
-    countQuota.take(owner, 1)
-    bytesQuota.take(owner, bytes)
-    taken++
-  }
-  for (const { owner, bytes } of demands.slice(0, taken)) {
-    countQuota.release(owner, 1)
-    bytesQuota.release(owner, bytes)
-  }
-  return taken === demands.length
 }

@@ -67,11 +67,9 @@ export class StateTransfer implements Drainable {
   constructor(parts: TransferParts) {
     const { cluster, store } = (this.#parts = parts)
     this.#batches = store.table('transfer-batches', batchCodec)
-    this.#calls = new NodeCalls(
-      ChannelKind.transfers,
-      { ...parts, channel: cluster.channel },
-      { called: (reader, answer) => this.#called(reader, answer) },
-    )
+    this.#calls = new NodeCalls(ChannelKind.transfers, parts, {
+      called: (reader, answer) => this.#called(reader, answer),
+    })
     this.#receiver = new BatchReceiver(parts, this.#calls, this.#kinds, this.#batches)
     cluster.onDrain(this)
     if (this.#open !== undefined && !cluster.alone) this.#stepLater()
