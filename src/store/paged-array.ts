@@ -16,11 +16,6 @@ export class PagedArray<T extends object> {
   /** Result of the last lookup. */
   #last: ArrayPage<T> | undefined = undefined
   #lastAt = -1
-  #size = 0
-
-  get size(): number {
-    return this.#size
-  }
 
   get(number: number): T | undefined {
     return this.#page(number)?.items[number & (pageItems - 1)]
@@ -33,10 +28,7 @@ export class PagedArray<T extends object> {
       this.#pages.set(Math.floor(number / pageItems), page)
     }
     const at = number & (pageItems - 1)
-    if (page.items[at] === undefined) {
-      page.used++
-      this.#size++
-    }
+    if (page.items[at] === undefined) page.used++
     page.items[at] = item
   }
 
@@ -45,7 +37,6 @@ export class PagedArray<T extends object> {
     const at = number & (pageItems - 1)
     if (page?.items[at] === undefined) return
     page.items[at] = undefined
-    this.#size--
     if (--page.used > 0) return
     this.#pages.delete(Math.floor(number / pageItems))
     this.#last = undefined

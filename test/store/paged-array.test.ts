@@ -27,7 +27,7 @@ describe('PagedArray', () => {
             map.delete(it)
           }
           expect(numbered.get(it)).toEqual(map.get(it))
-          expect(numbered.size).toBe(map.size)
+          expect([...numbered.values()].length).toBe(map.size)
         }
         for (const [key, value] of map) expect(numbered.get(key)).toEqual(value)
         expect(Array.from(numbered.values(), ({ at }) => at).sort()).toEqual(

@@ -38,11 +38,6 @@ export class Directory {
     this.#full = full
   }
 
-  /** The number of destinations in the cluster. */
-  get size(): number {
-    return this.#ranks.size
-  }
-
   /** The nodes that have a destination, reachable or not. The first one takes new messages. */
   nodesOf(address: string): string[] {
     const ranks = [...(this.#ranks.get(address) ?? [])]
