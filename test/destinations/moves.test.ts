@@ -126,7 +126,7 @@ describe('a drain', () => {
   test.each<[string, (cluster: DestinationCluster) => void]>([
     ['a move needs all nodes', (cluster) => cluster.crash('c')],
     [
-      'no reachable node has a release',
+      'no other node can take over',
       (cluster) => (cluster.machine('a').broker.destinations.moves.reaches = () => false),
     ],
     ['the disk is full', (cluster) => ['b', 'c'].forEach((node) => (cluster.machine(node).disk.capacity = 0))],
