@@ -119,8 +119,8 @@ function styled(root: Command, args: readonly string[], io: Io): Command {
     const isHost = command.options.some(({ short }) => short === '-h')
     if (command !== root) command.helpOption(isHost ? '--help' : '-h, --help', 'show this help')
     if (command.name() === 'ls') command.alias('list')
-    const examples = examplesOf(path.join(' '))
-    if (examples !== undefined) command.addHelpText('after', examples)
+    const examples = command !== root && command.commands.length === 0 && examplesOf(path.join(' '))
+    if (examples) command.addHelpText('after', examples)
     // Commander would end the process with exit code 1 at usage errors.
     command.exitOverride().configureOutput({
       writeOut: (text) => io.stdout.write(text),

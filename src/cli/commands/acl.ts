@@ -57,12 +57,7 @@ async function storedRules(flags: AclFlags, { env }: Io, rule?: number | string)
 }
 
 const listHelp = `
-Lines of an acl_file have no rule number, because godwit does not change that file.
-
-Examples:
-  godwit acl ls --config godwit.yaml
-  godwit acl ls --stored --search lamp-7
-  godwit acl ls --acl-file mosquitto.acl --json`
+Lines of an acl_file have no rule number, because godwit does not change that file.`
 
 function listCommand(io: Io): Command {
   return storeFlags(showFlags(new Command('ls').description('list the rules; with --stored all that the broker has')))
@@ -79,13 +74,7 @@ function listCommand(io: Io): Command {
 
 const setHelp = `
 A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker gets the
-change at once, unless the rules of the file have other changes that it has not read.
-
-Examples:
-  godwit acl set allow publish,retain,will 'lamps/%u/#' --group lamps --config godwit.yaml
-  godwit acl set allow subscribe,receive 'lamps/#' --user ann --config godwit.yaml
-  godwit acl set allow publish 'lamps/7/#' --user lamp-7 --stored
-  godwit acl set deny receive lamps/+/key --everybody --rule 2 --config godwit.yaml`
+change at once, unless the rules of the file have other changes that it has not read.`
 
 function setCommand(io: Io): Command {
   return storeFlags(new Command('set'))
@@ -112,10 +101,7 @@ function setCommand(io: Io): Command {
 }
 
 const removeHelp = `
-The rules that follow get lower numbers. The last rule is not removed if that would allow everything.
-
-Examples:
-  godwit acl rm 2 --config godwit.yaml --yes`
+The rules that follow get lower numbers. The last rule is not removed if that would allow everything.`
 
 function removeCommand(io: Io): Command {
   return storeFlags(new Command('rm'))

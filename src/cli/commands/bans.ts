@@ -25,14 +25,7 @@ const loopColumns: readonly Column<LoopItem>[] = [
 ]
 
 const addHelp = `
-A ban applies to the clients that match all its options, on all nodes.
-
-Examples:
-  godwit bans add --client lamp-7 --for 1h --reason 'floods the broker'
-  godwit bans add --user anna
-  godwit bans add --address 192.0.2.0/24 --tenant north`
-
-const example = (line: string): string => `\nExamples:\n  godwit bans ${line}`
+A ban applies to the clients that match all its options, on all nodes.`
 
 type TargetFlags = AdminFlags & BanTarget
 
@@ -42,7 +35,6 @@ export function bansCommand(io: Io): Command {
     .addCommand(
       listFlags(adminCommand('ls', 'list bans, the newest first'))
         .option('--search <text>', 'only bans with this text in a name, the address or the reason')
-        .addHelpText('after', example('ls --search lamp'))
         .action((flags: ListFlags & { readonly search?: string }) =>
           showList(api.bans.list, { search: flags.search }, banColumns, flags, io),
         ),
@@ -68,17 +60,17 @@ export function bansCommand(io: Io): Command {
         ),
     )
     .addCommand(
-      targetFlags(adminCommand('rm', 'remove the bans that have all given fields'))
-        .addHelpText('after', example('rm --client lamp-7'))
-        .action(async (flags: TargetFlags) => {
+      targetFlags(adminCommand('rm', 'remove the bans that have all given fields')).action(
+        async (flags: TargetFlags) => {
           const { removed } = await callAdmin(flags, io, api.bans.delete, targetOf(flags))
           note(io, `removed ${plural(removed, 'ban')}`)
-        }),
+        },
+      ),
     )
     .addCommand(
-      listFlags(adminCommand('loops', 'list clients that have reconnected in a loop in the last ten minutes'))
-        .addHelpText('after', example('loops'))
-        .action((flags: ListFlags) => showList(api.bans.loops, {}, loopColumns, flags, io)),
+      listFlags(adminCommand('loops', 'list clients that have reconnected in a loop in the last ten minutes')).action(
+        (flags: ListFlags) => showList(api.bans.loops, {}, loopColumns, flags, io),
+      ),
     )
 }
 

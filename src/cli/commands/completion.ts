@@ -1,18 +1,11 @@
 import { Argument, Command } from 'commander'
 import type { Io } from '../support/io.ts'
 
-const help = `
-Examples:
-  source <(godwit completion bash)                                      # in ~/.bashrc
-  source <(godwit completion zsh)                                       # in ~/.zshrc, after compinit
-  godwit completion fish > ~/.config/fish/completions/godwit.fish`
-
 /** `godwit completion`: prints a script with which a shell completes commands and options. */
 export function completionCommand(io: Io): Command {
   return new Command('completion')
     .description('print a script that completes commands and options in a shell')
     .addArgument(new Argument('<shell>', 'shell that reads the script').choices(['bash', 'zsh', 'fish']))
-    .addHelpText('after', help)
     .action((shell: keyof typeof scripts, _flags: object, command: Command) => {
       io.stdout.write(scripts[shell](contextsOf(command.parent!)))
     })

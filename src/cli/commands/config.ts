@@ -60,11 +60,7 @@ const convertHelp = `
 Writes the configuration that godwit start -c runs for this file, with the passwords of bridges.
 Reports on stderr whether each option is converted, ignored or unsupported. A listener is left out if it would give
 clients more access than in Mosquitto. The exit code is 1 when the result can be used but options are unsupported, and 3
-when there is no result or it does not pass godwit config check.
-
-Examples:
-  godwit config convert /etc/mosquitto/mosquitto.conf -o godwit.yaml
-  godwit config convert mosquitto.conf --json`
+when there is no result or it does not pass godwit config check.`
 
 function convertCommand(io: Io): Command {
   return new Command('convert')
@@ -87,11 +83,7 @@ function schemaCommand(io: Io): Command {
 
 const reloadHelp = `
 The node reads its configuration file again, with the files that it names, as after SIGHUP. An invalid configuration
-changes nothing, and the exit code is 3.
-
-Examples:
-  godwit config reload --dry-run
-  godwit config reload --admin 10.0.0.7:18083 --token-file admin-token`
+changes nothing, and the exit code is 3.`
 
 function reloadCommand(io: Io): Command {
   return showFlags(adminCommand('reload', 'make a running node read its configuration again'))

@@ -17,11 +17,7 @@ export function contextCommand(io: Io): Command {
 
 const addHelp = `
 The context is stored in godwit/contexts.json in your configuration folder (XDG_CONFIG_HOME, or else ~/.config). The
-token stays in its file. An existing context with this name is replaced.
-
-Examples:
-  godwit context add plant --admin 10.0.0.7:18083 --token-file ~/plant-token
-  godwit context add local --data ./godwit-data`
+token stays in its file. An existing context with this name is replaced.`
 
 function addCommand(io: Io): Command {
   return new Command('add')

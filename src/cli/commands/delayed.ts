@@ -23,13 +23,6 @@ Examples:
   godwit pub -t '$delayed/3600/lamp/1/set' -m off     # published after an hour
   godwit delayed ls`
 
-const removeHelp = `
-Examples:
-  godwit delayed rm 17
-  godwit delayed rm 17 --node b --yes
-  godwit delayed rm --topic 'lamp/+/set' --due-after 7d --dry-run
-  godwit delayed rm --user anna --yes`
-
 /** `godwit delayed`: shows and cancels messages that were published to `$delayed/SECONDS/TOPIC`. */
 export function delayedCommand(io: Io): Command {
   return commandGroup('delayed', 'list and cancel messages that are published later')
@@ -62,9 +55,7 @@ function removeCommand(io: Io): Command {
     .option('--tenant <name>', 'only messages of this tenant')
     .option('--due-within <time>', 'only messages that are due in at most this time, such as 1h', duration())
     .option('--due-after <time>', 'only messages that are due in more than this time', duration())
-  return bulkFlags(command)
-    .addHelpText('after', removeHelp)
-    .action((id: number | undefined, flags: CancelFlags) => remove(id, flags, io))
+  return bulkFlags(command).action((id: number | undefined, flags: CancelFlags) => remove(id, flags, io))
 }
 
 async function remove(id: number | undefined, flags: CancelFlags, io: Io): Promise<void> {

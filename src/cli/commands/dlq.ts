@@ -49,28 +49,11 @@ const columns: readonly Column<DeadLetterItem>[] = [
 const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
 
 const listHelp = `
-Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
-
-Examples:
-  godwit dlq ls
-  godwit dlq ls --output readings --since 2h
-  godwit dlq ls --queue jobs --topic 'job/print/#' --reason too-many-attempts --json`
+Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.`
 
 const replayHelp = `
 A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
-into that queue. That of a consumer group is appended to the stream, so all its readers get it again.
-
-Examples:
-  godwit dlq replay 17
-  godwit dlq replay 17 18 19 --to-client lamp-8
-  godwit dlq replay --queue jobs --since 2h --dry-run
-  godwit dlq replay --all --yes`
-
-const removeHelp = `
-Examples:
-  godwit dlq rm 17 18 --yes
-  godwit dlq rm --reason expired --older-than 7d
-  godwit dlq rm --all --yes`
+into that queue. That of a consumer group is appended to the stream, so all its readers get it again.`
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {
@@ -112,17 +95,15 @@ export function dlqCommand(io: Io): Command {
         }),
     )
     .addCommand(
-      letterCommand('rm', 'remove dead letters')
-        .addHelpText('after', removeHelp)
-        .action(async (ids: readonly number[], flags: LetterFlags) => {
-          const filters = selectionOf(ids, flags)
-          if (ids.length === 0)
-            return changeSelected(api.deadLetters.deleteAll, filters, ['Remove', 'removed'], flags, io)
-          const client = await clientForItems(flags, 'godwit dlq ls', io)
-          await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
-          for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
-          note(io, `${plural(ids.length, 'message')} removed`)
-        }),
+      letterCommand('rm', 'remove dead letters').action(async (ids: readonly number[], flags: LetterFlags) => {
+        const filters = selectionOf(ids, flags)
+        if (ids.length === 0)
+          return changeSelected(api.deadLetters.deleteAll, filters, ['Remove', 'removed'], flags, io)
+        const client = await clientForItems(flags, 'godwit dlq ls', io)
+        await confirm(io, `Remove ${plural(ids.length, 'message')}?`, flags.yes)
+        for (const id of ids) await client.call(api.deadLetters.delete, { id, node: flags.node })
+        note(io, `${plural(ids.length, 'message')} removed`)
+      }),
     )
 }
 

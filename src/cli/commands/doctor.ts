@@ -15,11 +15,7 @@ The exit code is 1 when there is an error; warnings do not count.
 
 --bundle writes a text file for support requests. It contains no passwords, keys, tokens, topics and messages. Names
 of clients, users, tenants, queues, streams, groups and nodes are in it only as hashes (HMAC-SHA256), whose key is
-printed, so that only you can recognise them.
-
-Examples:
-  godwit doctor -c godwit.yaml
-  godwit doctor --data ./godwit-data --bundle support.json`
+printed, so that only you can recognise them.`
 
 /** `godwit doctor`: finds problems of a node and its machine, and says what to do. */
 export function doctorCommand(io: Io): Command {

@@ -23,12 +23,7 @@ interface EventFlags extends AdminFlags, ShowFlags {
 type ShownEvent = EventRecord & { readonly node: string }
 
 const help = `
-Repetitions of the same refusal or drop within a second are one event with a count.
-
-Examples:
-  godwit events --type refused
-  godwit events --client lamp-7 --json
-  godwit events --no-follow --last 1000 | grep queue-full`
+Repetitions of the same refusal or drop within a second are one event with a count.`
 
 /** `godwit events`: shows recent events, and then new ones. */
 export function eventsCommand(io: Io): Command {

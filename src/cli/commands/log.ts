@@ -1,5 +1,4 @@
-import type { Command } from 'commander'
-import { Argument, Option } from 'commander'
+import { type Command, Argument, Option } from 'commander'
 import type { LevelReport } from '../../api/configuration.ts'
 import { api } from '../../api/index.ts'
 import { type LogComponent, logComponents, type LogLevel, logLevels } from '../../api/log-level.ts'
@@ -23,12 +22,7 @@ interface LevelFlags extends AdminFlags, ShowFlags {
 const help = `
 Without a level, the command shows the current ones. A changed level holds until the node stops, or for the time that
 --for gives; configured returns to the level of the configuration at once. All nodes of a cluster are changed, unless
---node names one.
-
-Examples:
-  godwit log level
-  godwit log level debug --component cluster --for 10m
-  godwit log level configured --component cluster`
+--node names one.`
 
 function levelCommand(io: Io): Command {
   return showFlags(adminCommand('level', 'show or change the log level of the nodes, or of one component'))

@@ -51,12 +51,7 @@ export function pubCommand(io: Io): Command {
 
 const help = `
 The exit code is 0 when every message was sent (QoS 0) or acknowledged (QoS 1 and 2), and 5 when the broker refused one.
-A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.
-
-Examples:
-  godwit pub -t lamp/1 -m on -r
-  godwit pub -t lamp/1 -m on -D PUBLISH content-type text/plain -D PUBLISH user-property room kitchen
-  godwit pub --proxy socks5h://127.0.0.1:1080 -h broker.example --tls-use-os-certs -t lamp/1 -m on`
+A broker reports a denied topic only with MQTT 5 and QoS 1 or 2.`
 
 async function publish(flags: PubFlags, io: Io): Promise<void> {
   const settings = negotiatingSettings(flags, io.env, {

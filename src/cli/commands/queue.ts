@@ -73,11 +73,7 @@ function queuePage(
 }
 
 const peekHelp = `
-States: "queued" was not sent yet, "sent" waits for PUBACK or PUBREC, "released" waits for PUBCOMP.
-
-Examples:
-  godwit sessions queue peek sensor-1
-  godwit sessions queue peek sensor-1 --topic 'commands/#' --payload --limit 1000`
+States: "queued" was not sent yet, "sent" waits for PUBACK or PUBREC, "released" waits for PUBCOMP.`
 
 interface PeekFlags extends QueueFlags, ShowFlags {
   readonly limit: number
@@ -123,27 +119,14 @@ const columns: readonly Column<QueueItem>[] = [
 const payloadColumn: Column<QueueItem> = shortened('PAYLOAD', ({ payload }) => payload)
 
 const exportHelp = `
-The messages stay in the queue. Each one is a line of JSON; a payload that is not text is in base64.
-
-Examples:
-  godwit sessions queue export sensor-1 > sensor-1.ndjson
-  godwit sessions queue export sensor-1 --topic 'commands/#' --output commands.ndjson`
+The messages stay in the queue. Each one is a line of JSON; a payload that is not text is in base64.`
 
 const importHelp = `
 The file has a message in each line, as "godwit sessions queue export", "godwit sub --json" and "mosquitto_sub -F %j" write it.
-It is checked first: if a line is not valid, nothing is imported.
-
-Examples:
-  godwit sessions queue import sensor-1 sensor-1.ndjson
-  godwit sessions queue export sensor-1 --data ./old | godwit sessions queue import sensor-1 - --data ./new`
+It is checked first: if a line is not valid, nothing is imported.`
 
 const replayHelp = `
-The messages come from the queue of the client, where they stay, or from a file.
-
-Examples:
-  godwit sessions queue replay sensor-1 --to-topic replay/sensor-1
-  godwit sessions queue replay sensor-1 --to-client sensor-2
-  godwit sessions queue replay sensor-1 --from sensor-1.ndjson`
+The messages come from the queue of the client, where they stay, or from a file.`
 
 /** `godwit sessions queue export`. */
 function exportCommand(io: Io): Command {
@@ -243,12 +226,7 @@ function topicTarget(client: AdminClient, topic: string, tenant: string | undefi
 
 const purgeHelp = `
 Messages in flight stay, as the client may have received them. --inflight also deletes those of QoS 1, if the client is
-offline. A QoS 2 message that was sent is always completed.
-
-Examples:
-  godwit sessions queue purge sensor-1 --topic 'commands/#' --dry-run
-  godwit sessions queue purge sensor-1 --older-than 7d
-  godwit sessions queue purge sensor-1 --all --yes`
+offline. A QoS 2 message that was sent is always completed.`
 
 interface PurgeFlags extends QueueFlags {
   readonly all?: true

@@ -58,26 +58,13 @@ function searchOf(filter: string, flags: SearchFlags): RetainedSearch {
   }
 }
 
-const listHelp = `
-Examples:
-  godwit retained ls
-  godwit retained ls 'homeassistant/#' --larger-than 10000
-  godwit retained ls 'lamp/+/state' --older-than 30d --json`
-
-const getHelp = `
-Examples:
-  godwit retained get lamp/1/state
-  godwit retained get firmware/latest > firmware.bin
-  godwit retained get lamp/1/state --json`
-
 /** `godwit retained ls`. */
 function listCommand(io: Io): Command {
   const command = adminCommand('ls', 'list retained messages by topic, without their payloads')
-  return listFlags(searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#')))
-    .addHelpText('after', listHelp)
-    .action((filter: string, flags: ListFlags & SearchFlags) =>
+  return listFlags(searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#'))).action(
+    (filter: string, flags: ListFlags & SearchFlags) =>
       showList(api.retained.list, searchOf(filter, flags), columns, flags, io),
-    )
+  )
 }
 
 const columns: readonly Column<RetainedItem>[] = [
@@ -95,7 +82,6 @@ function getCommand(io: Io): Command {
     .argument('<topic>', 'topic name')
     .option('--tenant <name>', 'topic of this tenant')
     .option('--json', 'print the whole message as JSON')
-    .addHelpText('after', getHelp)
     .action(async (topic: string, flags: AdminFlags) => {
       const message = await callAdmin(flags, io, api.retained.get, { topic, tenant: flags.tenant, payload: true })
       if (flags.json) return printJson(io, message)
@@ -106,20 +92,10 @@ function getCommand(io: Io): Command {
 }
 
 const setHelp = `
-The message also reaches the clients that have subscribed to the topic.
-
-Examples:
-  godwit retained set lamp/1/state on
-  godwit retained set lamp/1/state on --expires-in 7d --qos 1
-  cat firmware.bin | godwit retained set firmware/latest`
+The message also reaches the clients that have subscribed to the topic.`
 
 const removeHelp = `
-Clients that have subscribed to a topic get an empty message, as when a client deletes it.
-
-Examples:
-  godwit retained rm lamp/1/state
-  godwit retained rm 'homeassistant/+/old-bridge/#' --dry-run
-  godwit retained rm '#' --older-than 365d --yes`
+Clients that have subscribed to a topic get an empty message, as when a client deletes it.`
 
 interface SetFlags extends AdminFlags {
   readonly qos: QoS
@@ -191,19 +167,11 @@ async function remove(filter: string, flags: AdminFlags & SearchFlags, io: Io): 
 }
 
 const exportHelp = `
-Each message is a line of JSON. A payload that is not text is in base64.
-
-Examples:
-  godwit retained export > retained.ndjson
-  godwit retained export 'homeassistant/#' --output homeassistant.ndjson`
+Each message is a line of JSON. A payload that is not text is in base64.`
 
 const importHelp = `
 The file has a message in each line, as "godwit retained export", "godwit sub --json" and "mosquitto_sub -F %j" write
-it. It is checked first: if a line is not valid, nothing is imported.
-
-Examples:
-  godwit retained import retained.ndjson
-  mosquitto_sub -h old-broker -t '#' --retained-only -W 5 -F %j | godwit retained import -`
+it. It is checked first: if a line is not valid, nothing is imported.`
 
 /** `godwit retained export`. */
 function exportCommand(io: Io): Command {

@@ -1,5 +1,4 @@
-import type { Command } from 'commander'
-import { Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { api } from '../../api/index.ts'
 import type { OfNodes } from '../../api/route.ts'
 import {
@@ -66,12 +65,6 @@ function filterOf(flags: FilterFlags): Omit<SessionFilter, 'id'> {
   return { client, user, address, tenant, state, offlineSeconds: offlineFor, subscriptionsAbove, queuedAbove }
 }
 
-const listHelp = `
-Examples:
-  godwit sessions ls --client 'sensor-*' --state offline
-  godwit sessions ls --sort queued --descending --limit 10
-  godwit sessions ls --address 10.1.0.0/16 --json`
-
 interface SessionListFlags extends ListFlags, FilterFlags {
   readonly sort: SessionOrder
   readonly descending?: true
@@ -83,7 +76,6 @@ export function listCommand(io: Io): Command {
   return listFlags(filterFlags(command))
     .addOption(new Option('--sort <field>', 'order of the list').choices(sessionOrders).default('client'))
     .option('--descending', 'highest values first')
-    .addHelpText('after', listHelp)
     .action((flags: SessionListFlags) => {
       const { sort, descending } = flags
       return showList(api.sessions.list, { ...filterOf(flags), sort, descending }, columns, flags, io)
@@ -108,11 +100,6 @@ const columns: readonly Column<SessionSummary>[] = [
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
 ]
 
-const showHelp = `
-Examples:
-  godwit sessions show sensor-1
-  godwit sessions show sensor-1 --tenant north --json`
-
 /** `godwit sessions show CLIENT`. */
 function showCommand(io: Io): Command {
   return adminCommand('show', 'show one session with its connection, subscriptions, limits and last disconnects')
@@ -120,7 +107,6 @@ function showCommand(io: Io): Command {
     .option('--tenant <name>', 'tenant of the client')
     .option('--user <name>', 'user name; needed only when each user has client ids of its own')
     .option('--json', 'print JSON')
-    .addHelpText('after', showHelp)
     .action(async (id: string, flags: AdminFlags & { readonly user?: string }) => {
       const { tenant, user, json } = flags
       // In the body a client id can have any length.
@@ -178,21 +164,11 @@ export function optionsText(options: Omit<SubscriptionOptions, 'filter'>): strin
 }
 
 const kickHelp = `
-The session is kept if it is persistent, and its client may connect again.
-
-Examples:
-  godwit sessions kick sensor-1
-  godwit sessions kick --user ann --yes
-  godwit sessions kick --address 10.1.0.0/16 --reason 'maintenance until 12:00' --yes`
+The session is kept if it is persistent, and its client may connect again.`
 
 const removeHelp = `
 Clients that are connected are disconnected. Subscriptions and queued messages are deleted; messages of shared
-subscriptions go to other members.
-
-Examples:
-  godwit sessions rm sensor-1
-  godwit sessions rm --offline-for 30d --dry-run
-  godwit sessions rm --offline-for 30d --yes`
+subscriptions go to other members.`
 
 interface KickFlags extends AdminFlags, FilterFlags {
   readonly reasonCode?: number
@@ -328,11 +304,7 @@ function parseReason(text: string): number {
 
 const drainHelp = `
 MQTT 5 clients get the address of another node with reason code 0x9C. Others are only disconnected, and may return if no
-load balancer sends them elsewhere. The node stays in the cluster; to empty it completely, use godwit cluster drain.
-
-Examples:
-  godwit sessions drain --node a --count 500
-  godwit sessions drain --node a --count 500 --rate 20`
+load balancer sends them elsewhere. The node stays in the cluster; to empty it completely, use godwit cluster drain.`
 
 interface SessionDrainFlags extends AdminFlags {
   readonly count: number

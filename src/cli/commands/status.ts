@@ -19,11 +19,7 @@ export function statusCommand(io: Io): Command {
       `
 Rates are those of the last minute, all other figures count since the start of the node.
   PUBLISHED = REFUSED + UNMATCHED (without a subscriber) + messages with subscribers
-  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber
-
-Examples:
-  godwit status
-  godwit status --json`,
+  COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber`,
     )
     .action(async (flags: AdminFlags & ShowFlags) => {
       const answer = await callAdmin(flags, io, api.diagnostics.status, {})

@@ -76,15 +76,9 @@ export function subCommand(io: Io): Command {
     .option('-W, --wait <seconds>', 'end after this time, with exit code 27', decimal(0.001, 2_000_000))
     .option('-E, --exit-after-subscribe', 'end as soon as the broker has answered')
   return clientFlags(command)
-    .addHelpText('after', `${formatHelp}\n${examples}`)
+    .addHelpText('after', formatHelp)
     .action((flags: SubFlags) => quietly(flags, io, (ownIo) => subscribe(flags, ownIo)))
 }
-
-const examples = `
-Examples:
-  godwit sub -t 'lamp/#' -v --watch
-  godwit sub -t 'lamp/#' -F %J --pretty
-  godwit sub --unix /run/mosquitto.sock -t 'lamp/#' --message-rate`
 
 async function subscribe(flags: SubFlags, io: Io): Promise<void> {
   const settings = negotiatingSettings(flags, io.env, {

@@ -8,19 +8,9 @@ import { type Column, shortened } from '../support/output.ts'
 import type { Io } from '../support/io.ts'
 import { optionsText } from './sessions.ts'
 
-const listHelp = `
-Examples:
-  godwit subs ls --client 'sensor-*'
-  godwit subs ls --filter plant/1/ --json
-  godwit subs ls --group workers`
-
 const matchHelp = `
 Each member of a shared group has a line. NEXT is the one that gets the next message that is published on its node. A node
-without a member gives the message to another node.
-
-Examples:
-  godwit subs match plant/1/temperature
-  godwit subs match plant/1/temperature --tenant north`
+without a member gives the message to another node.`
 
 interface SubsFlags extends ListFlags {
   readonly filter?: string
@@ -41,12 +31,10 @@ function listCommand(io: Io): Command {
     .option('--client <pattern>', "client id; * stands for any characters: 'sensor-*'")
     .option('--group <name>', 'only this shared group')
     .option('--tenant <name>', 'tenant of the clients')
-  return listFlags(command)
-    .addHelpText('after', listHelp)
-    .action((flags: SubsFlags) => {
-      const { filter, client, group, tenant } = flags
-      return showList(api.subscriptions.list, { filter, client, group, tenant }, subscriptionColumns, flags, io)
-    })
+  return listFlags(command).action((flags: SubsFlags) => {
+    const { filter, client, group, tenant } = flags
+    return showList(api.subscriptions.list, { filter, client, group, tenant }, subscriptionColumns, flags, io)
+  })
 }
 
 function matchCommand(io: Io): Command {

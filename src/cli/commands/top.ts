@@ -32,11 +32,7 @@ const defaultRows = 10
 const minRows = 3
 
 const help = `
-q or Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.
-
-Examples:
-  godwit top
-  godwit top --interval 10 > busy.txt`
+q or Ctrl-C ends it. In a pipe it measures for one interval, and prints the result once.`
 
 /** `godwit top`: the busiest clients and topics, and slow subscribers. */
 export function topCommand(io: Io): Command {

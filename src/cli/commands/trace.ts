@@ -18,12 +18,7 @@ interface TraceFlags extends AdminFlags {
 type ShownStep = TraceStepRecord & { readonly node: string }
 
 const help = `
-Each node keeps the last 2,000 steps. Payloads are shown only with --payload, and then the first 500 bytes.
-
-Examples:
-  godwit trace client lamp-7
-  godwit trace topic 'plant/hall-2/#' --payload
-  godwit trace ip 10.0.0.7 --for 60s --json`
+Each node keeps the last 2,000 steps. Payloads are shown only with --payload, and then the first 500 bytes.`
 
 /** `godwit trace`: follows the packets of a client, topic or address. */
 export function traceCommand(io: Io): Command {

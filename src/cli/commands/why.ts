@@ -31,12 +31,7 @@ The checks are those of a real delivery, in the same order. The last line is the
 Nothing is published. The exit code is 0 for every answer, and 4 if the client or the publisher has no session.
 
 With --outputs, it prints such an answer for each output and bridge instead. Only then do the payload, the properties
-and the user count.
-
-Examples:
-  godwit why lamp-7 plant/hall-2/light
-  godwit why lamp-7 plant/hall-2/light --from switch-3 --qos 0 --size 20000
-  godwit why --outputs plant/7/telemetry --payload '{"temp":21.5}'`
+and the user count.`
 
 /** `godwit why`: explains whether a client gets the messages on a topic. */
 export function whyCommand(io: Io): Command {

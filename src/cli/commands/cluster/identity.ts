@@ -94,11 +94,7 @@ export function tokenCommand(io: Io): Command {
 const joinHelp = `
 Run it on the machine of the node, while the node is stopped. The certificate is stored in the data directory, so
 godwit start needs no token. Without a token, the command updates the certificates of a node that has joined before,
-as each step of godwit cluster rotate-key requires.
-
-Examples:
-  godwit cluster join 10.0.0.1:7001 --join-token TOKEN --node d --data ./d
-  godwit cluster join 10.0.0.1:7001 --data ./d`
+as each step of godwit cluster rotate-key requires.`
 
 interface JoinFlags extends CommonFlags {
   readonly config?: string
@@ -150,13 +146,7 @@ Run it on the machine with the cluster directory. The steps:
 
 After each step, restart the nodes one at a time, first those that have the directory. For each other node, run
 godwit cluster join while it is stopped. A step is refused until all nodes have applied the previous one. Each step
-makes all earlier join tokens invalid.
-
-Examples:
-  godwit cluster rotate-key prepare --cluster ./cluster
-  godwit cluster rotate-key status --cluster ./cluster
-  godwit cluster rotate-key switch --cluster ./cluster --without lost-node
-  godwit cluster rotate-key finish --cluster ./cluster`
+makes all earlier join tokens invalid.`
 
 interface RotateFlags {
   readonly cluster?: string
