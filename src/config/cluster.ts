@@ -39,9 +39,8 @@ export function clusterOf(
     if (env[key] !== undefined) return { source: variableOf('cluster', key) }
     return file!.where(inFile?.[key] === undefined ? ['cluster'] : ['cluster', key])
   }
-  const needs = (key: ClusterKey, message: string): void => {
-    problems.push({ ...where(first ?? key), message })
-  }
+  const wrong = (key: ClusterKey, message: string): void => void problems.push({ ...where(key), message })
+  const needs = (key: ClusterKey, message: string): void => wrong(first ?? key, message)
 
   const { directory, joinToken, node, listen, advertise, join = [], clientAddress, ...numbers } = merged
   if (node === undefined) needs('node', 'this node needs a name: --node NAME, GODWIT_CLUSTER_NODE or cluster.node')
@@ -51,20 +50,14 @@ export function clusterOf(
       'this node needs an address for the others: --cluster-listen HOST:PORT, GODWIT_CLUSTER_LISTEN or cluster.listen',
     )
   if (joinToken !== undefined && directory !== undefined)
-    problems.push({
-      ...where('joinToken'),
-      message: "a token is for a machine without the cluster's directory: leave one of them out",
-    })
+    wrong('joinToken', "a token is for a machine without the cluster's directory: leave one of them out")
   if (joinToken !== undefined && join.length === 0)
-    problems.push({
-      ...where('joinToken'),
-      message: 'the token needs a node of the cluster: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join',
-    })
+    wrong('joinToken', 'the token needs a node of the cluster: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join')
   if (listen && advertise === undefined && (listen.host === '0.0.0.0' || listen.host === '::'))
-    problems.push({
-      ...where('listen'),
-      message: `other nodes cannot connect to ${hostPortText(listen)}: name the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise`,
-    })
+    wrong(
+      'listen',
+      `other nodes cannot connect to ${hostPortText(listen)}: name the address at which they reach this node: --cluster-advertise HOST:PORT, GODWIT_CLUSTER_ADVERTISE or cluster.advertise`,
+    )
   if (node === undefined || listen === undefined) return undefined
   const beside = file && directory !== undefined && (flags.directory ?? env.directory) === undefined
   return {

@@ -1,4 +1,4 @@
-import { flagKeys, flagOf, variables } from './overrides.ts'
+import { flagKeys, flagOf, variables, variableOf } from './overrides.ts'
 import { configSchema, type JsonSchema, schemaOfKey } from './schema.ts'
 
 /** A key of the configuration file. */
@@ -29,8 +29,7 @@ export function* keysOf(schema: JsonSchema = configSchema(), path = ''): Generat
 
 function variableFor(key: string): string | undefined {
   if (key.startsWith('replica')) return key === 'replica.url' ? 'GODWIT_REPLICA' : undefined
-  const name = key === 'listeners' ? 'listen' : key
-  const variable = `GODWIT_${name.replaceAll('.', '_').replace(/[A-Z]/g, '_$&').toUpperCase()}`
+  const variable = variableOf(key)
   return variables.has(variable) ? variable : undefined
 }
 

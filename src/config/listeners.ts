@@ -50,6 +50,7 @@ export function openListener(
 ): Listener {
   const { address, tls, proxy, origins, allowAnonymous } = wanted
   const url = addressUrl(address)
+  const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
   const { acceptDeniedWills } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
@@ -59,28 +60,18 @@ export function openListener(
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
-    problems.push({ ...wanted.where('tls'), message: 'a Unix socket cannot use TLS' })
+    wrong('tls', 'a Unix socket cannot use TLS')
     return listener
   }
-  if (socketMode !== undefined && address.transport !== 'unix')
-    problems.push({ ...wanted.where('socketMode'), message: `${url} is not a Unix socket` })
+  if (socketMode !== undefined && address.transport !== 'unix') wrong('socketMode', `${url} is not a Unix socket`)
   if (origins && !address.transport.startsWith('ws'))
-    problems.push({
-      ...wanted.where('origins'),
-      message: `${url} is not a WebSocket address: only WebSockets have origins`,
-    })
+    wrong('origins', `${url} is not a WebSocket address: only WebSockets have origins`)
   const secure = address.transport === 'tls' || address.transport === 'wss'
-  if (!tls) {
-    const message = `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`
-    if (secure) problems.push({ ...wanted.where('url'), message })
-    return listener
-  }
-  if (!secure) {
-    const better = address.transport === 'tcp' ? 'tls' : 'wss'
-    problems.push({ ...wanted.where('tls'), message: `${url} does not use TLS: make its url ${better}://` })
-    return listener
-  }
-  return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
+  if (tls && secure) return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
+  if (tls) wrong('tls', `${url} does not use TLS: make its url ${address.transport === 'tcp' ? 'tls' : 'wss'}://`)
+  if (secure)
+    wrong('url', `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`)
+  return listener
 }
 
 /** The name of a listener that has its own `auth`. */

@@ -10,10 +10,14 @@ import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
 import type { OutputKind } from './outputs/kind.ts'
-import { outputKinds } from './outputs/kinds.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
+import { influxdbKind } from './outputs/influxdb.ts'
+import { postgresKind } from './outputs/postgres.ts'
+import { topicKind } from './outputs/topic.ts'
+import { webhookKind } from './outputs/webhook.ts'
 
+const outputKinds: readonly OutputKind[] = [postgresKind, webhookKind, influxdbKind, topicKind]
 const toRule = `must be one of ${outputKinds.map(({ example }) => example).join(', ')}`
 const streamRule = `must be a name of ${destinationNameRule}`
 const kindOf = (to: string): OutputKind | undefined => outputKinds.find((kind) => kind.accepts(to))

@@ -1,4 +1,4 @@
-import type { z } from 'zod'
+import { z } from 'zod'
 import type { LogLevel } from '../api/log-level.ts'
 import { flagName } from '../api/units.ts'
 import { definedOnly } from '../platform/defined-only.ts'
@@ -8,15 +8,7 @@ import type { Durability } from '../store/port.ts'
 import { issueText } from './file.ts'
 import type { ListenAddress } from './listener.ts'
 import type { Problem } from './problem.ts'
-import {
-  type ClusterKey,
-  clusterNumberNames,
-  fields,
-  type FileAdmin,
-  type FileCluster,
-  limitNames,
-  storeNames,
-} from './schema.ts'
+import { fields, type FileAdmin, type FileCluster } from './schema.ts'
 import { isSecretName } from './secrets.ts'
 import type { StoreConfig } from './store.ts'
 import { didYouMean } from './suggest.ts'
@@ -57,18 +49,18 @@ export interface Overrides {
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
-/** `limits.packetBytes` is `GODWIT_LIMITS_PACKET_BYTES`. */
-export function variableOf(map: 'limits' | 'store' | 'cluster' | 'admin', name: string): string {
-  return `GODWIT_${map}_${name.replace(/[A-Z]/g, (letter) => `_${letter}`)}`.toUpperCase()
+/** `limits.packetBytes` has GODWIT_LIMITS_PACKET_BYTES. */
+export function variableOf(...path: string[]): string {
+  const key = path.join('.').replace(/^listeners$/, 'listen')
+  return `GODWIT_${key.replaceAll('.', '_').replace(/[A-Z]/g, '_$&').toUpperCase()}`
 }
 
 export const variables: ReadonlySet<string> = new Set([
   ...['GODWIT_LISTEN', 'GODWIT_DATA', 'GODWIT_CONFIG', 'GODWIT_LOG_LEVEL', 'GODWIT_ALLOW_PUBLIC'],
   ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW', 'GODWIT_REPLICA', 'GODWIT_THREADS'],
-  ...limitNames.map((name) => variableOf('limits', name)),
-  ...storeNames.map((name) => variableOf('store', name)),
-  ...Object.keys(fields.cluster).map((name) => variableOf('cluster', name)),
-  ...Object.keys(fields.admin).map((name) => variableOf('admin', name)),
+  ...(['limits', 'store', 'cluster', 'admin'] as const).flatMap((map) =>
+    Object.keys(fields[map]).map((name) => variableOf(map, name)),
+  ),
 ])
 
 /** The flag that sets a key of the file. */
@@ -104,22 +96,10 @@ export const flagOf: NameOf = (key) => `--${flagName(key)}`
 
 /** Parses the flags of `start`. Adds mistakes to `problems`. */
 export function readFlags(flags: Flags, nameOf: NameOf, problems: Problem[]): Overrides {
-  return {
-    listeners: flags.listen && addresses(nameOf('listen'), flags.listen, problems),
-    data: check(nameOf('data'), fields.data, flags.data, problems),
-    logLevel: check(nameOf('logLevel'), fields.logLevel, flags.logLevel, problems),
-    allowPublic: flags.allowPublic,
-    durability: check(nameOf('durability'), fields.durability, flags.durability, problems),
-    overflow: undefined,
-    threads: undefined,
-    limits: {},
-    store: {},
-    cluster: cluster((key) => {
-      const flag = flagKeys[`cluster.${key}`]
-      return flag ? [flagOf(flag), flags[flag]] : [key, undefined]
-    }, problems),
-    admin: definedOnly({ listen: check('--admin', fields.admin.listen, flags.admin, problems) }),
-  }
+  return readOverrides(problems, (key) => {
+    const flag = flagKeys[key]
+    return flag ? [(key.includes('.') ? flagOf : nameOf)(flag), flags[flag] ?? undefined] : [key, undefined]
+  })
 }
 
 /**
@@ -131,57 +111,38 @@ export function readEnvironment(env: Environment, problems: Problem[]): Override
     if (!name.startsWith('GODWIT_') || variables.has(name) || !value || isForOthers(name)) continue
     problems.push({ source: name, message: `unknown variable${didYouMean(name, variables)}` })
   }
-  const text = (name: string): string | undefined => env[name] || undefined
-  const numbers = (map: 'limits' | 'store'): Record<string, number> => {
-    const set = Object.entries(fields[map]).flatMap(([name, field]) => {
-      const variable = variableOf(map, name)
-      const value = check(variable, field, asNumber(env[variable]), problems)
-      return value === undefined ? [] : [[name, value] as const]
-    })
-    return Object.fromEntries(set)
+  return readOverrides(problems, (key, field) => {
+    const variable = variableOf(key)
+    const text = env[variable]
+    return [variable, text ? valueOf(text, field) : undefined]
+  })
+}
+
+/** @param given the flag or variable for a key of the file, and its value */
+function readOverrides(problems: Problem[], given: (key: string, field: z.ZodType) => [string, unknown]): Overrides {
+  const read = <T>(key: string, field: z.ZodType<T>): T | undefined => {
+    const [source, value] = given(key, field)
+    if (!(field instanceof z.ZodArray && Array.isArray(value))) return check(source, field, value, problems)
+    return value.flatMap((item) => check(source, field.element as z.ZodType, item, problems) ?? []) as T
   }
-  const listen = env['GODWIT_LISTEN']
-  const split = listen ? listen.split(',').map((url) => url.trim()) : undefined
+  const section = (map: 'limits' | 'store' | 'cluster' | 'admin'): object => {
+    const entries = Object.entries<z.ZodType>(fields[map])
+    return definedOnly(Object.fromEntries(entries.map(([name, field]) => [name, read(`${map}.${name}`, field)])))
+  }
+  const urls = z.array(fields.url)
   return {
-    listeners: split && addresses('GODWIT_LISTEN', split, problems),
-    data: check('GODWIT_DATA', fields.data, text('GODWIT_DATA'), problems),
-    logLevel: check('GODWIT_LOG_LEVEL', fields.logLevel, text('GODWIT_LOG_LEVEL'), problems),
-    allowPublic: check('GODWIT_ALLOW_PUBLIC', fields.allowPublic, asBoolean(env['GODWIT_ALLOW_PUBLIC']), problems),
-    durability: check('GODWIT_DURABILITY', fields.durability, text('GODWIT_DURABILITY'), problems),
-    overflow: check('GODWIT_OVERFLOW', fields.overflow, text('GODWIT_OVERFLOW'), problems),
-    threads: check('GODWIT_THREADS', fields.threads, asNumber(env['GODWIT_THREADS']), problems),
-    limits: numbers('limits'),
-    store: numbers('store'),
-    cluster: cluster((key) => {
-      const variable = variableOf('cluster', key)
-      const given = text(variable)
-      if (key === 'join') return [variable, given?.split(',').map((address) => address.trim())]
-      return [variable, (clusterNumberNames as string[]).includes(key) ? asNumber(given) : given]
-    }, problems),
-    admin: definedOnly({
-      listen: check('GODWIT_ADMIN_LISTEN', fields.admin.listen, text('GODWIT_ADMIN_LISTEN'), problems),
-      publicUrl: check('GODWIT_ADMIN_PUBLIC_URL', fields.admin.publicUrl, text('GODWIT_ADMIN_PUBLIC_URL'), problems),
-      tokenFile: check('GODWIT_ADMIN_TOKEN_FILE', fields.admin.tokenFile, text('GODWIT_ADMIN_TOKEN_FILE'), problems),
-    }),
+    listeners: read('listeners', urls)?.map((address) => ({ address, source: given('listeners', urls)[0] })),
+    data: read('data', fields.data),
+    logLevel: read('logLevel', fields.logLevel),
+    allowPublic: read('allowPublic', fields.allowPublic),
+    durability: read('durability', fields.durability),
+    overflow: read('overflow', fields.overflow),
+    threads: read('threads', fields.threads),
+    limits: section('limits'),
+    store: section('store'),
+    cluster: section('cluster'),
+    admin: section('admin'),
   }
-}
-
-/** Checks the keys of `cluster`, and each address of a list separately. */
-function cluster(given: (key: ClusterKey) => [source: string, value: unknown], problems: Problem[]): FileCluster {
-  const entries = (Object.keys(fields.cluster) as ClusterKey[]).map((key) => {
-    const [source, value] = given(key)
-    if (!Array.isArray(value)) return [key, check<unknown>(source, fields.cluster[key], value, problems)] as const
-    const { element } = fields.cluster.join
-    return [key, value.flatMap((text: unknown) => check(source, element, text, problems) ?? [])] as const
-  })
-  return definedOnly(Object.fromEntries(entries))
-}
-
-function addresses(source: string, texts: readonly string[], problems: Problem[]): Overrides['listeners'] {
-  return texts.flatMap((text) => {
-    const address = check(source, fields.url, text, problems)
-    return address ? [{ address, source }] : []
-  })
 }
 
 function check<T>(source: string, field: z.ZodType<T>, value: unknown, problems: Problem[]): T | undefined {
@@ -195,12 +156,8 @@ function check<T>(source: string, field: z.ZodType<T>, value: unknown, problems:
 }
 
 // Other texts are kept, so that the message of the failed check shows them.
-function asNumber(text: string | undefined): number | string | undefined {
-  return text ? (/^[0-9]+$/.test(text) ? Number(text) : text) : undefined
-}
-
-function asBoolean(text: string | undefined): boolean | string | undefined {
-  if (text === 'true' || text === '1') return true
-  if (text === 'false' || text === '0') return false
-  return text || undefined
+function valueOf(text: string, field: z.ZodType): unknown {
+  if (field.type === 'array') return text.split(',').map((item) => item.trim())
+  if (field.type === 'boolean' && /^(true|false|1|0)$/.test(text)) return text === 'true' || text === '1'
+  return (field.type === 'number' || field === fields.threads) && /^[0-9]+$/.test(text) ? Number(text) : text
 }

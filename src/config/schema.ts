@@ -182,10 +182,6 @@ const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.Zod
   ),
 }
 
-export const limitNames = Object.keys(limitFields) as (keyof Limits)[]
-export const clusterNumberNames = Object.keys(clusterFields) as (keyof typeof clusterFields)[]
-export const storeNames = Object.keys(storeFields) as (keyof StoreConfig)[]
-
 const overflows: readonly Overflow[] = ['drop-oldest', 'drop-newest', 'reject']
 const absentOwners: readonly ClusterSettings['absentOwner'][] = ['wait', 'fresh']
 

@@ -6,9 +6,11 @@ import { automatic } from '../../src/sessions/queue-limits.ts'
 import { defaultClusterSettings } from '../../src/cluster/cluster.ts'
 import type { Config } from '../../src/config/config.ts'
 import { variableOf } from '../../src/config/overrides.ts'
-import { clusterNumberNames, fields, limitNames, storeNames } from '../../src/config/schema.ts'
+import { fields } from '../../src/config/schema.ts'
 import { defaultStore } from '../../src/config/store.ts'
 import { errorText, type Given, load, pems } from './given.ts'
+
+const clusterNumberNames = Object.entries(fields.cluster).flatMap(([name, { type }]) => (type === 'number' ? name : []))
 
 const urls = (config: Config): string[] => config.listeners.map(({ url }) => url)
 
@@ -245,8 +247,8 @@ test('ignores empty variables', () => {
 
 describe('every number has a variable, and a default within its limits', () => {
   for (const [map, names, defaults] of [
-    ['limits', limitNames, defaultLimits],
-    ['store', storeNames, { ...defaultStore, segmentBytes: 2 ** 26, reserveBytes: 2 ** 25 }],
+    ['limits', Object.keys(fields.limits), defaultLimits],
+    ['store', Object.keys(fields.store), { ...defaultStore, segmentBytes: 2 ** 26, reserveBytes: 2 ** 25 }],
   ] as const)
     test(map, () => {
       const values = Object.entries(defaults) as [string, number][]
