@@ -25,7 +25,7 @@ const layers = [
 ]
 const path = (name) => (name.endsWith('.ts') ? `^src/${name.replace('.', '\\.')}$` : `^src/${name}/`)
 const withoutSchemas =
-  '^src/(api/(access-changes|index|paths|scopes|verdict|alarm-kinds|letter-reasons|natural-order|units)|sessions/losses)\\.ts$'
+  '^src/(api/(access-changes|index|paths|scopes|verdict|alarm-kinds|letter-reasons|natural-order|resend|units)|sessions/losses)\\.ts$'
 const upward = layers.flatMap((folders, layer) =>
   folders.map((folder) => ({
     name: `layer-${layer}-${folder}`,

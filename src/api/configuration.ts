@@ -31,6 +31,7 @@ const reloadSchema = z.object({
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
 
+/** Sections of the configuration that are the same for all nodes, and name no files. */
 export const definitionSections = ['permissions', 'tenants', 'queues', 'streams'] as const
 
 const changedFile = z.string().describe('Absolute path. The node refuses the change unless it uses this file.')

@@ -46,3 +46,12 @@ export function httpRequestOf(
   const query = new URLSearchParams(names.map((name): [string, string] => [name, take(name)])).toString()
   return { target: query === '' ? filled : `${filled}?${query}`, body: inQuery && Object.fromEntries(fields) }
 }
+
+/** Reads one page after the other, each with `next` of the previous one. */
+export async function* pagesOf<Cursor, Page extends { readonly next?: Cursor | undefined }>(
+  read: (cursor?: Cursor) => Promise<Page>,
+): AsyncGenerator<Page, void, void> {
+  let page = await read()
+  yield page
+  while (page.next !== undefined) yield (page = await read(page.next))
+}

@@ -1,7 +1,7 @@
 import mqtt from 'mqtt'
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
-import { type FullLetter, resend } from '../../src/admin/stored/resend.ts'
+import { type FullLetter, resend } from '../../src/api/resend.ts'
 import type { ApiCall } from '../../src/api/index.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, senderNote } from '../../src/message/sender-note.ts'

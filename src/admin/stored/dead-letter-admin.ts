@@ -14,7 +14,7 @@ import { selectPage, selectPageInSlices } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
 import { untilDurable } from '../publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
-import { type FullLetter, recipientOf, resend } from './resend.ts'
+import { type FullLetter, recipientOf, resend } from '../../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 
 /** Letters that are sent together, so that they share a sync of the disk. */

@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import { locatingOption } from '../support/config-option.ts'
-import { dataHelp } from '../support/flags.ts'
+import { dataHelp, commandGroup } from '../support/flags.ts'
 import { showFlags, type ShowFlags } from '../support/output.ts'
 import type { Io } from '../support/io.ts'
 
@@ -18,9 +18,7 @@ export interface RestoreFlags {
 
 /** `godwit backup`: copies of a data directory. */
 export function backupCommand(io: Io): Command {
-  return new Command('backup')
-    .description('create, verify and list backups of a data directory')
-    .helpCommand(false)
+  return commandGroup('backup', 'create, verify and list backups of a data directory')
     .addCommand(createCommand(io))
     .addCommand(verifyCommand(io))
     .addCommand(listCommand(io))

@@ -17,11 +17,11 @@ export function checkCommand(io: Io): Command {
     .addHelpText('after', help)
     .addCommand(alarmsCommand(io))
     .addCommand(connCommand(io))
-    .addCommand(measuring(clusterCommand(), 'cluster', io))
-    .addCommand(measuring(diskCommand(), 'disk', io, true))
-    .addCommand(measuring(queueCommand(), 'queue', io))
-    .addCommand(measuring(certCommand(), 'certificate', io, true))
-    .addCommand(measuring(lagCommand(), 'lag', io))
+    .addCommand(clusterCommand(io))
+    .addCommand(diskCommand(io))
+    .addCommand(queueCommand(io))
+    .addCommand(certCommand(io))
+    .addCommand(lagCommand(io))
 }
 
 type CheckLimits = Omit<Thresholds, 'low'>
@@ -51,47 +51,39 @@ function connCommand(io: Io): Command {
   )
 }
 
-function clusterCommand(): Command {
-  const command = nodeCommand('cluster', 'count the nodes that this one cannot reach')
+function clusterCommand(io: Io): Command {
+  const command = nodeCommand('cluster', 'count the nodes that this one cannot reach', io)
   return thresholds(command, 'nodes', integer(0, 10_000), [1, 2])
 }
 
-function diskCommand(): Command {
-  const command = nodeCommand('disk', 'check the free space for the data directory')
+function diskCommand(io: Io): Command {
+  const command = nodeCommand('disk', 'check the free space for the data directory', io, true)
   return thresholds(command, 'size', byteSize, [2 * 2 ** 30, 512 * 2 ** 20], bytesText)
 }
 
-function queueCommand(): Command {
-  const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client')
+function queueCommand(io: Io): Command {
+  const command = nodeCommand('queue', 'count the messages that wait on the node, or for one client', io)
   command.option('--client <id>', 'only those for this client, on any node')
   return thresholds(command, 'messages', integer(0, 1e12), [100_000, 1_000_000])
 }
 
-function certCommand(): Command {
-  const command = nodeCommand('cert', 'check when the first certificate of the node expires')
+function certCommand(io: Io): Command {
+  const command = nodeCommand('cert', 'check when the first certificate of the node expires', io, true)
   return thresholds(command, 'days', integer(0, 10_000), [21, 7])
 }
 
-function lagCommand(): Command {
-  const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for')
+function lagCommand(io: Io): Command {
+  const command = nodeCommand('lag', 'check the event loop delay of the last minute, which every client waits for', io)
   return thresholds(command, 'seconds', decimal(0, 3600), [0.05, 0.5])
 }
 
-/** @param low small values are bad */
-function measuring(
-  command: Command,
-  measure: 'cluster' | 'disk' | 'queue' | 'certificate' | 'lag',
-  io: Io,
-  low = false,
-) {
-  return command.action((flags: AdminFlags & CheckLimits) =>
-    run(command.name(), { ...flags, low }, io, async () => (await measures())[measure](flags, io)),
-  )
-}
-
-/** As in other plugins for Nagios, `-c` is the critical threshold. */
-function nodeCommand(name: string, description: string): Command {
-  return adminCommand(name, description, true).option('--node <name>', 'another node of the cluster')
+/** @param low low values are bad */
+function nodeCommand(name: 'cluster' | 'disk' | 'queue' | 'cert' | 'lag', text: string, io: Io, low = false): Command {
+  return adminCommand(name, text, true)
+    .option('--node <name>', 'another node of the cluster')
+    .action((flags: AdminFlags & CheckLimits) =>
+      run(name, { ...flags, low }, io, async () => (await measures())[name](flags, io)),
+    )
 }
 
 function thresholds(

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { type FullLetter, recipientOf, resend } from '../../admin/stored/resend.ts'
+import { type FullLetter, recipientOf, resend } from '../../api/resend.ts'
 import type { DeadLetterItem } from '../../api/stored-messages.ts'
 import { api } from '../../api/index.ts'
 import { letterReasons } from '../../api/letter-reasons.ts'
@@ -61,14 +61,9 @@ export function dlqCommand(io: Io): Command {
     .addCommand(
       listFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first')))
         .addHelpText('after', listHelp)
-        .action(async (flags: ListFlags & LetterFilterFlags) => {
-          await showList(
-            api.deadLetters.list,
-            filtersOf(flags),
-            flags.output === undefined ? columns : [...columns, detail],
-            flags,
-            io,
-          )
+        .action((flags: ListFlags & LetterFilterFlags) => {
+          const shown = flags.output === undefined ? columns : [...columns, detail]
+          return showList(api.deadLetters.list, filtersOf(flags), shown, flags, io)
         }),
     )
     .addCommand(

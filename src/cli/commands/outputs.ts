@@ -7,7 +7,7 @@ import { confirm } from '../support/confirm.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
-import { type Column, numbers, printJson, rowsText, shortened } from '../support/output.ts'
+import { type Column, numbers, printJson, rowsText, shortened, pairColumns } from '../support/output.ts'
 import { outputCommand } from './outputs/command.ts'
 import { testCommand } from './outputs/test.ts'
 import { escapeControls } from '../support/terminal.ts'
@@ -71,8 +71,7 @@ function showCommand(io: Io): Command {
       )
       const shown = { ...output, missingFields: missingFields?.join(', '), listLetters: lettersCommand(output) }
       const rows = Object.entries(shown).filter(([field, value]) => field !== 'schemaVersion' && value !== undefined)
-      const pairs = [0, 1].map((at) => ({ head: '', plain: (row: unknown[]) => [row[at]].flat().join(' ') }))
-      io.stdout.write(rowsText(rows, pairs, { headers: false }, io))
+      io.stdout.write(rowsText(rows, pairColumns(), { headers: false }, io))
     })
 }
 

@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
-import { api } from '../../api/index.ts'
-import type { AcceptOptions } from '../../api/messages.ts'
-import type { Purged, QueueItem, QueuePage, QueueSearch } from '../../api/queue.ts'
+import { api, pagesOf } from '../../api/index.ts'
+import type { Purged, QueueItem, QueueSearch } from '../../api/queue.ts'
 import type { SessionName } from '../../api/sessions.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { confirm } from '../support/confirm.ts'
@@ -58,18 +57,8 @@ function nameOf(id: string, { tenant, user }: QueueFlags): SessionName {
   return { id, tenant, user }
 }
 
-function searchOf({ topic, olderThan }: QueueFlags): Omit<QueueSearch, 'from'> {
-  return { filter: topic, olderSeconds: olderThan }
-}
-
-/** A page of a queue. @param from `next` of the page before */
-function queuePage(
-  client: AdminClient,
-  name: SessionName,
-  search: Omit<QueueSearch, 'from'>,
-  { from, limit, payload }: { readonly from?: number | undefined; readonly limit: number; readonly payload: boolean },
-): Promise<QueuePage> {
-  return client.call(api.sessionQueue.show, { ...name, ...search, from, limit, payload })
+function searchOf(id: string, flags: QueueFlags): SessionName & Omit<QueueSearch, 'from'> {
+  return { ...nameOf(id, flags), filter: flags.topic, olderSeconds: flags.olderThan }
 }
 
 const peekHelp = `
@@ -97,7 +86,7 @@ async function peek(id: string, flags: PeekFlags, io: Io): Promise<void> {
   let from: number | undefined
   do {
     const range = { from, payload, limit: Math.min(limit - items.length, 1000) }
-    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), range)
+    const page = await client.call(api.sessionQueue.show, { ...searchOf(id, flags), ...range })
     items.push(...page.items)
     from = page.next
   } while (from !== undefined && items.length < limit)
@@ -197,7 +186,7 @@ async function exportQueue(
 ): Promise<void> {
   let missing = 0
   await exportMessages(file, quiet ? silenced(io) : io, async (from?: number) => {
-    const page = await queuePage(client, nameOf(id, flags), searchOf(flags), { from, limit: 1000, payload: true })
+    const page = await client.call(api.sessionQueue.show, { ...searchOf(id, flags), from, limit: 1000, payload: true })
     // A released QoS 2 message has already reached the client.
     const due = page.items.filter(({ state }) => state !== 'released')
     const items = due.filter(({ payload }) => payload !== undefined)
@@ -211,16 +200,14 @@ function sessionTarget(client: AdminClient, name: SessionName): ImportTarget {
   return {
     // The topic belongs to the tenant of the session.
     convert: ({ tenant: _, ...message }) => message,
-    send: (messages: readonly object[], options: AcceptOptions) =>
-      client.call(api.sessionQueue.add, { ...name, messages, ...options }, Infinity),
+    send: (messages, options) => client.call(api.sessionQueue.add, { ...name, messages, ...options }, Infinity),
   }
 }
 
 function topicTarget(client: AdminClient, topic: string, tenant: string | undefined): ImportTarget {
   return {
     convert: ({ subscriptionIds: _, ...message }) => ({ ...message, topic, retain: false, tenant }),
-    send: (messages: readonly object[], options: AcceptOptions) =>
-      client.call(api.messages.publish, { messages, ...options }, Infinity),
+    send: (messages, options) => client.call(api.messages.publish, { messages, ...options }, Infinity),
   }
 }
 
@@ -250,15 +237,12 @@ async function purge(id: string, flags: PurgeFlags, io: Io): Promise<void> {
     throw usageError('select messages with --topic or --older-than, or give --all')
   const client = await AdminClient.of(flags, io.env)
   const run = async (dryRun: boolean): Promise<Purged> => {
-    const request = { ...nameOf(id, flags), ...searchOf(flags), inflight: flags.inflight, dryRun }
+    const request = { ...searchOf(id, flags), inflight: flags.inflight, dryRun }
     const total = { purged: 0, inflight: 0 }
-    let from: number | undefined
-    do {
-      const answer = await client.call(api.sessionQueue.purge, { ...request, from })
+    for await (const answer of pagesOf((from?: number) => client.call(api.sessionQueue.purge, { ...request, from }))) {
       total.purged += answer.purged
       total.inflight += answer.inflight
-      from = answer.next
-    } while (from !== undefined)
+    }
     return total
   }
   const found = flags.yes && !flags.dryRun ? undefined : await run(true)

@@ -4,8 +4,13 @@ import type { AdminFlags } from '../support/admin/client.ts'
 import { commandGroup } from '../support/flags.ts'
 import type { Io } from '../support/io.ts'
 import { addCommand } from '../support/destinations/add.ts'
-import { removalFlags, destinationCommand } from '../support/destinations/command.ts'
-import { confirmedClient, noteRemoved, removeDestination } from '../support/destinations/remove.ts'
+import {
+  removalFlags,
+  destinationCommand,
+  confirmedClient,
+  noteRemoved,
+  removeDestination,
+} from '../support/destinations/command.ts'
 import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
 
 const help = `

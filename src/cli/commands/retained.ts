@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
-import { api } from '../../api/index.ts'
+import { api, pagesOf } from '../../api/index.ts'
 import type { RetainedItem, RetainedSearch } from '../../api/retained.ts'
 import type { QoS } from '../../message/topic.ts'
 import { AdminClient, adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
@@ -152,14 +152,11 @@ async function remove(filter: string, flags: AdminFlags & SearchFlags, io: Io): 
   await confirm(io, `Delete ${plural(total, 'retained message')}?`, flags.yes)
   const progress = new Progress(io)
   let deleted = 0
-  let cursor: string | undefined
   try {
-    do {
-      const answer = await client.call(api.retained.deleteAll, { ...search, cursor })
-      deleted += answer.deleted
-      cursor = answer.next
+    for await (const page of pagesOf((cursor?: string) => client.call(api.retained.deleteAll, { ...search, cursor }))) {
+      deleted += page.deleted
       progress.show(() => `deleted: ${countText(deleted)} of ${countText(total)}`)
-    } while (cursor !== undefined)
+    }
   } finally {
     progress.end()
   }

@@ -17,7 +17,7 @@ import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
 import { commandGroup, decimal, duration, flagParser, integer } from '../support/flags.ts'
 import { CliError, Exit, interruptible, note, usageError, type Io } from '../support/io.ts'
-import { numbers, printJson, printRecord, rowsText, shortened, type Column } from '../support/output.ts'
+import { numbers, printJson, printRecord, rowsText, shortened, type Column, pairColumns } from '../support/output.ts'
 import { Progress } from '../support/progress.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { ageText, bytesText, countText, plural, sum } from '../support/text.ts'
@@ -112,11 +112,7 @@ function showCommand(io: Io): Command {
       // In the body a client id can have any length.
       const session = await callAdmin(flags, io, api.sessions.show, { id, tenant, user })
       if (json) return printJson(io, session)
-      const columns = [
-        { head: 'FIELD', plain: ([field]: FieldRow) => field },
-        { head: 'VALUE', plain: ([, value]: FieldRow) => value },
-      ]
-      io.stdout.write(rowsText(rowsOf(session), columns, { headers: false }, io))
+      io.stdout.write(rowsText(rowsOf(session), pairColumns(), { headers: false }, io))
     })
 }
 

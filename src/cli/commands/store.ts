@@ -1,14 +1,12 @@
 import { Command } from 'commander'
 import { anyOf, locatingOption } from '../support/config-option.ts'
-import { integer } from '../support/flags.ts'
+import { integer, commandGroup } from '../support/flags.ts'
 import { CliError, Exit, usageError, type Io } from '../support/io.ts'
 import { csvOption } from '../support/output.ts'
 
 /** `godwit store`: inspects a data directory that no broker is using. */
 export function storeCommand(io: Io): Command {
-  return new Command('store')
-    .description('inspect a data directory that no broker is using')
-    .helpCommand(false)
+  return commandGroup('store', 'inspect a data directory that no broker is using')
     .addCommand(verifyCommand(io))
     .addCommand(listCommand(io))
 }
@@ -17,14 +15,18 @@ const help = `
 The command changes nothing in the directory. The exit code is 1 when something is damaged, and 3 when the directory
 is not a data directory of godwit, was written by a newer version, or is in use by a broker.`
 
-function verifyCommand(io: Io): Command {
-  return new Command('verify')
-    .description('read the whole data directory, and report damage')
+function directoryCommand(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
     .argument('[directory]', 'data directory (default: that of --config)')
     .addOption(locatingOption(anyOf('--data')))
     .option('--data <directory>', 'the same as the argument')
-    .option('--json', 'print JSON')
     .addHelpText('after', help)
+}
+
+function verifyCommand(io: Io): Command {
+  return directoryCommand('verify', 'read the whole data directory, and report damage')
+    .option('--json', 'print JSON')
     .action(async (directory: string | undefined, { json, data }: { json?: true; data?: string }) => {
       // The store and LMDB are slow to load, so other commands do not load them.
       const { verify } = await import('./store/verify.ts')
@@ -42,11 +44,7 @@ export interface StoreListFlags {
 }
 
 function listCommand(io: Io): Command {
-  return new Command('ls')
-    .description('list sessions and retained messages')
-    .argument('[directory]', 'data directory (default: that of --config)')
-    .addOption(locatingOption(anyOf('--data')))
-    .option('--data <directory>', 'the same as the argument')
+  return directoryCommand('ls', 'list sessions and retained messages')
     .option('--sessions', 'list the sessions; this is the default')
     .option('--retained', 'list the retained messages')
     .option(
@@ -56,7 +54,6 @@ function listCommand(io: Io): Command {
     )
     .option('--json', 'print JSON')
     .addOption(csvOption())
-    .addHelpText('after', help)
     .action(async (directory: string | undefined, flags: StoreListFlags) => {
       const { list } = await import('./store/list.ts')
       setExitCode(await list(directoryOf(directory ?? flags.data), flags, io))

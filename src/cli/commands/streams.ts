@@ -1,5 +1,4 @@
-import type { Command } from 'commander'
-import { InvalidArgumentError, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { api, type ApiRoute } from '../../api/index.ts'
 import type { GroupSummary } from '../../api/destinations.ts'
 import { parseDuration } from '../../api/units.ts'
@@ -9,9 +8,15 @@ import { commandGroup, integer } from '../support/flags.ts'
 import { type Column, numbers } from '../support/output.ts'
 import { CliError, Exit, type Io, note } from '../support/io.ts'
 import { addCommand } from '../support/destinations/add.ts'
-import { partFlag, removalFlags, destinationCommand } from '../support/destinations/command.ts'
+import {
+  partFlag,
+  removalFlags,
+  destinationCommand,
+  confirmedClient,
+  noteRemoved,
+  removeDestination,
+} from '../support/destinations/command.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
-import { confirmedClient, noteRemoved, removeDestination } from '../support/destinations/remove.ts'
 import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
 import { plural } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'

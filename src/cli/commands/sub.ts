@@ -1,6 +1,6 @@
 import { Option, type Command } from 'commander'
 import { ClientCommand } from '../support/client/command.ts'
-import { subscribeTo, withConnection } from '../support/client/connection.ts'
+import { subscribeTo, withConnection, type WantedSubscription } from '../support/client/connection.ts'
 import { clientFlags, type ClientFlags } from '../support/client/flags.ts'
 import { Inbox, type InboxFlags } from '../support/client/inbox.ts'
 import type { ClientLink } from '../support/client/link.ts'
@@ -14,9 +14,10 @@ import {
 } from '../support/client/output.ts'
 import { askingForMarkers, AwaitedMarkers } from '../support/client/retained-end.ts'
 import { negotiatingSettings, quietly, type ClientSettings } from '../support/client/settings.ts'
-import { consumes, subscriptionsOf } from '../support/client/subscriptions.ts'
 import { decimal, integer, qos, repeatedly, topicFilter } from '../support/flags.ts'
-import { usageError, type Io } from '../support/io.ts'
+import { usageError, type Io, note } from '../support/io.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
+import { parseFilter, type QoS } from '../../message/topic.ts'
 
 interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
   readonly topic?: readonly string[]
@@ -147,4 +148,26 @@ async function changeSubscriptions(
     await client.unsubscribeAsync([...flags.unsubscribe], unsubscribe ? { properties: unsubscribe } : {})
   }
   return filters.length > 0 && !flags.exitAfterSubscribe
+}
+
+/** The subscriptions of `sub`. Its defaults must not lose messages of a queue or consumer group. */
+function subscriptionsOf(
+  filters: readonly string[],
+  { qos, count, filterOut, randomFilter }: InboxFlags & { readonly qos?: QoS },
+  io: Io,
+): WantedSubscription[] {
+  return filters.map((filter) => {
+    if (!consumes(filter)) return { filter, qos: qos ?? 0 }
+    if (filterOut !== undefined || randomFilter !== undefined)
+      note(io, `messages of "${filter}" that are not shown are consumed too`)
+    if (qos !== 2 || count === undefined) return { filter, qos: qos ?? 1 }
+    note(io, `"${filter}" uses QoS 1, because QoS 2 would also acknowledge messages after the last one of -C`)
+    return { filter, qos: 1 }
+  })
+}
+
+/** Whether other consumers lose a message that this subscription acknowledges. */
+function consumes(filter: string): boolean {
+  const destination = parseDestinationFilter(parseFilter(filter))
+  return destination !== undefined && (destination.kind === 'queue' || destination.group !== undefined)
 }

@@ -70,11 +70,6 @@ async function otherUsersFile(flags: FileFlags, env: Io['env']): Promise<string 
   return flags.file === undefined ? 'GODWIT_USERS_FILE' : '--file'
 }
 
-// argon2 and YAML are slow to load, so only the actions load them.
-async function actionsFor(flags: FileFlags, io: Io) {
-  return (await isStored(flags, io)) ? stored() : import('./users/actions.ts')
-}
-
 async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
   const [{ usesStore }, { hasUsersFile }] = await Promise.all([
     import('../support/access/store.ts'),
@@ -83,6 +78,7 @@ async function isStored(flags: FileFlags, { env }: Io): Promise<boolean> {
   return usesStore(flags, () => hasUsersFile(flags, env), env)
 }
 
+// argon2 and YAML are slow to load, so only the actions load them.
 const stored = () => import('./users/stored.ts')
 
 const generateOption = (): Option =>
@@ -126,18 +122,13 @@ function passwdCommand(io: Io): Command {
     .action((name: string, flags: AddUserFlags) => changeUser('passwd', name, flags, io))
 }
 
-/** A command for stored users only. */
-function storeCommand(name: string, description: string, ...examples: string[]): Command {
-  return adminCommand(name, description).addHelpText('after', ['\nExamples:', ...examples].join('\n  '))
-}
-
 function confirmed(command: Command): Command {
   return command.option('--dry-run', previewHelp).option('--yes', yesHelp)
 }
 
 function editCommand(io: Io): Command {
   const description = 'change the groups or the tenant of a stored user'
-  return confirmed(storeCommand('edit', description, 'godwit users edit lamp-7 --group lamps --group north'))
+  return confirmed(adminCommand('edit', description))
     .argument('<name>', 'user name')
     .option('--group <name>', 'replaces its groups; may be repeated', (name, before?: readonly string[] | false) =>
       repeated(name, before || []),
@@ -149,19 +140,17 @@ function editCommand(io: Io): Command {
 }
 
 function groupsCommand(io: Io): Command {
-  const list = showFlags(storeCommand('ls', 'list the groups that have users', 'godwit users groups ls'))
+  const list = showFlags(adminCommand('ls', 'list the groups that have users'))
     .option('--search <text>', 'only groups with this text in their name')
     .option('--limit <count>', 'most lines', integer(1, 1e9))
     .action(async (flags: ListFlags) => (await stored()).listGroups(flags, io))
-  const add = confirmed(storeCommand('add', 'add stored users to a group', 'godwit users groups add lamps lamp-7'))
+  const add = confirmed(adminCommand('add', 'add stored users to a group'))
     .argument('<group>', 'group name')
     .argument('<users...>', 'user names')
     .action(async (name: string, users: string[], flags: FileFlags) =>
       (await stored()).addMembers(name, users, flags, io),
     )
-  const remove = confirmed(
-    storeCommand('rm', 'remove stored users from a group', 'godwit users groups rm lamps lamp-7'),
-  )
+  const remove = confirmed(adminCommand('rm', 'remove stored users from a group'))
     .argument('<group>', 'group name')
     .argument('[users...]', 'user names (default: all)')
     .action(async (name: string, users: string[], flags: FileFlags) =>
@@ -239,5 +228,5 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
       Exit.config,
       `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import, which also takes a dynamic-security.json with its rules`,
     )
-  return (await actionsFor(flags, io)).importUsers(file, flags, io)
+  return (await ((await isStored(flags, io)) ? stored() : import('./users/actions.ts'))).importUsers(file, flags, io)
 }

@@ -39,7 +39,7 @@ export function configFlags(command: Command): Command {
 async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
   const [local] = localFiles()
   if (local !== undefined && !env['GODWIT_CONFIG'] && anyOf('--listen', 'GODWIT_LISTEN')(flags, env)) {
-    const { restrictsAccess } = await import('../commands/config/local-file.ts')
+    const { restrictsAccess } = await import('../commands/config/location.ts')
     if (restrictsAccess(local, (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)))
       return undefined
   }

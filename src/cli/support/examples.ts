@@ -191,6 +191,10 @@ godwit users rm lamp-7 --config godwit.yaml --yes
 godwit users ls --file users.yaml --json
 godwit users import devices.csv --generate passwords.csv
 godwit users import /etc/mosquitto/passwd --file users.yaml --dry-run
+godwit users edit lamp-7 --group lamps --group north
+godwit users groups ls
+godwit users groups add lamps lamp-7
+godwit users groups rm lamps lamp-7
 godwit version
 godwit version --json
 godwit watch

@@ -106,3 +106,8 @@ export function rowsText<Row>(rows: readonly Row[], given: readonly Column<Row>[
   const lines = rows.map((row) => columns.map(({ plain }) => escapeControls(String(plain(row)))))
   return (flags.headers ? [heads, ...lines] : lines).map((line) => `${line.join('\t')}\n`).join('')
 }
+
+/** For rows that are a name and its value. The items of a list are separated by spaces. */
+export function pairColumns(nameHead = '', valueHead = ''): Column<readonly [string, unknown]>[] {
+  return [nameHead, valueHead].map((head, at) => ({ head, plain: (row) => [row[at]].flat().join(' ') }))
+}

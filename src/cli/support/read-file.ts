@@ -3,6 +3,7 @@ import { faultText, type ReadFile, type ReadPieces } from '../../config/files.ts
 import { readPieces, readText } from '../../platform/files/read-file.ts'
 import { readOwned, readOwnedPieces } from '../../platform/files/owned-file.ts'
 import { CliError, Exit } from './io.ts'
+import { attempt } from '../../platform/attempt.ts'
 
 /** Reads files that a configuration names. */
 export const readTextFile: ReadFile = (path, secret) => (secret ? readOwned(path) : readText(path))
@@ -26,11 +27,7 @@ export function readWith<T>(path: string, read: (path: string) => T, exit?: Exit
 
 /** Whether two paths lead to the same existing file. */
 export function isSameFile(a: string, b: string): boolean {
-  try {
-    return realpathSync.native(a) === realpathSync.native(b)
-  } catch {
-    return false
-  }
+  return attempt(() => realpathSync.native(a) === realpathSync.native(b)) ?? false
 }
 
 export function readError(name: string, error: unknown, exit: Exit = Exit.failure): CliError {

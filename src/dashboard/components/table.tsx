@@ -1,9 +1,8 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
-import { call } from '../api.ts'
 import { number } from '../format.ts'
-import { usePolling } from '../polling.ts'
+import { useAnswer } from '../polling.ts'
 import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
 export interface Column<Row> {
@@ -103,29 +102,19 @@ interface Page<Row> {
 interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
   readonly route: ApiRoute<Input, Page<Row>>
   readonly query?: NoInfer<Input>
-  /** A parameter of the route that sorts the list for people. */
-  readonly prefer?: 'natural' | 'newest'
 }
 
 const limit = 25
 
 /** A list of the admin API, one page at a time. */
-export function PagedTable<Input extends object, Row>({
-  route,
-  query,
-  prefer,
-  ...table
-}: ListProps<Input, Row>): VNode {
+export function PagedTable<Input extends object, Row>({ route, query, ...table }: ListProps<Input, Row>): VNode {
   const list = JSON.stringify([route.path, query, table.order])
   const [position, setPosition] = useState({ list, cursors: [] as readonly Cursor[] })
   const cursors = position.list === list ? position.cursors : []
   const cursor = cursors.at(-1)
   // The queue of a session is read with POST, and has positions instead of cursors.
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
-  const input = { ...query!, ...table.order, limit, ...start }
-  const page = usePolling(JSON.stringify([route.path, input]), () =>
-    call(route, { ...input, ...(prefer && { [prefer]: true }) }),
-  )
+  const page = useAnswer(route, { ...query!, ...table.order, limit, ...start })
   const { next, total, isPartial } = page.data ?? {}
   return (
     <>

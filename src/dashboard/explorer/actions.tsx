@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { api } from '../../api/index.ts'
+import { api, pagesOf } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Field, Select, TextArea, type Values } from '../components/form.tsx'
@@ -47,12 +47,8 @@ export function DeleteRetained({ label, filter, tenant }: { label: string; filte
   }
   const run = async (): Promise<string> => {
     let count = 0
-    let cursor: string | undefined
-    do {
-      const { deleted, next } = await call(api.retained.deleteAll, { filter, tenant, cursor })
-      count += deleted
-      cursor = next
-    } while (cursor !== undefined)
+    for await (const page of pagesOf((cursor?: string) => call(api.retained.deleteAll, { filter, tenant, cursor })))
+      count += page.deleted
     return `Deleted ${many(count, 'retained message')}.`
   }
   const question = `Delete what is retained for ${filter}${ofTenant(tenant)}? Subscribers get an empty message for each topic.`

@@ -49,8 +49,7 @@ export function Clients(): VNode {
       </Form>
       <PagedTable
         route={api.sessions.list}
-        query={{ ...search, client: patternOf(search.client), user: patternOf(search.user) }}
-        prefer="natural"
+        query={{ ...search, client: patternOf(search.client), user: patternOf(search.user), natural: true }}
         columns={columns}
         rowKey={({ node, tenant, user, client }) => JSON.stringify([node, tenant, user, client])}
         order={order}

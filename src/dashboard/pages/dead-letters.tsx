@@ -12,6 +12,7 @@ import { type Column, PagedTable } from '../components/table.tsx'
 import { many, payloadText, time, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { goTo, linkTo, type PageProps } from '../router.ts'
+import { recipientOf, resend } from '../../api/resend.ts'
 
 const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
@@ -171,40 +172,11 @@ function idOf({ id, node }: DeadLetterItem): InputOf<typeof api.deadLetters.show
   return { id, node }
 }
 
-type ReplayedMessage = Omit<InputOf<typeof api.queues.add>, 'name'>
-
 /** The letter is removed last, so that a failure does not lose the message. */
-async function replay(letter: DeadLetterItem): Promise<string> {
-  const {
-    client = '',
-    tenant,
-    isOfSource,
-    publisher,
-    arrival,
-    topic,
-    qos,
-    payload,
-    encoding,
-    properties,
-  } = await call(api.deadLetters.show, idOf(letter))
-  const message = { topic, qos, payload, encoding, properties } as ReplayedMessage
-  const original = { ...publisher, ...(arrival && { arrival }) }
-  await (isOfSource ? addToDestination(client, { ...message, ...original }) : addToSession(client, tenant, message))
-  await call(api.deadLetters.delete, idOf(letter))
-  return `The message was sent to ${client}.`
-}
-
-/** @param address `$queue/NAME`, `$output/NAME` or `$share/GROUP/$stream/NAME` */
-async function addToDestination(address: string, message: ReplayedMessage): Promise<void> {
-  const [kind, name = ''] = address
-    .replace(/^\$share\/[^/]+\//, '')
-    .slice(1)
-    .split('/')
-  await call(api[`${kind}s` as 'queues' | 'streams' | 'outputs'].add, { ...message, name })
-}
-
-async function addToSession(id: string, tenant: string | undefined, message: ReplayedMessage): Promise<void> {
-  const { refused, stopped } = await call(api.sessionQueue.add, { id, tenant, messages: [message] })
-  const problem = refused[0] ?? stopped
-  if (problem) throw new Error(`The message was not sent: ${problem.reason}`)
+async function replay(item: DeadLetterItem): Promise<string> {
+  const letter = await call(api.deadLetters.show, idOf(item))
+  const problem = await resend(call, letter, recipientOf(letter, undefined))
+  if (problem !== undefined) throw new Error(`The message was not sent: ${problem}`)
+  await call(api.deadLetters.delete, idOf(item))
+  return `The message was sent to ${letter.client}.`
 }

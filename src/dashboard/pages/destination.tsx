@@ -59,7 +59,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
             </Table>
           </Card>
           <Card title="Messages">
-            <PagedTable route={routes.peek} query={{ name, payload }} prefer="newest" columns={messageColumns}>
+            <PagedTable route={routes.peek} query={{ name, payload, newest: true }} columns={messageColumns}>
               No messages. Publish to <Code text={destination.filter ?? address} />.
             </PagedTable>
           </Card>
@@ -150,8 +150,7 @@ function Groups({ name, address }: { name: string; address: string }): VNode {
     <Card title="Consumer groups" actions={add}>
       <PagedTable
         route={api.streams.groups}
-        query={{ name }}
-        prefer="natural"
+        query={{ name, natural: true }}
         columns={columns}
         rowKey={(row) => row.group}
       >

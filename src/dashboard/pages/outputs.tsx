@@ -34,7 +34,7 @@ const fieldColumns: Column<NonNullable<OutputSummary['missingFields']>[number]>[
 export function Outputs(): VNode {
   return (
     <Card title="Outputs and bridges">
-      <PagedTable route={api.outputs.list} prefer="natural" columns={columns}>
+      <PagedTable route={api.outputs.list} query={{ natural: true }} columns={columns}>
         They send messages to databases, webhooks and other brokers. Add one to <code>outputs</code> or{' '}
         <code>bridges</code> in the configuration.
       </PagedTable>

@@ -23,12 +23,12 @@ export function Queues(): VNode {
   return (
     <>
       <Card title="Queues" actions={<Create kind="queue" />}>
-        <PagedTable route={api.queues.list} prefer="natural" columns={destinationColumns('queue')}>
+        <PagedTable route={api.queues.list} query={{ natural: true }} columns={destinationColumns('queue')}>
           No queues. A queue gives each message to one consumer.
         </PagedTable>
       </Card>
       <Card title="Streams" actions={<Create kind="stream" />}>
-        <PagedTable route={api.streams.list} prefer="natural" columns={destinationColumns('stream')}>
+        <PagedTable route={api.streams.list} query={{ natural: true }} columns={destinationColumns('stream')}>
           No streams. A stream keeps messages for replay.
         </PagedTable>
       </Card>

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -72,9 +72,7 @@ export function contentText({ sessions, queued, retained, files }: Manifest): st
 
 function checksumOf(manifest: Manifest): string {
   // The schema puts the fields in a fixed order.
-  return createHash('sha256')
-    .update(JSON.stringify(manifestSchema.parse(manifest)))
-    .digest('hex')
+  return hash('sha256', JSON.stringify(manifestSchema.parse(manifest)))
 }
 
 /** A restore must not write outside the data directory. */

@@ -1,7 +1,7 @@
 import { Command, Option } from 'commander'
 import { decimal, integer, protocolVersion, qos } from '../../support/flags.ts'
 import { CliError, Exit, note, silenced, usageError, type Io } from '../../support/io.ts'
-import { csvOption, jsonLines } from '../../support/output.ts'
+import { csvOption, jsonLines, isForScreen, pairColumns, rowsText, type ShowFlags } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { countText } from '../../support/text.ts'
 import type { BenchHost, BenchOutcome } from './bench.ts'
@@ -15,7 +15,7 @@ import {
   type SubscribeOptions,
 } from './options.ts'
 import { tcpDial } from './socket.ts'
-import { csvLine, table } from '../../support/table.ts'
+import { table } from '../../support/table.ts'
 
 const maxClients = 1_000_000
 const maxMessages = 1e12
@@ -166,33 +166,16 @@ async function runAndReport(
     },
     onStart: (status) => progress.poll(status),
   }).finally(() => progress.end())
-  io.stdout.write(render(name, outcome, options, io.stdout.isTTY ?? false))
+  io.stdout.write(render(name, outcome, options, io))
   for (const problem of outcome.problems) note(io, `godwit bench: ${problem}`)
-  const exit = exitOf(outcome)
-  if (exit !== Exit.ok) throw new CliError(exit, '')
-}
-
-export interface ReportOptions {
-  readonly json?: boolean
-  readonly csv?: boolean
-  readonly headers: boolean
+  if (!outcome.ok) throw new CliError(outcome.ending === 'timeout' ? Exit.timeout : Exit.failure, '')
 }
 
 /** Output for stdout: a line of JSON, a table for a terminal, or tab-separated values for a pipe. */
-function render(command: string, outcome: BenchOutcome, options: ReportOptions, terminal: boolean): string {
-  const { stats, ok, ending } = outcome
-  if (options.json) return jsonLines([{ bench: command, ok, ending, ...stats }])
+function render(command: string, { stats, ok, ending }: BenchOutcome, flags: ShowFlags, io: Io): string {
+  if (flags.json) return jsonLines([{ bench: command, ok, ending, ...stats }])
   const rows = Object.entries(stats)
-  if (options.csv) return [...(options.headers ? [['figure', 'value']] : []), ...rows].map(csvLine).join('')
-  if (!terminal) {
-    const lines = rows.map(([name, value]) => `${name}\t${value}`)
-    return [...(options.headers ? ['figure\tvalue'] : []), ...lines, ''].join('\n')
-  }
+  if (!isForScreen(flags, io)) return rowsText(rows, pairColumns('figure', 'value'), flags, io)
   const cells = rows.map(([name, value]) => [name, typeof value === 'number' ? countText(value) : value])
   return table(cells, { right: new Set([1]) })
-}
-
-/** A run fails when a client or message was lost or refused. */
-function exitOf(outcome: BenchOutcome): Exit {
-  return outcome.ending === 'timeout' ? Exit.timeout : outcome.ok ? Exit.ok : Exit.failure
 }

@@ -19,4 +19,9 @@ export class BenchCounters {
   reset(): void {
     Object.assign(this, new BenchCounters())
   }
+
+  /** The time up to the latest read, as a histogram takes it. A payload of another program can have any number as its stamp. */
+  usSince(startUs: number): number {
+    return Math.min(0xffff_ffff, Math.max(1, Math.floor(this.lastUs - startUs) || 0))
+  }
 }

@@ -1,13 +1,13 @@
 import type { HostPort } from '../../../config/host-port.ts'
 import type { QoS } from '../../../message/topic.ts'
 import type { BenchVersion } from './frames.ts'
-import type { ReportOptions } from './command.ts'
+import { type ShowFlags } from '../../support/output.ts'
 
 export const modes = ['pairs', 'fanin', 'fanout', 'shared'] as const
 export type Mode = (typeof modes)[number]
 
 /** Options of all subcommands. */
-export interface CommonOptions extends HostPort, ReportOptions {
+export interface CommonOptions extends HostPort, ShowFlags {
   readonly protocolVersion: BenchVersion
   readonly username?: string
   readonly pw?: string

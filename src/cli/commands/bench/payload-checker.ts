@@ -1,5 +1,5 @@
+import { type RecordableHistogram } from 'node:perf_hooks'
 import { orderBytes, publisherAt, sequenceAt, stampAt, stampBytes } from './frames.ts'
-import type { Histogram } from './histogram.ts'
 import type { BenchCounters } from './counters.ts'
 
 export interface PayloadCheckerOptions {
@@ -7,7 +7,7 @@ export interface PayloadCheckerOptions {
   readonly publishers: number
   /** False for the member of a shared subscription, which gets only some of the messages. */
   readonly countsGaps: boolean
-  readonly latency: Histogram | undefined
+  readonly latency: RecordableHistogram | undefined
 }
 
 /** Reads the time stamps and sequence numbers in the payloads that one subscriber gets. */
@@ -25,7 +25,7 @@ export class PayloadChecker {
 
   check(bytes: Buffer, from: number, to: number): void {
     const { latency, countsGaps } = this.#options
-    if (latency && to - from >= stampBytes) latency.record(this.#counters.lastUs - bytes.readDoubleLE(from + stampAt))
+    if (latency && to - from >= stampBytes) latency.record(this.#counters.usSince(bytes.readDoubleLE(from + stampAt)))
     if (this.#latest.length === 0 || to - from < orderBytes) return
     const publisher = bytes.readUInt32LE(from + publisherAt)
     const sequence = bytes.readUInt32LE(from + sequenceAt)

@@ -1,7 +1,7 @@
+import { createHistogram, type Histogram, type RecordableHistogram } from 'node:perf_hooks'
 import { Bench, type BenchHost, type BenchOutcome, round } from './bench.ts'
 import type { BenchClient, ClientRole } from './client.ts'
 import { FrameBatch, subscribeFrame } from './frames.ts'
-import { Histogram } from './histogram.ts'
 import { ConstantRateLoad, WindowedLoad } from './load.ts'
 import type { RunEnd } from './monitor.ts'
 import {
@@ -34,7 +34,7 @@ export class PublishRun {
   readonly #options: BenchPublishOptions
   readonly #bench: Bench
   /** Only at a constant rate. */
-  readonly #latency: { readonly delivery: Histogram; readonly ack: Histogram } | undefined
+  readonly #latency: { readonly delivery: RecordableHistogram; readonly ack: RecordableHistogram } | undefined
   /** How many sessions get each message. */
   readonly #copies: number
   /** How many of them receive it during the run. */
@@ -43,7 +43,7 @@ export class PublishRun {
   constructor(options: BenchPublishOptions, host: BenchHost) {
     this.#options = options
     this.#bench = new Bench(options, host, options.timeout)
-    this.#latency = options.rate === undefined ? undefined : { delivery: new Histogram(), ack: new Histogram() }
+    this.#latency = options.rate === undefined ? undefined : { delivery: createHistogram(), ack: createHistogram() }
     this.#copies = deliveriesOf(options.mode, options.subscribers, options.publishers)
     this.#deliveries = options.offline ? 0 : this.#copies
   }
@@ -94,8 +94,8 @@ export class PublishRun {
     const first = warmup > 0 ? await this.#load(senders, Math.ceil(warmup / publishers)) : undefined
     if (first && first.ending !== 'done') return first
     this.#bench.counters.reset()
-    this.#latency?.delivery.clear()
-    this.#latency?.ack.clear()
+    this.#latency?.delivery.reset()
+    this.#latency?.ack.reset()
     return this.#load(senders, Math.floor(count / publishers))
   }
 
@@ -173,7 +173,7 @@ export class PublishRun {
 }
 
 function quantilesOf(histogram: Histogram) {
-  return [histogram.quantile(0.5), histogram.quantile(0.99), histogram.quantile(0.999), histogram.max] as const
+  return [histogram.percentile(50), histogram.percentile(99), histogram.percentile(99.9), histogram.max] as const
 }
 
 /** Subscribes or resumes sessions, and counts received messages. */

@@ -1,5 +1,5 @@
+import { type RecordableHistogram } from 'node:perf_hooks'
 import { type FrameBatch, publisherAt, sequenceAt, stampAt } from './frames.ts'
-import type { Histogram } from './histogram.ts'
 import type { BenchCounters } from './counters.ts'
 
 export interface BenchSocket {
@@ -32,7 +32,7 @@ export interface SenderOptions {
   /** Writes the publisher and a sequence number into each payload. */
   readonly numbered: boolean
   /** Records the time from the due time of a message to its acknowledgement. Each `send` then needs that due time. */
-  readonly ackLatency: Histogram | undefined
+  readonly ackLatency: RecordableHistogram | undefined
 }
 
 /** Sends the messages of one publisher: assigns packet ids, limits messages in flight, and matches acknowledgements. */
@@ -44,7 +44,7 @@ export class BenchSender {
   sent = 0
   inFlight = 0
   readonly #counters: BenchCounters
-  readonly #ackLatency: Histogram | undefined
+  readonly #ackLatency: RecordableHistogram | undefined
   readonly #states: Uint8Array
   /** The due time of each message by packet id; empty unless latency is measured. */
   readonly #dueUs: Float64Array
@@ -96,7 +96,7 @@ export class BenchSender {
       return true
     } else {
       this.#counters.acked++
-      this.#ackLatency?.record(this.#counters.lastUs - this.#dueUs[id]!)
+      this.#ackLatency?.record(this.#counters.usSince(this.#dueUs[id]!))
     }
     this.#states[id] = free
     this.inFlight--

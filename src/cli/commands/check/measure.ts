@@ -87,7 +87,7 @@ export async function queue(flags: AdminFlags & { readonly client?: string }, io
   return { text: `${plural(queued, 'message')} queued for ${id}`, name: 'queued', value: queued, unit: '' }
 }
 
-export async function certificate(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
+export async function cert(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const name = 'godwit_certificate_expiry_timestamp_seconds'
   const expiries = (await scraped(flags, io)).filter((sample) => sample.name === name)
   const first = expiries.sort((a, b) => a.value - b.value)[0]

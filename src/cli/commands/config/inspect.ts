@@ -42,7 +42,7 @@ export async function diff(
   // A node does not send its secrets.
   const changes =
     after === undefined
-      ? changesOf(settingsIn(before).map(withoutSecret), await running(flags, io))
+      ? changesOf(settingsIn(before).map(withoutSecret), (await callAdmin(flags, io, api.config.show, {})).settings)
       : changesOf(settingsIn(before), settingsIn(after))
   if (changes.length === 0) return note(io, 'no differences')
   const rows = changes.map((change) => ({ ...change, restart: needsRestart(change.key) }))
@@ -53,10 +53,6 @@ export async function diff(
 function settingsIn(file: string): readonly Setting[] {
   const flags = { config: file }
   return settingsWithSecrets(loadAsStart(flags, {}), { flags, env: {} }, false)
-}
-
-async function running(flags: AdminFlags, io: Io): Promise<readonly Setting[]> {
-  return (await callAdmin(flags, io, api.config.show, {})).settings
 }
 
 const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean }>[] = [

@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import { dataOf } from '../../../config/config.ts'
 import { type ParsedFile, parseFile } from '../../../config/file.ts'
 import { besideFile } from '../../../config/files.ts'
@@ -6,7 +7,8 @@ import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { definedOnly } from '../../../platform/defined-only.ts'
 import { readText } from '../../../platform/files/read-file.ts'
 import { Exit, type Io } from '../../support/io.ts'
-import { readWith } from '../../support/read-file.ts'
+import { readWith, readTextFile } from '../../support/read-file.ts'
+import { attempt } from '../../../platform/attempt.ts'
 
 /** How commands find a node, by the names of their options. */
 interface NodeLocation {
@@ -45,4 +47,18 @@ function parseLeniently(source: string): ParsedFile {
   const part = hasData ? parseFile(source, sections.join(''), []) : undefined
   if (part) return part
   throw new ConfigError(problems)
+}
+
+/**
+ * Whether a configuration file has log-ins or permissions for a broker.
+ * @param data the directory of the broker, if a flag or variable names one
+ */
+export function restrictsAccess(name: string, data: string | undefined): boolean {
+  const text = attempt(() => readTextFile(name, false))
+  const file = text === undefined ? undefined : attempt(() => parseFile(name, text, []))
+  // A mistake in the file must stop the start, and not remove the log-ins.
+  if (!file) return text === undefined || /auth|permissions|requestCert/i.test(text)
+  if (data !== undefined && resolve(data) !== resolve(dataOf(file))) return false
+  const { auth, permissions, listeners = [] } = file.values
+  return (auth ?? permissions) !== undefined || listeners.some((one) => one.auth ?? one.tls?.requestCert)
 }

@@ -1,10 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
+import { definitionSections } from '../../../api/configuration.ts'
 
-/** Sections of the configuration that are the same for all nodes, and name no files. */
-export const configSections = ['permissions', 'tenants', 'queues', 'streams'] as const
 /** What the store of a running broker has. */
 export const storedSections = ['storedUsers', 'storedRules', 'bans'] as const
-export const sections = ['users', ...configSections, ...storedSections] as const
+export const sections = ['users', ...definitionSections, ...storedSections] as const
 
 /** The sections as they are written. Each is a map of named entries, or a list. */
 export type DefinitionsFile = Readonly<Partial<Record<(typeof sections)[number], unknown>>>

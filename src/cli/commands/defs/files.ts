@@ -19,10 +19,11 @@ import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { readError } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
-import { configSections, isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
+import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
 import { storedProblems } from './stored.ts'
 import { characterFault } from '../../../platform/typed-text.ts'
 import { yamlText } from '../../../platform/typed-yaml.ts'
+import { definitionSections } from '../../../api/configuration.ts'
 
 /** The files of a broker, and the definitions in them. */
 export interface Installation {
@@ -95,7 +96,7 @@ function errorWithoutLines(problems: readonly Problem[]): ConfigError {
 }
 
 function sectionsOf(all: DefinitionsFile): DefinitionsFile {
-  return Object.fromEntries(configSections.map((section) => [section, all[section]]))
+  return Object.fromEntries(definitionSections.map((section) => [section, all[section]]))
 }
 
 async function textOf(file: string, io: Io): Promise<string> {
@@ -193,7 +194,7 @@ function editUsers(users: UsersText, changes: readonly DefinitionChange[]): void
 function editConfig(source: string, text: string, changes: readonly DefinitionChange[]): string {
   const document: Document = parseDocument(text, { stringKeys: true, uniqueKeys: false })
   if (!isMap(document.contents)) document.contents = new YAMLMap()
-  for (const section of configSections) {
+  for (const section of definitionSections) {
     const own = changes.filter((change) => change.section === section)
     if (own.length === 0) continue
     if (usesAnchors(document.get(section, true) as YAMLMap | undefined))

@@ -5,7 +5,7 @@ import { ruleId, type StoredUser } from '../../../access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../../api/access-changes.ts'
 import type { AccessPreview } from '../../../api/access.ts'
 import { banContract } from '../../../api/bans.ts'
-import { api, type ApiCall, type InputOf } from '../../../api/index.ts'
+import { api, type ApiCall, type InputOf, pagesOf } from '../../../api/index.ts'
 import { permissionsSchema } from '../../../config/permissions.ts'
 import type { Problem } from '../../../config/problem.ts'
 import { definedOnly } from '../../../platform/defined-only.ts'
@@ -41,12 +41,7 @@ export async function allOf<Item>(
   read: (page: { limit: number; cursor: string | undefined }) => Promise<{ items: readonly Item[]; next?: string }>,
 ): Promise<Item[]> {
   const all: Item[] = []
-  let cursor: string | undefined
-  do {
-    const page = await read({ limit: batchLength, cursor })
-    all.push(...page.items)
-    cursor = page.next
-  } while (cursor !== undefined)
+  for await (const page of pagesOf((cursor?: string) => read({ limit: batchLength, cursor }))) all.push(...page.items)
   return all
 }
 

@@ -52,14 +52,16 @@ export function warning(subject: string, message: string, advice: string): Findi
   return { level: 'warning', subject, message, advice }
 }
 
+function failure(subject: string, message: string, advice: string): Finding {
+  return { level: 'error', subject, message, advice }
+}
+
 const warningDays = 21
 
 /** Checks the configuration, the files that it names, and its certificates. */
 export async function configurationFindings(config: Config): Promise<readonly Finding[]> {
   const { problems, warnings } = await checkNamedFiles(config)
-  const findings: Finding[] = []
-  if (problems.length > 0) findings.push(problemsFinding(problems))
-  else findings.push(ok('configuration', 'it is valid'))
+  const findings = [problems.length > 0 ? problemsFinding(problems) : ok('configuration', 'it is valid')]
   if (warnings.length > 0)
     findings.push({
       ...problemsFinding(warnings),
@@ -95,14 +97,9 @@ export function problemsFinding(problems: readonly Problem[]): Finding {
 export function expiry(url: string, expiresMs: number): Finding {
   const days = Math.floor((expiresMs - Date.now()) / dayMs)
   const date = new Date(expiresMs).toISOString().slice(0, 10)
-  const subject = 'certificate'
-  if (days >= warningDays) return ok(subject, `that of ${url} expires on ${date}`)
-  return {
-    level: days < 0 ? 'error' : 'warning',
-    subject,
-    message: `that of ${url} ${days < 0 ? 'has expired' : 'expires'} on ${date}`,
-    advice: 'replace the file, then run godwit config reload',
-  }
+  const message = `that of ${url} ${days < 0 ? 'has expired' : 'expires'} on ${date}`
+  if (days >= warningDays) return ok('certificate', message)
+  return (days < 0 ? failure : warning)('certificate', message, 'replace the file, then run godwit config reload')
 }
 
 const minSockets = 8192
@@ -163,7 +160,7 @@ function disk(data: string): readonly Finding[] {
     findings.push(syncing(syncMs(data)))
   } catch (error) {
     const advice = `run this command as the user of the broker, or make ${data} writable for it`
-    findings.push({ level: 'error', subject, message: `cannot write to it: ${(error as Error).message}`, advice })
+    findings.push(failure(subject, `cannot write to it: ${(error as Error).message}`, advice))
   }
   return findings
 }
@@ -216,12 +213,7 @@ function latestChangeMs(data: string): number {
 async function socketPath(url: string, path: string): Promise<Finding> {
   const fault = await socketPathFault(path).catch((error: Error) => error.message)
   if (fault === undefined) return ok('port', `${url} is free`)
-  return {
-    level: 'error',
-    subject: 'port',
-    message: `cannot listen on ${url}: ${fault}`,
-    advice: 'remove the cause, or choose another path',
-  }
+  return failure('port', `cannot listen on ${url}: ${fault}`, 'remove the cause, or choose another path')
 }
 
 async function port({ url, transport, path, host, port: number }: Config['listeners'][number]): Promise<Finding> {
@@ -232,12 +224,7 @@ async function port({ url, transport, path, host, port: number }: Config['listen
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     const why = code === 'EADDRINUSE' ? `another program uses that of ${url}` : `cannot listen on ${url}: ${message}`
-    return {
-      level: 'error',
-      subject: 'port',
-      message: why,
-      advice: 'stop the other program, or choose another port or address',
-    }
+    return failure('port', why, 'stop the other program, or choose another port or address')
   }
   await new Promise((resolve) => server.close(resolve))
   return ok('port', `that of ${url} is free`)

@@ -4,8 +4,7 @@ import type { OutputPreview, OutputSample } from '../../../api/outputs.ts'
 import { nodeHost } from '../../../platform/host.ts'
 import { loadAsStart } from '../config/load.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
-
-const ignore = (): void => {}
+import { silentLog } from '../../../api/log-level.ts'
 
 /** `godwit outputs test --config FILE`. @throws CliError, ConfigError */
 export async function previewFromFile(
@@ -17,7 +16,7 @@ export async function previewFromFile(
   const { outputs = [], destinations, limits } = loadAsStart({ config: file }, io.env)
   const output = outputs.find((one) => one.name === name)
   if (output === undefined) throw new CliError(Exit.notFound, `${file} has no output or bridge named ${name}`)
-  const host = nodeHost({ debug: ignore, info: ignore, warn: ignore, error: ignore })
+  const host = nodeHost(silentLog)
   const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
   const address = `$stream/${output.stream}`
   const filters = output.stream === undefined ? output.filters : streamFilters(address, destinations?.get(address))

@@ -11,6 +11,7 @@ import { CliError, Exit, note, type Io } from '../../support/io.ts'
 import { readTextFile } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { bytesText } from '../../support/text.ts'
+import { silentLog } from '../../../api/log-level.ts'
 
 export interface CopyFlags extends CommonFlags {
   readonly config?: string
@@ -40,7 +41,7 @@ export async function withCopy(flags: CopyFlags, io: Io, use: (copy: OpenCopy) =
     )
   const { node } = replica
   const title = escapeControls(`copy of ${node} in ${replica.url} (schema ${replica.schema})`)
-  const database = new PostgresDatabase(replica, nodeHost({ debug() {}, info() {}, warn() {}, error() {} }))
+  const database = new PostgresDatabase(replica, nodeHost(silentLog))
   const read = async (): Promise<Copy> => {
     const copy = await promiseOf(ask<Copy | undefined>((done) => database.read(node, done)))
     if (copy) return copy

@@ -174,7 +174,7 @@ function retainedTable(retained: readonly RetainedRow[], width: number): string 
 }
 
 function more(count: number, what: string): string {
-  return count > 0 ? `and ${plural(count, `more ${what}`, `more ${what}s`)}; --limit shows them\n` : ''
+  return count > 0 ? `and ${plural(count, `more ${what}`)}; --limit shows them\n` : ''
 }
 
 /** The client id of a session, or the purpose of an internal session of the cluster. */

@@ -35,12 +35,8 @@ export function hasUsersFile({ file, config }: FileFlags, env: Io['env']): boole
 
 /** Whether this is the users file of the configuration in the working directory. */
 export function isLocalUsersFile(file: string): boolean {
-  try {
-    const [localFile] = localFiles()
-    return localFile !== undefined && resolve(usersFileIn(localFile)) === resolve(file)
-  } catch {
-    return false
-  }
+  const [localFile] = localFiles()
+  return localFile !== undefined && attempt(() => resolve(usersFileIn(localFile))) === resolve(file)
 }
 
 /** The configuration of the flags or the environment, if it has the users file that they select. */

@@ -77,15 +77,8 @@ async function update(fields: InputOf<typeof api.access.updateUser>, what: strin
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.deleteUser, { name, dryRun })
-  if (
-    await previewed(
-      change,
-      { question: `Remove ${name} with its sessions and pending messages?`, asks: 'always' },
-      flags,
-      io,
-    )
-  )
-    note(io, `${escapeControls(name)} was removed`)
+  const question = `Remove ${name} with its sessions and pending messages?`
+  if (await previewed(change, { question, asks: 'always' }, flags, io)) note(io, `${escapeControls(name)} was removed`)
 }
 
 export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {

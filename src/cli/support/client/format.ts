@@ -2,6 +2,7 @@ import { parseJson } from '../../../platform/attempt.ts'
 import { compactJson } from './json-text.ts'
 import { userProperties, type ReceivedMessage } from './message.ts'
 import { conversions, joinConversions } from './strftime.ts'
+import { flagName } from '../../../api/units.ts'
 
 // mosquitto_sub's -F: `%t %p\n`. It is parsed once into parts: literal texts, and fields of the message.
 
@@ -161,21 +162,12 @@ function padded(
   }
 }
 
-// mosquitto_sub's names, in the order in which the properties came.
-const jsonNames = new Map([
-  ['contentType', 'content-type'],
-  ['userProperties', 'user-properties'],
-  ['correlationData', 'correlation-data'],
-  ['responseTopic', 'response-topic'],
-  ['payloadFormatIndicator', 'payload-format-indicator'],
-  ['messageExpiryInterval', 'message-expiry-interval'],
-])
-
 function jsonRecord(message: ReceivedMessage, payload: string): string {
   const { topic, packet, at } = message
   const properties = Object.entries(packet.properties ?? {}).flatMap(([key, value]) => {
-    const name = jsonNames.get(key)
-    if (name === undefined) return []
+    // mosquitto_sub leaves these out.
+    if (key === 'topicAlias' || key === 'subscriptionIdentifier') return []
+    const name = flagName(key)
     if (key === 'userProperties') return [[name, Object.fromEntries(userProperties(message))]]
     return [[name, Buffer.isBuffer(value) ? value.toString() : typeof value === 'boolean' ? Number(value) : value]]
   })

@@ -47,9 +47,9 @@ export function parseProperties(words: readonly string[], allowed: readonly Prop
   for (let at = 0; at < words.length;) {
     const [commandText, nameText, value, second] = words.slice(at, at + 4)
     // Manuals write PUBLISH, and Mosquitto accepts any case.
-    const command = commandText?.toLowerCase()
+    const command = allowed.find((one) => one === commandText?.toLowerCase())
     const name = nameText?.toLowerCase()
-    if (!isOneOf(allowed, command)) throw new Error(`"${commandText}" is not one of ${allowed.join(', ')}`)
+    if (command === undefined) throw new Error(`"${commandText}" is not one of ${allowed.join(', ')}`)
     const known: Record<string, readonly [string, ClientPropertyType]> = table[command]
     const property = name !== undefined && Object.hasOwn(known, name) ? known[name] : undefined
     if (!property) throw new Error(`${command} has no property "${name ?? ''}", only ${Object.keys(known).join(', ')}`)
@@ -79,8 +79,4 @@ function propertyValue(kind: Exclude<ClientPropertyType, 'pair'>, text: string, 
     throw new Error(`${what} is a whole number from ${min} to ${max}, not "${text}"`)
   }
   return kind === 'flag' ? value === 1 : value
-}
-
-function isOneOf<T extends string>(list: readonly T[], text: string | undefined): text is T {
-  return list.includes(text as T)
 }

@@ -90,15 +90,10 @@ export function tlsOptions(flags: TlsFlags, env: Io['env']): tls.ConnectionOptio
 }
 
 function tlsVersion(text: string): tls.SecureVersion {
-  const version = versions.get(text.toLowerCase())
+  const version = (['TLSv1.3', 'TLSv1.2', 'TLSv1.1'] as const).find((one) => one.toLowerCase() === text.toLowerCase())
   if (!version) throw new InvalidArgumentError('It is tlsv1.3, tlsv1.2 or tlsv1.1.')
   return version
 }
-const versions = new Map<string, tls.SecureVersion>([
-  ['tlsv1.3', 'TLSv1.3'],
-  ['tlsv1.2', 'TLSv1.2'],
-  ['tlsv1.1', 'TLSv1.1'],
-])
 
 function checkCiphers(ciphers: string): void {
   try {

@@ -4,7 +4,7 @@ import type { DestinationKind } from '../../../api/destination-settings.ts'
 import type { SourceDetails, DestinationItem, SourceSummary } from '../../../api/destinations.ts'
 import { adminCommand, callAdmin, type AdminFlags } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
-import { type Column, jsonLines, numbers, rowsText, shortened } from '../output.ts'
+import { type Column, jsonLines, numbers, rowsText, shortened, pairColumns } from '../output.ts'
 import type { Io } from '../io.ts'
 import { bytesText } from '../text.ts'
 import { exampleNames, partFlag, destinationCommand } from './command.ts'
@@ -79,12 +79,8 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
 }
 
 function detailsText({ settings, clients, ...stats }: SourceDetails, io: Io): string {
-  const pairs: readonly Column<[string, unknown]>[] = [0, 1].map((at) => ({
-    head: '',
-    plain: (pair) => String(pair[at]),
-  }))
   const shown = Object.entries(stats).filter(([name]) => name !== 'schemaVersion' && name !== 'filter')
-  const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairs, { headers: false }, io))
+  const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairColumns(), { headers: false }, io))
   if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
   return parts.join('\n')
 }

@@ -7,6 +7,7 @@ import { CliError, Exit, interruptible, note, type Io } from '../io.ts'
 import { jsonLines } from '../output.ts'
 import { countText, plural } from '../text.ts'
 import { Progress } from '../progress.ts'
+import { pagesOf } from '../../../api/index.ts'
 
 export interface ExportPage<Cursor> {
   readonly items: readonly object[]
@@ -30,15 +31,12 @@ export async function exportMessages<Cursor>(
   let count = 0
   let total: number | undefined
   const write = async (out: Writable): Promise<void> => {
-    let cursor: Cursor | undefined
-    do {
-      const page = await read(cursor)
+    for await (const page of pagesOf(read)) {
       if (page.items.length > 0 && !out.write(jsonLines(page.items))) await once(out, 'drain')
       count += page.items.length
       total ??= page.total
       progress.show(() => `exported: ${countText(count)}${total === undefined ? '' : ` of ${countText(total)}`}`)
-      cursor = page.next
-    } while (cursor !== undefined)
+    }
   }
   try {
     await (to === undefined ? write(io.stdout) : writeFile(to, io, write))

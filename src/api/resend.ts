@@ -1,6 +1,6 @@
-import type { DestinationKind } from '../../api/destination-settings.ts'
-import { type AnswerOf, api, type ApiCall, type InputOf } from '../../api/index.ts'
-import { parseFilter, type QoS } from '../../message/topic.ts'
+import type { DestinationKind } from './destination-settings.ts'
+import { type AnswerOf, api, type ApiCall, type InputOf } from './index.ts'
+import type { QoS } from '../message/topic.ts'
 
 export type FullLetter = AnswerOf<typeof api.deadLetters.show>
 
@@ -13,7 +13,8 @@ export interface LetterRecipient {
 
 /** @param toClient replaces the client, queue or consumer group that did not get it */
 export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: string | undefined): LetterRecipient {
-  if (isOfSource && toClient === undefined) return { name: parseFilter(client).filter, isDestination: true }
+  if (isOfSource && toClient === undefined)
+    return { name: client.replace(/^\$share\/[^/]+\//, ''), isDestination: true }
   return { name: toClient ?? client, isDestination: false }
 }
 
