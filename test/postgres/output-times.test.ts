@@ -17,8 +17,15 @@ test('an offset after UTC or GMT has the sign of ISO 8601', async () => {
     ['timestamptz[]', '{2026-01-15 08:30 GMT+02}', `{${time}}`],
     ['timetz', '08:30 UTC+02:00', '08:30+02'],
     ['tstzrange', '[2026-01-15 08:30 UTC+02:00,)', `[${time},)`],
+    ['times', ['2026-01-15 08:30 UTC+02:00'], `{${time}}`],
+    ['period', '[2026-01-15 08:30 UTC+02:00,)', `[${time},)`],
+    ['own_range', '[2026-01-15 08:30 UTC+02:00,)', `[${time},)`],
+    ['timestamptz', 'January-15-2026 01:30 EST+5', time],
+    ['timestamptz', '2026-01-15 07:30 CET-1CEST', time],
     ['text', '08:30 UTC+02:00', '08:30 UTC+02:00'],
   ]
+  await query(`create domain times as timestamptz[]; create domain period as tstzrange;
+    create type own_range as range (subtype = timestamptz)`)
   await query(`create table t (${rows.map(([type], at) => `c${at} ${type}`).join()})`)
   const columns = Object.fromEntries(rows.map((_, at) => [`c${at}`, `payload[${at}]`]))
   const { send } = await writerOf(url, 't', { columns })
@@ -26,5 +33,33 @@ test('an offset after UTC or GMT has the sign of ISO 8601', async () => {
   expect(await send(values)).toBe('ok')
   for (const [at, [, , stored]] of rows.entries())
     expect.soft(await query(`select c${at}::text from t where c${at} <> '${stored}'`)).toEqual([])
-  await expect(send(values.with(0, '2026-01-15 07:30:00 CET+01:00'))).rejects.toThrow('"CET+01:00" is ambiguous')
+  for (const zone of ['CET+01:00', 'CET+1', 'CET+01', 'EST-5', 'CST+8', 'IST+5:30', 'ET-5', 'Europe/Berlin+1'])
+    for (const text of [`2026-01-15 07:30:00 ${zone}`, `Jan 15 07:30 2026 ${zone}`])
+      await expect(send(values.with(0, text))).rejects.toThrow(`"${zone}" is ambiguous`)
+})
+
+test('each way to write gives an interval the unit of its column, and a number no NaN', async () => {
+  const { url, query } = await startPostgres()
+  const rows: [type: string, given: unknown, stored: string | null][] = [
+    ['int primary key', 1, '1'],
+    ['interval minute', 90, '01:30:00'],
+    ['interval minute', null, null],
+    ['interval minute to second', '1:30', '00:01:30'],
+    ['interval hour[]', [2, null], '{02:00:00,NULL}'],
+    ['days', 5, '5 days'],
+    ['days[]', [5], '{"5 days"}'],
+    ['float8', 'nan', null],
+    ['int', 'NaN', null],
+    ['numeric[]', [1, '-nan'], '{1,NULL}'],
+    ['text', 'nan', 'nan'],
+  ]
+  await query('create domain days as interval day')
+  const columns = Object.fromEntries(rows.map((_, at) => [`c${at}`, `payload[${at}]`]))
+  for (const onConflict of ['reject', 'skip', 'update']) {
+    await query(`create table t_${onConflict} (${rows.map(([type], at) => `c${at} ${type}`).join()})`)
+    const { send } = await writerOf(url, `t_${onConflict}`, { columns, onConflict })
+    expect(await send(rows.map(([, given]) => given)), onConflict).toBe('ok')
+    const [found] = await query(`select ${rows.map((_, at) => `c${at}::text`).join()} from t_${onConflict}`)
+    expect(Object.values(found!), onConflict).toEqual(rows.map(([, , stored]) => stored))
+  }
 })

@@ -1,3 +1,4 @@
+import pg from 'pg'
 import { expect, test } from 'vitest'
 import { brokerWithOutput } from '../support/output-broker.ts'
 import { startPostgres } from './server.ts'
@@ -86,4 +87,47 @@ test('with every second row bad, the others arrive in order and in large batches
   const rows = await query('select n, batch from out order by id')
   expect(rows.map(({ n }) => n)).toEqual(Array.from({ length: 2000 }, (_, at) => 2 * at + 1))
   expect(new Set(rows.map(({ batch }) => batch)).size).toBeLessThan(20)
+})
+
+test.for(['reject', 'skip', 'update'])(
+  'with onConflict: %s, unusual tables lose only their bad rows',
+  async (onConflict) => {
+    const { url, query } = await startPostgres()
+    await query(`create schema "by"; create table "by".loop (n int primary key);
+    create table computed (n text primary key, q tsquery generated always as (to_tsquery('simple', n)) stored);
+    create table parent (n int primary key); insert into parent values (1);
+    create table child (n int primary key references parent initially deferred);
+    ${trigger('child', 'after', 'insert into parent values (new.n) on conflict do nothing')}`)
+    for (const table of ['by.loop', 'computed', 'child']) {
+      const { send } = await writerOf(url, table, { onConflict })
+      expect.soft([await send(1, 2, 'a b', 3), await send(1, 2, 3)], table).toEqual([['a b'], 'ok'])
+    }
+  },
+)
+
+test('a long bad value is found in each encoding', async () => {
+  const { url, query } = await startPostgres()
+  const bad = ['é'.repeat(400), `x${'é'.repeat(400)}`]
+  for (const encoding of ['sql_ascii', 'latin1']) {
+    await query(`create database ${encoding} encoding '${encoding}' locale 'C' template template0`)
+    const to = new URL(encoding, url).href
+    const client = new pg.Client(to)
+    await client.connect()
+    await client.query('create table t (n int)').finally(() => client.end())
+    expect(await (await writerOf(to, 't')).send(1, ...bad, 2)).toEqual(bad)
+  }
+})
+
+test('without PL/pgSQL, bad values become dead letters, and a missing partition blocks', async () => {
+  const { url, query } = await startPostgres()
+  await query(`create user app password 'secret'; grant create on schema public to app;
+    create table out (n int check (n > 0), at timestamptz) partition by range (at); grant all on out to app;
+    revoke usage on language plpgsql from public`)
+  const to = url.replace('godwit@', 'app:secret@')
+  const columns = { n: 'payload', at: 'time' }
+  expect(await (await writerOf(to, 'out', { columns })).send(1)).toBe('wait')
+  await query('create table rest partition of out default')
+  const { publish, shows } = await brokerWithOutput({ to, columns })
+  for (const n of ['1', 'x', '-1', '2']) publish('t', n)
+  await shows({ lagMessages: 0, sent: 2, deadLetters: 2 })
 })

@@ -21,6 +21,17 @@ export function mayBeOfRow(error: unknown): error is pg.DatabaseError {
   return isCausedByContent(error) || error.where !== undefined || error.routine === 'ExecWithCheckOptions'
 }
 
+/**
+ * Unlike COPY, INSERT gives no context to an error in a generated column, a check or an index. This adds an empty one, unless the
+ * statement itself is refused: for its names, for a missing right, or by the kind of the table.
+ */
+export function throwWithContext(error: pg.DatabaseError): never {
+  const { code = '', position, file } = error
+  const isOfStatement = position !== undefined || file === 'rewriteHandler.c' || code === '42501' || code === '55000'
+  if (!isOfStatement && !passingCodes.test(code)) error.where ??= ''
+  throw error
+}
+
 /** Memory or lock table, temporary files, `transaction_timeout`, and the time limits of PgBouncer. */
 const limitOfBatch = /^(53200|53400|25P04|08P01 (query|transaction)[ _]timeout)/
 

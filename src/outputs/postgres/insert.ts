@@ -3,9 +3,10 @@ import { copyFrom } from '../../platform/postgres/copy.ts'
 import type { SliceClock } from '../../util/steps.ts'
 import { acrossTurns } from '../pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
+import { throwWithContext } from './failures.ts'
 import type { CopyRows } from './rows.ts'
 import type { TargetTable } from './table.ts'
-import { upsertRows } from './upsert.ts'
+import { inputOf, upsertRows } from './upsert.ts'
 import type { Cell } from './values.ts'
 
 // With synchronous_commit=off, a crash of the database would lose confirmed rows. Other values are the administrator's choice.
@@ -34,19 +35,24 @@ export async function insertRows(client: pg.Client, insertion: RowInsertion): Pr
   await client.query(begin)
   for (const cellsOf of rows.groups())
     if (table.key) await upsertRows(client, table, table.key, await acrossTurns(clock, () => arrayLiteral(cellsOf())))
-    else await insertCells(client, target, await acrossTurns(clock, cellsOf), skipsConflicts)
+    else await insertCells(client, table, await acrossTurns(clock, cellsOf), skipsConflicts)
   await client.query(`${last}; commit`)
 }
 
-async function insertCells(client: pg.Client, target: string, cells: Cell[][], skipsConflicts: boolean): Promise<void> {
+async function insertCells(
+  client: pg.Client,
+  table: TargetTable,
+  cells: Cell[][],
+  skipsConflicts: boolean,
+): Promise<void> {
   const step = Math.floor(mostParameters / cells[0]!.length)
   for (let at = 0; at < cells.length; at += step) {
     const part = cells.slice(at, at + step)
     let count = 0
-    const values = part.map((row) => `(${row.map(() => `$${++count}`).join()})`).join()
-    await client.query(
-      `insert into ${target} values ${values} ${skipsConflicts ? 'on conflict do nothing' : ''}`,
-      part.flat(),
-    )
+    const values = part.map((row) => `(${row.map((_, column) => inputOf(table, column, `$${++count}`)).join()})`).join()
+    const insert = `insert into ${table.name} (${table.columns.join()}) values ${values}`
+    await client
+      .query(skipsConflicts ? `${insert} on conflict do nothing` : insert, part.flat())
+      .catch(throwWithContext)
   }
 }

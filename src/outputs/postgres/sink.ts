@@ -18,7 +18,7 @@ import {
   type Sink,
 } from '../sink.ts'
 import { elementShape } from './default-table.ts'
-import { failureOf, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
+import { failureOf, isCausedByContent, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { begin, insertRows } from './insert.ts'
 import { movePosition, placeOf, positionsAt, positionsName, readPositions } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
@@ -279,6 +279,14 @@ export class PostgresSink implements Sink {
 
   /** Finds out whether messages have caused an error, and which. */
   async #judge(client: pg.Client, table: TargetTable, batch: BatchRows, error: pg.DatabaseError): Promise<SendResult> {
+    const reason = { why: reasonOf(error), summary: summaryOf(error) }
+    if (!table.allowsPlpgsql) {
+      // No trial is possible, so the code of the error decides, and the output splits the batch.
+      const isBad =
+        isCausedByContent(error) &&
+        (await this.#lackingPartition(client, table, [{ error, message: batch }])).size === 0
+      return { type: isBad ? 'rejected' : 'blocked', ...reason }
+    }
     const known = this.#witness && isSameTable(this.#witness.table, table) ? this.#witness.message() : undefined
     const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
     const { faults, bad, lacksWitness } = await trial.findBad(await this.#messagesOf(batch), known)
@@ -289,7 +297,6 @@ export class PostgresSink implements Sink {
     const [first] = faults
     if (first === undefined) {
       // The cause has passed, or is in the commit, or needs several rows.
-      const reason = { why: reasonOf(error), summary: summaryOf(error) }
       if (batch.offsets.length > 1) return { type: 'retry', ...reason, symptom: 'refused' }
       if (++this.#unexplained < 5) return { type: 'retry', ...reason }
       return { type: error.code?.startsWith('22') === true ? 'rejected' : 'blocked', ...reason }
@@ -314,15 +321,15 @@ export class PostgresSink implements Sink {
   }
 
   /** The messages that lack a partition which any message would need, such as that for a new month. */
-  async #lackingPartition(
+  async #lackingPartition<Rows>(
     client: pg.Client,
     { columns }: TargetTable,
-    faults: readonly RowFault[],
-  ): Promise<Set<MessageRows>> {
-    const lacking = new Set<MessageRows>()
+    faults: readonly { error: pg.DatabaseError; message: Rows }[],
+  ): Promise<Set<Rows>> {
+    const lacking = new Set<Rows>()
     const isForAll = new Map<string, boolean>()
     for (const { error, message } of faults) {
-      const { code, schema = '', table = '', constraint } = error
+      const { code, schema = '', table = '', constraint = '' } = error
       // A check has a name.
       if (code !== '23514' || constraint !== '' || table === '') continue
       const name = `${schema}.${table}`

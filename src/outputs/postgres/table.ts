@@ -10,12 +10,17 @@ import type { ColumnType, RowShape } from './values.ts'
 export interface TargetTable {
   /** This and the other names are qualified and quoted. */
   readonly name: string
+  /** With quotes also where SQL needs none, because PL/pgSQL reserves more words. */
+  readonly quotedName: string
   readonly positions: string
   /** In the order of the shape. */
   readonly columns: readonly string[]
   readonly types: readonly ColumnType[]
   /** For each column: the name of its type, if that is composite. */
   readonly composites: readonly (string | null)[]
+  /** For each column: the modifier of its type, if that is an interval with one. */
+  readonly intervalModifiers: readonly (number | null)[]
+  readonly allowsPlpgsql: boolean
   /** It may have a trigger that fires for a new row, and not for one with a stored key. */
   readonly hasAfterInsert: boolean
   /** COPY does not work with views and row-level security, and ignores rules. */
@@ -28,7 +33,10 @@ interface CatalogColumn extends ColumnType {
   readonly column: string
   readonly isRequired: boolean
   readonly composite: string | null
+  readonly intervalModifier: number | null
   // The same in all rows.
+  readonly path: string[]
+  readonly allowsPlpgsql: boolean
   readonly hasAfterInsert: boolean
   readonly name: string
   readonly schema: string
@@ -36,9 +44,12 @@ interface CatalogColumn extends ColumnType {
   readonly hasPositions: boolean
 }
 
-// A domain has the category and the output function of its base type. `pg_partition_tree` would lock each partition.
+// `e` is the type within all domains and arrays. `pg_partition_tree` would lock each partition.
 const catalogColumns = `
   select format('%I.%I', nspname, relname) as name, quote_ident(nspname) as schema, attname as column,
+    array[nspname, relname]::text[] as path,
+    exists (select from pg_language l where lanname = 'plpgsql' and has_language_privilege(l.oid, 'usage')) as "allowsPlpgsql",
+    case when e.oid = 'interval'::regtype then nullif(base.modifier, -1) end as "intervalModifier",
     relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
     exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
     relkind = 'v' or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 5
@@ -50,7 +61,9 @@ const catalogColumns = `
       when e.typoutput::text in ('int2out', 'int4out', 'int8out') then 'integer'
       when e.typoutput::text = 'byteaout' then 'bytes'
       when e.typoutput::text in ('timestamptz_out', 'timestamp_out', 'date_out') then 'time'
-      when e.typoutput::text = 'timetz_out' or e.typname in ('tstzrange', 'tstzmultirange') then 'zoned'
+      when e.typoutput::text = 'timetz_out' or e.typname = 'tstzmultirange'
+        or e.oid in (select rngtypid from pg_range where rngsubtype = 'timestamptz'::regtype) then 'zoned'
+      when e.typcategory = 'N' then 'number'
       when e.typcategory = 'S' then 'text' else 'other' end as kind,
     attnotnull and not atthasdef and attidentity = '' and t.typdefault is null and not relhasrules
       and not exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 7
@@ -59,7 +72,12 @@ const catalogColumns = `
     join pg_namespace n on n.oid = relnamespace
     join pg_attribute on attrelid = c.oid and attnum > 0 and not attisdropped
     join pg_type t on t.oid = atttypid
-    join pg_type e on e.oid = case when t.typcategory = 'A' and t.typelem <> 0 then t.typelem else t.oid end
+    cross join lateral (
+      with recursive nested (id, modifier, depth) as (select t.oid, atttypmod, 0 union all
+        select coalesce(nullif(typbasetype, 0), typelem), greatest(modifier, typtypmod), depth + 1
+        from nested join pg_type p on p.oid = id where typtype = 'd' or typcategory = 'A')
+      select * from nested where id <> 0 order by depth desc limit 1) base
+    join pg_type e on e.oid = base.id
   where c.oid = coalesce(to_regclass($1), to_regclass(lower($1)))
   order by attnum`
 
@@ -119,7 +137,7 @@ export async function partitionKey(client: pg.Client, schema: string, table: str
 }
 
 function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable {
-  const { name, schema, takesCopy, hasAfterInsert } = found[0]!
+  const { name, path, schema, takesCopy, hasAfterInsert, allowsPlpgsql } = found[0]!
   const named = (wanted: string): CatalogColumn | undefined => found.find(({ column }) => column === wanted)
   const filled = shape.columns.map(({ name: wanted }) => {
     const column = named(wanted) ?? named(wanted.toLowerCase())
@@ -132,10 +150,13 @@ function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable 
     throw new TableSetupError(`the column ${unfilled.column} of ${name} needs a value: add it to columns, or a default`)
   return {
     name,
+    quotedName: path.map(pg.escapeIdentifier).join('.'),
     positions: `${schema}.${positionsName}`,
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
     types: filled.map(({ kind, isArray }) => ({ kind, isArray })),
     composites: filled.map(({ composite }) => composite),
+    intervalModifiers: filled.map(({ intervalModifier }) => intervalModifier),
+    allowsPlpgsql,
     hasAfterInsert,
     takesCopy,
   }

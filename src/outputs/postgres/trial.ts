@@ -68,6 +68,9 @@ const duplicate = /^(23505|23P01)$/
 const beforeDuplicate = /^(22|23502|23514|23505|23P01|54)/
 const keyColumns = `select attname from pg_index join pg_attribute on attrelid = indrelid and attnum = any (indkey)
   where indexrelid = to_regclass(format('%I.%I', $1::text, $2::text)) and indexprs is null`
+/** As bytes: with SQL_ASCII, the text of an error may have a part of a character, which the server refuses to send. */
+const selectFaults = `select convert_to(current_setting('godwit.faults'),
+  case getdatabaseencoding() when 'SQL_ASCII' then 'SQL_ASCII' else 'UTF8' end) as faults`
 
 export class RowTrial {
   readonly #client: pg.Client
@@ -155,7 +158,7 @@ export class RowTrial {
 
   /** After an error, the connection is closed. */
   async #rolledBack<T>(work: () => Promise<T>): Promise<T> {
-    await this.#client.query(`${begin}; set constraints all immediate`)
+    await this.#client.query(`${begin}; set constraints all deferred`)
     const result = await work()
     await this.#client.query('rollback')
     return result
@@ -167,9 +170,9 @@ export class RowTrial {
     const all = await acrossTurns(this.#clock, () => joinList(messages, encoded))
     // DO takes no parameters. With Base64, a character that the database lacks fails only its own message.
     await client.query(`select set_config('godwit.rows', $1, true) is null`, [all])
-    const statements = `do ${pg.escapeLiteral(this.#block(lastWrite))}; select current_setting('godwit.faults') as faults`
-    const [, { rows }] = (await client.query(statements)) as unknown as [unknown, pg.QueryResult<{ faults: string }>]
-    const [faults, writes] = JSON.parse(rows[0]!.faults) as [ReportedFault[], number[]]
+    const statements = `do ${pg.escapeLiteral(this.#block(lastWrite))}; ${selectFaults}`
+    const [, { rows }] = (await client.query(statements)) as unknown as [unknown, pg.QueryResult<{ faults: Buffer }>]
+    const [faults, writes] = JSON.parse(rows[0]!.faults.toString()) as [ReportedFault[], number[]]
     return { faults: faults.map((fault) => this.#faultOf(fault, messages)), writes }
   }
 
@@ -222,6 +225,8 @@ export class RowTrial {
               if found then godwit_written := godwit_written | godwit_write; end if;
               ${'end; '.repeat(columns.length)}
             end loop;
+            -- As at a commit, deferred constraints are checked after the triggers of all rows.
+            set ${ownMark} constraints all immediate; set constraints all deferred;
             godwit_writes := array_append(godwit_writes, godwit_written);
             ${lastWrite === undefined ? '' : `exit when godwit_written & ${lastWrite} = ${lastWrite};`}
           exception when others or assert_failure then

@@ -67,11 +67,19 @@ export function inUpsertOrder(lines: string[], record: OutputRecord, key: Upsert
   return key?.age?.isArrivalTime && record.firstOffset !== undefined ? lines.toReversed() : lines
 }
 
+/** The expression for a column's text. Only COPY itself reads 5 as minutes for `interval minute`; a cast reads seconds and rounds. */
+export function inputOf({ intervalModifiers, types }: TargetTable, at: number, text: string): string {
+  if (intervalModifiers[at] === null) return text
+  const input = `(${text}::text::cstring, 'interval'::regtype, ${intervalModifiers[at]})`
+  return types[at]!.isArray ? `array_in${input}::text::interval[]` : `interval_in${input}`
+}
+
 /** Declares the variable `godwit_AT` with the value of a column from the array `godwit_row`. */
-export function variableOf({ name, columns, composites }: TargetTable, at: number): string {
+export function variableOf(table: TargetTable, at: number): string {
+  const { quotedName, columns, composites } = table
   // Unlike a cast, an assignment refuses a text that is too long. But PL/pgSQL assigns no text to a variable of a composite type.
   const cast = composites[at] === null ? '' : `::${composites[at]}`
-  return `godwit_${at} ${name}.${columns[at]}%type := godwit_row[${at + 1}]${cast};`
+  return `godwit_${at} ${quotedName}.${columns[at]}%type := ${inputOf(table, at, `godwit_row[${at + 1}]`)}${cast};`
 }
 
 /** For an INSERT with the alias `stored`, in a block with the array `godwit_row` from `upsertRow`. */

@@ -12,7 +12,7 @@ import { instantOf } from '../time-value.ts'
 import { quoted } from './array-literal.ts'
 
 /** `zoned`: other types whose texts have times with a zone, such as `timetz`. */
-type ColumnKind = 'json' | 'jsonb' | 'integer' | 'bytes' | 'time' | 'zoned' | 'text' | 'other'
+type ColumnKind = 'json' | 'jsonb' | 'integer' | 'number' | 'bytes' | 'time' | 'zoned' | 'text' | 'other'
 
 export interface ColumnType {
   /** For an array, that of the elements. */
@@ -126,14 +126,15 @@ const unixText = /^(?!\d{6,8}$|\d{4}\.\d{3}$)-?\d+(\.\d+)?$/
 const timeWork = 100
 
 /** A sensor that has failed reports `nan`. In a column, it would make each sum and average NaN. */
-const isNull = (value: Value): value is null => value === null || Number.isNaN(value)
+const isNull = (value: Value, kind: ColumnKind): value is null =>
+  value === null || Number.isNaN(value) || ((kind === 'number' || kind === 'integer') && isNanText(value))
 
 /**
  * Replaces times by their texts. With a zone, these are local times with their offsets, so that `timestamp` and `date` get the local
  * time. Without one, the database reads other texts than Unix times itself, in its own zone.
  */
 function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | undefined, arrivalMs: number): Value {
-  if (value === undefined || isNull(value)) return null
+  if (value === undefined || isNull(value, 'time')) return null
   if (isArray && isList(value)) return mapList(value, (item) => timesOf(item, isList(item), zone, arrivalMs))
   if (typeof value === 'string' && (isArray || (zone === undefined && !unixText.test(value)))) return value
   addWork(timeWork)
@@ -146,7 +147,7 @@ function timesOf(value: Value | undefined, isArray: boolean, zone: TimeZone | un
 }
 
 function cellOf(value: Value | undefined, { kind, isArray }: ColumnType): Cell {
-  if (value === undefined || isNull(value)) return null
+  if (value === undefined || isNull(value, kind)) return null
   if (!isArray) return scalarOf(value, kind)
   return isList(value) ? arrayOf(value, kind) : scalarOf(value, hasZone(kind) ? kind : 'other')
 }
@@ -162,6 +163,11 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
 
 const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zoned'
 
+/** A month in a date, a zone of the tz database, or one of POSIX with a name for summer time. */
+const unambiguous = /^((jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*-|etc\/gmt)|\d[a-z]{3}$/i
+/** Here the name shows that the sign is that of POSIX. */
+const commonPosixZone = /^(([CEM]ES?T|MSK|[IJK]ST|A[CEW][SD]T|NZ[SD]T)-\d\d?(:30)?|CST-8|[ECMP][SD]T\+0?[4-7])$/i
+
 /**
  * PostgreSQL reads letters with an offset as a zone of POSIX, in which `UTC+02:00` is west of Greenwich, and `GMT+0100` is 100 hours.
  * @throws RecordError
@@ -169,14 +175,16 @@ const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zone
 function withIsoOffsets(text: string): string {
   if (!/[a-z][+-]\d/i.test(text)) return text
   const iso = text.replace(/(?<![a-z/])(?:UTC?|GMT|Z|([AP]M))(?=[+-]\d)/gi, '$1 ')
-  const zone = /:\d\d(?:\.\d+)?(?: ?[AP]M)? ?([a-z]{3,5}[+-]\d\d:?\d\d)/i.exec(iso)?.[1]
+  const zone = iso
+    .match(/(?<![a-z/_])[a-z/_]{1,255}[+-]\d[\d:]{0,8}[a-z]{0,3}/gi)
+    ?.find((one) => !unambiguous.test(one) && !commonPosixZone.test(one))
   if (zone !== undefined) throw new RecordError(`the zone "${zone}" is ambiguous: give only its name or its offset`)
   return iso
 }
 
 function arrayOf(values: readonly Value[], kind: ColumnKind): string {
   const elements = joinList(values, (value) => {
-    if (isNull(value)) return 'NULL'
+    if (isNull(value, kind)) return 'NULL'
     if (isList(value) && !isJson(kind)) return arrayOf(value, kind)
     return quoted(scalarOf(value, kind))
   })
