@@ -1,4 +1,4 @@
-import { closeSync, constants, fstatSync, openSync } from 'node:fs'
+import { closeSync, constants, fstatSync, fsyncSync, ftruncateSync, openSync, statSync, writeFileSync } from 'node:fs'
 import { access, type FileHandle, open, readFile, realpath, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { isMissing, isSystemError, rename, sync } from './file-system.ts'
@@ -52,30 +52,31 @@ export async function changeOwned(
   // Symbolic links are kept.
   const real = await realpath(file).catch(orMissing(file))
   const draft = `${real}.new`
-  const handle = await createDraft(draft, real)
-  try {
-    let version: string | undefined
-    let after: string | undefined
-    do {
-      version = await versionOf(real)
+  for (;;) {
+    const handle = await createDraft(draft, real)
+    try {
+      const version = versionOf(real)
       const before = version === undefined ? undefined : decodeText(await readFile(real))
-      after = await change(before)
+      const after = await change(before)
       if (after === undefined || after === before) return await removeDraft(handle, draft)
-      if (!handle) continue
-      if (before !== undefined) await keepOwner(handle, real, isSecret)
-      await handle.truncate()
-      await writeWhole(handle, Buffer.from(after))
-      await handle.sync()
-    } while ((await versionOf(real)) !== version)
-    if (!handle) return await writeInPlace(real, after)
-    await handle.close()
-    if (!replaceFile(draft, real)) {
-      await writeInPlace(real, after)
-      return await removeDraft(handle, draft)
+      if (handle) {
+        if (before !== undefined) await keepOwner(handle, real, isSecret)
+        await handle.writeFile(after)
+        await handle.sync()
+        await handle.close()
+      }
+      // Nothing is awaited until the file is replaced: a turn of a busy broker is long enough for an editor to save the file.
+      const isUnchanged = versionOf(real) === version
+      if (isUnchanged && handle && replaceFile(draft, real)) break
+      if (isUnchanged) writeInPlace(real, after)
+      await removeDraft(handle, draft)
+      if (isUnchanged) return
+    } catch (error) {
+      await removeDraft(handle, draft)
+      throw isSystemError(error)
+        ? new OwnedFileError(`cannot change ${file}: ${error.message}`, { cause: error })
+        : error
     }
-  } catch (error) {
-    await removeDraft(handle, draft)
-    throw isSystemError(error) ? new OwnedFileError(`cannot change ${file}: ${error.message}`, { cause: error }) : error
   }
   sync(dirname(real))
 }
@@ -92,28 +93,23 @@ function replaceFile(draft: string, file: string): boolean {
 }
 
 /** A single write, so that readers find the old or the new text. Blank lines cover the rest of a longer old text until it is cut. */
-async function writeInPlace(file: string, text: string): Promise<void> {
-  const handle = await open(file, 'r+')
+function writeInPlace(file: string, text: string): void {
+  const descriptor = openSync(file, 'r+')
   try {
     const bytes = Buffer.from(text)
-    const { size } = await handle.stat()
-    const filled = Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), '\n')])
-    await writeWhole(handle, filled)
-    await handle.truncate(bytes.length)
-    await handle.sync()
+    const { size } = fstatSync(descriptor)
+    writeFileSync(descriptor, Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), '\n')]))
+    ftruncateSync(descriptor, bytes.length)
+    fsyncSync(descriptor)
   } finally {
-    await handle.close()
+    closeSync(descriptor)
   }
 }
 
-async function writeWhole(handle: FileHandle, bytes: Buffer): Promise<void> {
-  for (let at = 0; at < bytes.length;) at += (await handle.write(bytes, at, bytes.length - at, at)).bytesWritten
-}
-
 /** Changes with each write to the file; undefined when it does not exist. */
-async function versionOf(file: string): Promise<string | undefined> {
+function versionOf(file: string): string | undefined {
   try {
-    const { ino, size, mtimeNs, ctimeNs } = await stat(file, { bigint: true })
+    const { ino, size, mtimeNs, ctimeNs } = statSync(file, { bigint: true })
     return [ino, size, mtimeNs, ctimeNs].join(' ')
   } catch (error) {
     if (isMissing(error)) return undefined

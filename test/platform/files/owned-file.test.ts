@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { AuditFile } from '../../../src/platform/files/audit-file.ts'
 import { changeOwned, readOwned } from '../../../src/platform/files/owned-file.ts'
 import { startBroker, temporaryFolder } from '../../support/broker.ts'
@@ -37,6 +38,21 @@ test('a change keeps concurrent changes by an editor', async () => {
   expect(read).toEqual(['before, and longer\n', 'bob\n'])
   expect(readFileSync(file, 'utf8')).toBe('bob\nnew\n')
   expect(readdirSync(folder)).toEqual(['users.yaml'])
+})
+
+test('a change keeps what an editor writes while the draft is closed', async () => {
+  const { file } = usersFile()
+  const other = await open(file)
+  await other.close()
+  const sync = vi.spyOn(Object.getPrototypeOf(other) as FileHandle, 'sync')
+  onTestFinished(() => sync.mockRestore())
+  sync.mockImplementationOnce(function (this: FileHandle) {
+    const close = this.close.bind(this)
+    this.close = () => close().then(() => writeFileSync(file, 'bob\n'))
+    return Promise.resolve()
+  })
+  await changeOwned(file, (text) => `${text}new\n`)
+  expect(readFileSync(file, 'utf8')).toBe('bob\nnew\n')
 })
 
 describe.skipIf(!canMount)('where files cannot be replaced', () => {
