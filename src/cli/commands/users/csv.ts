@@ -65,6 +65,10 @@ const hashHeading =
 /** Formats of crypt, LDAP, Django, PostgreSQL and plugins of Mosquitto. */
 const foreignHash =
   /^(\$(1|apr1|g?y|scrypt|pbkdf2[\w-]*)\$.*\$|\{(s?sha\d*|s?md5|crypt)\}.{13}|(pbkdf2\w*|scram-sha-\d+)[$:].*\$)/i
+/** `HEADING=CELL` of a user who must not log in. */
+const disabledMark =
+  /^(is)?((disabled|blocked|inactive)=(?!(f|false|no?|0|off|null)?$)|(enabled|active)=(f|false|no?|0|off)$)|^(status|state)=(disabled|blocked|revoked)$/
+const missingValue = 'stands for a missing value: empty the cell'
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
@@ -185,6 +189,9 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
       faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })
   }
   const ignored = [...cells.keys()].filter((at) => !Object.values(columns).includes(at) && headingOf(cells[at]) !== '')
+  // The key of the users file. Other spellings are common in lists that only describe devices.
+  if (ignored.some((at) => cells[at]!.text.trim() === 'clientId'))
+    faults.push({ line, message: 'an import binds no user to a client id: move "clientId" to the users file' })
   if (ignored.length > 0)
     warnings.push({ line, message: `users are named by ${listed([columns.name])}; ignored: ${listed(ignored)}` })
   return columns
@@ -205,6 +212,9 @@ function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns,
     const damage = damageOf(text)
     if (damage !== undefined) return `the ${what} "${text}" ${damage}`
   }
+  if (cells.some((cell, at) => disabledMark.test(`${headingOf(header.cells[at])}=${headingOf(cell)}`)))
+    return `"${name}" is marked as disabled, but could log in after an import: remove the row`
+  if (tenant?.toLowerCase() === 'null') return `the tenant of "${name}" ${missingValue}`
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant of "${name}" must be ${tenantNameRule}`
   const cell = cells[columns.password]
   const password = cell?.text.trim() ? withoutTextFormula(cell.text) : undefined
@@ -230,12 +240,14 @@ function passwordFault(password: string, isQuoted: boolean): string | undefined 
   if (password.includes('\n')) return 'must be one line'
   if (Buffer.byteLength(password) > maxPasswordBytes) return `has more than ${maxPasswordBytes} bytes`
   if (!isQuoted && password !== password.trim()) return 'begins or ends with a space: remove it, or use quotes'
+  if (/^(none|nil|nan|<?n\/?a>?|undefined|-)$/i.test(password)) return missingValue
   const hash = /^\$(argon2\w+|2[aby]|[567])\$.*\$/.test(password) ? parseHash(password) : undefined
   return typeof hash === 'string' ? hash : damageOf(password)
 }
 
 /** What a spreadsheet or an editor has made of a value, so that it cannot be restored. */
 function damageOf(text: string): string | undefined {
+  if (/^([(<[]?null[)>\]]?|\\N)$/i.test(text)) return missingValue
   const remedy = 'format the column as text, and enter the values again'
   if (/^-?\d+([.,]\d+)?e[+-]\d{2,3}$/i.test(text)) return `is a number that a spreadsheet has rounded: ${remedy}`
   if (/^(#(N\/A|NAME\?|(REF|VALUE|NUM|NULL|DIV\/0)!|#{2,})|Err:\d{3})$/.test(text))
