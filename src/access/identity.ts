@@ -22,8 +22,8 @@ export interface LogInLimits {
   readonly disabled?: boolean
 }
 
-/** Why a user with the right credentials is refused; undefined: it is not. */
-export function logInRefusal({ clientId, disabled }: LogInLimits, usedId: string): string | undefined {
+/** Why a user with the right credentials is refused; undefined: it is not. @param usedId default: the right one */
+export function logInRefusal({ clientId, disabled }: LogInLimits, usedId = clientId): string | undefined {
   if (disabled) return 'the user is disabled'
   return clientId === undefined || clientId === usedId ? undefined : 'the user is bound to another client id'
 }

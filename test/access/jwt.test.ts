@@ -125,6 +125,7 @@ describe('an invalid token', () => {
     ['of a number', { ...good, sub: 1 }, 'token: the user name is invalid'],
     ['of two lines', { ...good, sub: 'a\nb' }, 'token: the user name is invalid'],
     ['with groups that are none', { ...good, groups: 'g' }, 'token: the groups are not a list of names'],
+    ['with too many groups', { ...good, groups: Array(101).fill('g') }, 'token: there are more than 100 groups'],
     [
       'with an invalid tenant',
       { ...good, org: null },

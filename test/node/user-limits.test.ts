@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { AuthFiles, token, tokenKey } from '../support/auth.ts'
+import { godwit } from '../cli/godwit.ts'
+import { AuthFiles, quickHash, token, tokenKey } from '../support/auth.ts'
 import { as, nodeOf } from './kit.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
@@ -27,4 +28,35 @@ test('disabled and clientId in the users file also hold for a token with that na
   await bound.expectDisconnect(0x87)
   expect(await codeOf(0, await byToken('panel'))).toBe(0x86)
   expect(await codeOf(0, await byToken('panel', { tenant: 'north' }))).toBe(0)
+})
+
+test('nothing is published for a disabled user', async () => {
+  const files = new AuthFiles()
+  const password = await quickHash('x')
+  const write = (disabled: boolean) =>
+    files.write('users.yaml', JSON.stringify({ users: { ann: { password }, eve: { password, disabled } } }))
+  files.write('key.pem', tokenKey)
+  write(false)
+  const { node, connect, reload } = await nodeOf(files, text)
+  const watcher = await connect(0, as('ann', 'x'))
+  const eve = await connect(0, { ...as('eve', 'x'), will: { topic: 'will', payload: Buffer.from('x') } })
+  await watcher.subscribe('#')
+  write(true)
+  await eve.publish('$delayed/2/later', 'x', { qos: 1, messageId: 1 }).expect('puback')
+  await reload()
+  await eve.expectDisconnect(0x87)
+  await expect.poll(() => node.broker.parts.delayed.size, { timeout: 10_000 }).toBe(0)
+  await watcher.expectQuiet()
+})
+
+test.for([
+  [{ disabled: true }, [], 'the user is disabled'],
+  [{ clientId: 'panel' }, ['--client', 'other'], 'bound to another client id'],
+  [{ clientId: 'panel' }, [], 'ann may publish'],
+] as const)('acl test for a user with %j and the flags %j says "%s"', async ([limits, flags, answer]) => {
+  const files = new AuthFiles()
+  await files.users({ ann: { password: 'x', ...limits } })
+  const config = files.write('godwit.yaml', 'auth: { users: users.yaml }')
+  const { out } = await godwit(['acl', 'test', 'ann', 'pub', 'x', '-c', config, ...flags])
+  expect(out).toContain(answer)
 })

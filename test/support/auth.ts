@@ -53,7 +53,7 @@ export class AuthFiles {
 }
 
 /** A hash with minimal memory and time cost, so that tests run fast. */
-function quickHash(password: string): Promise<string> {
+export function quickHash(password: string): Promise<string> {
   const cheap = {
     hash: (work: Parameters<typeof blockingHasher.hash>[0]) => blockingHasher.hash({ ...work, ...quick }),
   }

@@ -26,6 +26,7 @@ export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, p
   const { user, tenant, groups, permissions, expiresAt } = claimed
   if (!isName(user)) return 'the user name is invalid'
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant name is invalid: ${tenantNameRule}`
+  if (Array.isArray(groups) && groups.length > maxGroups) return `there are more than ${maxGroups} groups`
   if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are not a list of names'
   if (expiresAt !== undefined && !(typeof expiresAt === 'number' && Number.isFinite(expiresAt)))
     return 'the expiry is not a time in seconds'

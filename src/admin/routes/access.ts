@@ -3,6 +3,7 @@ import type { Policy } from '../../access/rules/rules.ts'
 import type { SliceClock } from '../../util/steps.ts'
 import type { StoredAccess } from '../../access/stored-access.ts'
 import type { ListedUser } from '../../access/login/user-summary.ts'
+import { logInRefusal } from '../../access/identity.ts'
 import { sumOfPreviews } from '../../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../../api/access.ts'
 import type { Random } from '../../host.ts'
@@ -58,5 +59,6 @@ function testRules(
   const subject = { user, groups: known?.groups ?? [], clientId: client }
   const hasTenant = known?.tenant !== undefined
   const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant }))
-  return answerRecord(query, subject, unlessRefused(answer, tenantFault(tenants, known?.tenant)))
+  const fault = logInRefusal(users?.get(user) ?? {}, client || undefined) ?? tenantFault(tenants, known?.tenant)
+  return answerRecord(query, subject, unlessRefused(answer, fault))
 }

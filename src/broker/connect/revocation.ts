@@ -4,7 +4,9 @@ import { MqttError, Reason } from '../../message/reason.ts'
 import { checkClient } from '../../clients/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { banFactsOf, type LeftBy, userDeleted } from '../../authorization/stored-publisher.ts'
+import { tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
+import type { Access } from './authentication.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
 import type { PublishPort } from '../../publish/publish-port.ts'
@@ -13,7 +15,7 @@ import { TransientSession } from './transient-session.ts'
 type RevocationParts = Pick<
   BrokerServices,
   'host' | 'clock' | 'sessions' | 'accounts' | 'collections' | 'pastBans' | 'watchdogs'
->
+> & { readonly access: Access }
 
 interface RevocationSteps {
   readonly publishing: PublishPort
@@ -135,12 +137,21 @@ export class Revocation {
     return true
   }
 
+  /** Another tenant may have a user with the same name. */
+  #isDisabled({ username = '', client }: LeftBy): boolean {
+    const entry = this.#parts.access.logIns?.fileUsers?.get(username)
+    return entry?.disabled === true && (tenantOf(client) ?? entry.tenant) === entry.tenant
+  }
+
   /** Why nothing is published for a client any more. */
   withdrawal(by: LeftBy): MqttError | undefined {
     const { accounts } = this.#parts
     // The files may be filled again before the message is due.
     const mayReturn = this.#isInStep && accounts.areFilesEmpty
     if (this.#hasEnded(by) || (!mayReturn && accounts.isMissing(by.username, by.account))) return userDeleted
+    // A sweep removes nothing for this, as the user may be enabled again.
+    if (!this.#isInStep && this.#isDisabled(by))
+      return new MqttError(Reason.notAuthorized, 'godwit', 'its user is disabled')
     const { bans } = this.#steps
     const ban = bans.withdrawsNothing ? undefined : bans.withdrawing(banFactsOf(by), by.leftMs)
     return ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`)

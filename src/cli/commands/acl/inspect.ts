@@ -1,3 +1,4 @@
+import { logInRefusal } from '../../../access/identity.ts'
 import { readAclFile } from '../../../access/rules/acl-file.ts'
 import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
 import {
@@ -91,14 +92,17 @@ const columns: readonly Column<ReturnType<typeof rowOf>>[] = [
 /** Prints whether a client may do something, and which rule decides. @returns whether it is allowed */
 export function testAccess(question: Question, flags: AclTestFlags, io: Io): boolean {
   const { policies, config } = readRules(flags, io)
-  const { groups = [], tenant } = config?.auth?.users?.users.get(question.user) ?? {}
+  const { groups = [], tenant, ...limits } = config?.auth?.users?.users.get(question.user) ?? {}
   const subject = { user: question.user, groups: [...groups, ...(flags.group ?? [])], clientId: flags.client ?? '' }
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
   const byRules = checkUsage('', () =>
     answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
   )
-  const answer = unlessRefused(byRules, config && tenantFault(config.tenants, tenant))
+  const answer = unlessRefused(
+    byRules,
+    logInRefusal(limits, flags.client) ?? (config && tenantFault(config.tenants, tenant)),
+  )
   if (flags.json) printRecord(io, { ...answerRecord(question, subject, answer) })
   else showAnswer(question, answer, io)
   return answer.allowed
