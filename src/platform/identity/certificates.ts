@@ -1,18 +1,23 @@
 import {
+  constants,
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
+  getHashes,
   type KeyObject,
   randomBytes,
+  verify,
   webcrypto,
   type X509Certificate,
 } from 'node:crypto'
+import type { Name } from '@peculiar/x509'
 import type { PeerCertificate } from '../../host.ts'
 import { dayMs } from '../../util/units.ts'
 import { attempt } from '../attempt.ts'
 import { lazyModule } from '../descriptors.ts'
 import { parseAuthorities } from './authorities.ts'
 import { authorityUri, nodeUri } from './cluster-names.ts'
+import { contentOf, elementsOf, sequenceOf, sequenceTag } from './der.ts'
 
 // The X.509 library is slow to load and rarely needed, so it is loaded on first use.
 
@@ -123,31 +128,58 @@ export interface RevocationList {
 /** Parses revocation lists (PEM). @param authorities PEM */
 export async function revocationLists(pems: readonly string[], authorities = ''): Promise<RevocationList[]> {
   const x509 = await load()
-  const plain = (serial: string): string => serial.toLowerCase().replace(/^0+/, '')
+  const plain = (serial: string): string => serial.toLowerCase().replace(/^(-?)0+/, '$1')
   const parsed = (certificate: Uint8Array) => attempt(() => new x509.X509Certificate(new Uint8Array(certificate)))
-  const known = (attempt(() => parseAuthorities(authorities)) ?? []).flatMap(({ raw }) => parsed(raw) ?? [])
-  const lists = pems.map(async (text): Promise<RevocationList> => {
-    const list = new x509.X509Crl(text)
-    const { issuer, thisUpdate, nextUpdate, entries } = list
-    const serials = new Set(entries.map(({ serialNumber }) => plain(serialNumber)))
-    const signers = known.filter(({ subject }) => subject === issuer)
-    const isSigned = signers.map(({ publicKey }) =>
-      // Web Crypto lacks some algorithms of OpenSSL. Their signatures are not checked here.
-      publicKey
-        .export()
-        .then(() => list.verify({ publicKey }))
-        .catch(() => true),
-    )
-    const isFor = (certificate: Uint8Array): boolean => parsed(certificate)?.issuer === issuer
+  const known = (attempt(() => parseAuthorities(authorities)) ?? []).map((authority) => ({
+    authority,
+    name: canonical(parsed(authority.raw)?.subjectName),
+  }))
+  return pems.map((text): RevocationList => {
+    const [body, algorithm, signature] = elementsOf(Buffer.from(text.replace(/-----[^-]+-----/g, ''), 'base64'))
+    const fields = [...elementsOf(body!)]
+    // The entries follow the algorithm and the issuer (RFC 5280, 5.1). The library would need too much time and memory for them.
+    const entries = fields.filter((field) => field[0] === sequenceTag)[2]
+    const rest = sequenceOf([sequenceOf(fields.filter((field) => field !== entries)), algorithm!, signature!])
+    const { issuer, issuerName, thisUpdate, nextUpdate } = new x509.X509Crl(new Uint8Array(rest))
+    const serials = new Set(Array.from(entries ? elementsOf(entries) : [], (entry) => plain(serialOf(entry))))
+    const name = canonical(issuerName)
+    const signers = known.filter((signer) => signer.name === name)
+    const isFor = (certificate: Uint8Array): boolean => canonical(parsed(certificate)?.issuerName) === name
     return {
-      ...{ issuer, startsMs: thisUpdate.getTime(), endsMs: nextUpdate?.getTime(), isEmpty: serials.size === 0 },
-      hasWrongSignature: signers.length > 0 && !(await Promise.all(isSigned)).includes(true),
+      issuer,
+      startsMs: thisUpdate.getTime(),
+      endsMs: nextUpdate?.getTime(),
+      isEmpty: serials.size === 0,
+      hasWrongSignature:
+        signers.length > 0 && !signers.some(({ authority }) => hasSigned(authority, body!, signature!)),
       isFor,
       // The library is slow, so it reads a certificate only if its serial number is listed.
       has: ({ serialNumber = '', raw }) => serials.has(plain(serialNumber)) && isFor(raw!),
     }
   })
-  return Promise.all(lists)
+}
+
+/** Hexadecimal with a sign, as Node.js gives that of a certificate. */
+function serialOf(entry: Buffer): string {
+  const bytes = contentOf(contentOf(entry))
+  return BigInt.asIntN(bytes.length * 8, BigInt(`0x${bytes.toString('hex')}`)).toString(16)
+}
+
+/** OpenSSL compares names without the case of ASCII letters, and without repeated or outer white space. */
+function canonical(name: Name | undefined): string | undefined {
+  const fold = (text: string): string =>
+    (text.match(/[^\t-\r ]+/g) ?? []).join(' ').replace(/[A-Z]/g, (letter) => letter.toLowerCase())
+  return name && JSON.stringify(name, (_key, value: unknown) => (typeof value === 'string' ? fold(value) : value))
+}
+
+/** Tries each digest and padding, because Node.js cannot find them by the identifier of an algorithm. */
+function hasSigned(authority: X509Certificate, body: Buffer, bitString: Buffer): boolean {
+  // Null is for EdDSA.
+  const digests = [null, ...getHashes().filter((name) => /^(sha[\d-]+|md5|ripemd160)$/.test(name))]
+  const signature = contentOf(bitString).subarray(1)
+  return [undefined, constants.RSA_PKCS1_PSS_PADDING].some((padding) =>
+    digests.some((digest) => attempt(() => verify(digest, body, { key: authority.publicKey, padding }, signature))),
+  )
 }
 
 const load = lazyModule(async () => {

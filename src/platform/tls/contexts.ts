@@ -190,7 +190,10 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: str
     // An empty file would turn the check off.
     if (lists.length === 0) throw new TlsFileError(`${file.file} contains no revocation list`)
     checked(file, () => createSecureContext({ crl: lists }))
-    for (const list of await revocationLists(lists, ca?.pem)) {
+    const parsed = await revocationLists(lists, ca?.pem).catch((cause: unknown) => {
+      throw new TlsFileError(`${file.file} cannot be used: ${(cause as Error).message}`, { cause })
+    })
+    for (const list of parsed) {
       all.push(list)
       const { issuer, endsMs, hasWrongSignature } = list
       if (hasWrongSignature)
