@@ -11,6 +11,7 @@ test.for<[string, unknown]>([
   ["[size(b'€'), string(b'21°C 😀'), size(b'''ü\\xff\\377'''), b'\\\\ü' == bytes('\\\\ü')]", [3, '21°C 😀', 4, true]],
   ["[{1: 'a', 2: 'b'}.filter(k, k != 1), {true: 1}.map(k, !k), {'1': 1}.map(k, k)]", [[2], [false], ['1']]],
   ["cel.bind(m, {payload.n: 'a'}, m.map(k, [k + 1, m[k]]))", [[3, 'a']]],
+  ["[string(b'\\xef\\xbf\\xbd'), b'a\\xff'.string()]", ['\uFFFD', 'a\uFFFD']],
   // Positions count code points.
   ["[size(payload.s), payload.s.indexOf('b'), payload.s.lastIndexOf('😀'), payload.s.indexOf('x')]", [5, 2, 3, -1]],
   ["[payload.s.indexOf('😀', payload.n), payload.s.lastIndexOf('😀', 2), payload.s.indexOf('', 5)]", [3, 1, 5]],
@@ -148,6 +149,10 @@ test.for<[string, RegExp]>([
   ["base64.decode('a*bc')", /Base64/],
   ["base64.decode('abcde')", /Base64/],
   ["base64.decode('YQ=')", /Base64/],
+  ["string(b'a\\xff')", /valid UTF-8/],
+  ['{topic: 1, topic: 2}', /same key twice/],
+  ['{2: null, payload.n: 2}', /same key twice/],
+  ["{1: 'a', '1': 'b'}", /same key twice/],
   ['math.least([])', /empty list/],
   ['math.greatest(1, payload.s)', /not defined for string/],
   ['math.bitShiftLeft(1, -1)', /negative/],

@@ -193,6 +193,7 @@ export class CelCompiler {
       const key = keysAndValues[at]
       this.#budget.read(key)
       const text = mapKey(key)
+      if (text in map) throw new RecordError('a map has the same key twice')
       map[text] = keysAndValues[at + 1]
       if (text !== key) typedKeys.set(map, (typedKeys.get(map) ?? new Map<string, unknown>()).set(text, key))
     }

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import type { RE2JS } from 're2js'
 import { isList } from '../json.ts'
 import { canPause, kept } from '../pausable.ts'
@@ -130,7 +131,10 @@ export function findFunction(
     case 'string':
       return (value) => {
         if (value instanceof Date) return value.toISOString()
-        return value instanceof CelDuration ? value.toString() : standard(value)
+        const text = value instanceof CelDuration ? value.toString() : standard(value)
+        if (!isMethod && value instanceof Uint8Array && !isUtf8(value))
+          throw new RecordError('string() needs valid UTF-8')
+        return text
       }
     case 'double':
       return (value) => {
