@@ -288,9 +288,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   #refusalOf(queue: NodeQueue, message: Message, isPersistent: boolean, isStored: boolean): string | undefined {
     if (queue.isEvicted || (!queue.reachable && !isPersistent)) return undefined
     if (isStored && this.store.full && (queue.storing || message.qos === 2)) return whyFull(this.store)
-    if (!queue.full) return undefined
+    if (!queue.isFullFor(message)) return undefined
     queue.refused++
-    return `too much waits for node ${queue.node}`
+    return `too much waits for node ${queue.node}${queue.full ? '' : ' from this user'}`
   }
 
   /** Sends a message that was published here to the nodes with subscribers. See `Cluster.forward`. */

@@ -1,12 +1,13 @@
-import type { RemoteAckCounter, RepeatedBy } from '../../cluster-port/cluster-port.ts'
+import type { BrokerSide, RemoteAckCounter, RepeatedBy } from '../../cluster-port/cluster-port.ts'
 import type { Connection } from '../../mqtt/connection.ts'
 import type { Message } from '../../message/message.ts'
 import type { QoS } from '../../message/topic.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
-import { internalQueues, type StoredSessions } from '../../sessions/stored/stored-sessions.ts'
+import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import { type HandoffLimits, HandoffShares } from './handoff-shares.ts'
 import { DurabilityCode, type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
 import { OutgoingStream, type StreamLink, StreamDeliveryOptions } from './stream.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -14,17 +15,13 @@ import { FrameType } from '../transport/wire.ts'
 /** Shared by the queues to all nodes. */
 export interface NodeQueueContext extends OutboxContext {
   readonly peers: Peers
-  readonly broker: { readonly stored: StoredSessions }
+  readonly broker: Pick<BrokerSide, 'stored' | 'sessions'>
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
   /** The lsn of the last record that must be durable before a fence is answered. */
   readonly fenceLsn: Lsn
-  readonly settings: {
-    readonly handoffMessages: number
-    readonly handoffBytes: number
-    readonly handoffAfterMs: number
-  }
+  readonly settings: HandoffLimits & { readonly handoffAfterMs: number }
   now(): number
   soon(run: () => void): void
   /** For a message to an unreachable node: true if it must be kept for that node. Sends it to other members of its shared subscriptions. */
@@ -75,6 +72,7 @@ export class NodeQueue implements StreamLink {
   /** Streams whose end is not durable. The node must remember what it has received of them: a crash would send it again. */
   readonly #ending = new Set<OutgoingStream>()
   readonly #context: NodeQueueContext
+  readonly #shares: HandoffShares
   #isDead = false
   #unlinkedMs = -Infinity
   /** Undefined without a link. */
@@ -92,6 +90,7 @@ export class NodeQueue implements StreamLink {
     for (const { id, session } of earlier.sort((a, b) => a.id - b.id)) this.#add(id, session.number).restore(session)
     const current = this.#add(incarnation, store.newSessionNumber())
     if (current.number !== 0) store.session(current)
+    this.#shares = new HandoffShares(current.queue, context.broker.sessions.quotas, context.settings)
     this.#update()
   }
 
@@ -125,6 +124,11 @@ export class NodeQueue implements StreamLink {
     return this.storing && (this.messages >= handoffMessages || this.bytes >= handoffBytes)
   }
 
+  /** As `full`, for the share of the publisher. */
+  isFullFor(message: Message): boolean {
+    return this.storing && this.#shares.apply ? this.#shares.isFullFor(message, this.messages, this.bytes) : this.full
+  }
+
   // ── messages ───────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Sends the message now, or drops it. */
@@ -142,11 +146,12 @@ export class NodeQueue implements StreamLink {
   pushAwaited(message: Message): boolean {
     const { store, ledger } = this.#context
     const stored = this.storing && store.hasDisk
-    if (this.full || (stored && store.full)) {
+    if (this.isFullFor(message) || (stored && store.full)) {
       ledger.copies++
       ledger.lose('queue-full', { clientId: this.node }, message)
       return false
     }
+    if (this.storing) this.#shares.add(message)
     const { persistent } = message
     message.persistent = stored
     const isRecorded = this.#current().push(
@@ -177,6 +182,7 @@ export class NodeQueue implements StreamLink {
     const stored = message.persistent && (this.storing || message.qos === 2 || isOnlyHere)
     const awaitsRecord = stored && repeatedBy === 'record' && options.durabilityCode === DurabilityCode.highest
     if (awaitsRecord) stream.awaitRecord()
+    if (this.storing) this.#shares.add(message)
     return stream.push(message, options, stored, this.linked && !this.storing && !awaitsRecord, wait)
   }
 
@@ -207,6 +213,7 @@ export class NodeQueue implements StreamLink {
       if (stream.outbox.nextExpiry > nowSeconds) continue
       stream.outbox.dropExpired(nowSeconds)
       stream.releaseEnded()
+      if (stream === this.#current()) this.#shares.releaseDropped()
     }
     this.#update()
   }
@@ -326,6 +333,7 @@ export class NodeQueue implements StreamLink {
   /** After a change of the queue: ends empty streams, answers fences, and reads from publishers again. */
   #update(): void {
     const { store, broker } = this.#context
+    this.#shares.release()
     while (this.streams.length > 1 && this.streams[0]!.empty) {
       const ended = this.streams.shift()!
       broker.stored.remove(ended)
