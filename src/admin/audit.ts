@@ -94,13 +94,7 @@ function withoutContent(body: object): Fields {
   const entries = Object.entries(fields).flatMap(([name, value]): [string, unknown][] => {
     if (!Array.isArray(value)) return [[name, value]]
     if (name === 'messages' || name === 'lines') return [[name, value.length]]
-    const listed = value
-      .slice(0, maxListed)
-      .map((one: unknown) => (name === 'users' ? userChangeOf(one as Fields) : one))
-    return Object.entries({
-      [name]: listed,
-      ...(value.length > maxListed && { [`${name}NotListed`]: value.length - maxListed }),
-    })
+    return Object.entries(listed(name, name === 'users' ? value.map(userChangeOf) : value))
   })
   return { ...Object.fromEntries(entries), ...(password !== undefined && { newPassword: true }) }
 }
@@ -118,8 +112,10 @@ function namesIn({ messages }: { readonly messages?: unknown }): Fields {
 /** The values of a field of messages, which are not checked yet. */
 function distinct(messages: readonly unknown[], field: string, name: string): Fields {
   const texts = messages.map((one) => (one as Fields | null)?.[field]).filter((text) => typeof text === 'string')
-  const all = [...new Set(texts)]
-  if (all.length === 0) return {}
+  return texts.length === 0 ? {} : listed(name, [...new Set(texts)])
+}
+
+function listed(name: string, all: readonly unknown[]): Fields {
   return {
     [name]: all.slice(0, maxListed),
     ...(all.length > maxListed && { [`${name}NotListed`]: all.length - maxListed }),

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { type SliceClock, Slices } from '../util/steps.ts'
+import { finish, type Steps } from '../util/steps.ts'
 import { naturalOrder } from '../api/natural-order.ts'
 import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
 import { KeyedHash } from '../util/keyed-hash.ts'
@@ -30,26 +30,10 @@ export function selectPage<Source, Item>(
   order: PageOrder<Source>,
   show: (item: Source) => Item,
 ): Page<Item> {
-  const selection = new PageSelection(source, request, order)
-  while (selection.visitBlock());
-  return selection.page(show)
+  return finish(pageSteps(source, request, order, show))
 }
 
-/** `selectPage` for long lists: other clients are served in between. The page is one of the list as it was at the call. */
-export async function selectPageInSlices<Source, Item>(
-  source: Iterable<Source>,
-  request: PageRequest,
-  order: PageOrder<Source>,
-  show: (item: Source) => Item,
-  clock: SliceClock,
-): Promise<Page<Item>> {
-  const slices = new Slices(clock)
-  const selection = new PageSelection(source, request, order)
-  while (selection.visitBlock()) if (slices.isOver()) await slices.next()
-  return selection.page(show)
-}
-
-/** Items that `PageSelection` visits one after the other. */
+/** Items that `pageSteps` visits one after the other. */
 const blockLength = 64
 
 /**
@@ -63,72 +47,43 @@ export function* scattered(count: number): Generator<number, void> {
   for (let step = 0, at = 0; step < range; step++, at = (at + stride) % range) if (at < count) yield at
 }
 
-/** Visits each item once and keeps only those of the page. */
-class PageSelection<Source> {
-  readonly #items: readonly Source[]
-  readonly #request: PageRequest
-  readonly #order: PageOrder<Source>
-  readonly #sign: 1 | -1
-  readonly #compare: Compare
-  readonly #blocks: Iterator<number, void>
-  #total = 0
+/** `selectPage` in steps, for long lists. It visits each item once, of the list as it was at the first step. */
+export function* pageSteps<Source, Item>(
+  source: Iterable<Source>,
+  { limit, cursor, natural }: PageRequest,
+  { value, id, where, descending = false }: PageOrder<Source>,
+  show: (item: Source) => Item,
+): Steps<Page<Item>> {
+  const items = [...source]
+  const sign = descending ? -1 : 1
+  const compare = comparisonOf(natural)
+  let total = 0
   /** Invariant: it is sorted and cut to `limit` when it has `2 * limit` entries. */
-  #best: { readonly key: SortKey; readonly item: Source }[] = []
+  let best: { readonly key: SortKey; readonly item: Source }[] = []
   /** The last key of a full page, as far as it is known. */
-  #worst: SortKey[0] | undefined = undefined
-  #worstId = ''
-
-  constructor(source: Iterable<Source>, request: PageRequest, order: PageOrder<Source>) {
-    this.#items = [...source]
-    this.#request = request
-    this.#order = order
-    this.#sign = order.descending ? -1 : 1
-    this.#compare = comparisonOf(request.natural)
-    this.#blocks = scattered(this.#items.length / blockLength)
+  let worst: SortKey | undefined
+  const cut = (): void => {
+    best = best.sort((a, b) => sign * compareKeys(a.key, b.key, compare)).slice(0, limit)
+    worst = best[limit - 1]?.key
   }
-
-  /** False: all blocks were visited. */
-  visitBlock(): boolean {
-    const block = this.#blocks.next()
-    if (block.done) return false
-    const start = block.value * blockLength
-    const end = Math.min(start + blockLength, this.#items.length)
-    const { value, id, where } = this.#order
-    const [sign, compare] = [this.#sign, this.#compare]
-    const { cursor } = this.#request
-    for (let at = start; at < end; at++) {
-      const item = this.#items[at]!
-      if (where !== undefined && !where(item)) continue
-      this.#total++
-      const found = value(item)
-      // Most items end here, without an allocation.
-      const worst = this.#worst
-      if (worst !== undefined && sign * (compare(found, worst) || compare(id(item), this.#worstId)) > 0) continue
-      if (cursor !== undefined && sign * compare(found, cursor[0]) < 0) continue
-      const key = [found, id(item)] as const
-      if (cursor !== undefined && sign * compareKeys(key, cursor, compare) <= 0) continue
-      this.#best.push({ key, item })
-      if (this.#best.length >= 2 * this.#request.limit) this.#cut()
-    }
-    return true
+  const visit = (item: Source): void => {
+    if (where !== undefined && !where(item)) return
+    total++
+    const found = value(item)
+    // Most items end here, without an allocation.
+    if (worst !== undefined && sign * (compare(found, worst[0]) || compare(id(item), worst[1])) > 0) return
+    if (cursor !== undefined && sign * compare(found, cursor[0]) < 0) return
+    const key = [found, id(item)] as const
+    if (cursor !== undefined && sign * compareKeys(key, cursor, compare) <= 0) return
+    if (best.push({ key, item }) >= 2 * limit) cut()
   }
-
-  page<Item>(show: (item: Source) => Item): Page<Item> {
-    this.#cut()
-    const { descending = false } = this.#order
-    return {
-      items: this.#best.map(({ item }) => show(item)),
-      keys: this.#best.map(({ key }) => key),
-      total: this.#total,
-      descending,
-    }
+  for (const block of scattered(items.length / blockLength)) {
+    const end = Math.min((block + 1) * blockLength, items.length)
+    for (let at = block * blockLength; at < end; at++) visit(items[at]!)
+    yield
   }
-
-  #cut(): void {
-    const { limit } = this.#request
-    this.#best = this.#best.sort((a, b) => this.#sign * compareKeys(a.key, b.key, this.#compare)).slice(0, limit)
-    if (this.#best.length === limit) [this.#worst, this.#worstId] = this.#best[limit - 1]!.key
-  }
+  cut()
+  return { items: best.map(({ item }) => show(item)), keys: best.map(({ key }) => key), total, descending }
 }
 
 /**

@@ -9,12 +9,13 @@ import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { selectPageInSlices, shortKey } from './pages.ts'
+import { pageSteps, shortKey } from './pages.ts'
 import { malformed, parseField } from './problem.ts'
 import { sessionConditions } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
 import { shownFilter, subscriptionOptions } from './sessions.ts'
 import { subscriptionSearch, type SubscriptionSearch } from './subscription-search.ts'
+import { inSlices } from '../util/steps.ts'
 
 const shared = '$share/'
 
@@ -72,7 +73,7 @@ export class SubscriptionAdmin {
         shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
     const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
-    return selectPageInSlices(deliveriesOf(match), request, order, show, this.#broker.parts.clock)
+    return inSlices(pageSteps(deliveriesOf(match), request, order, show), this.#broker.parts.clock)
   }
 
   #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { mergePages, selectPage, selectPageInSlices } from '../../src/admin/pages.ts'
+import { mergePages, selectPage, pageSteps } from '../../src/admin/pages.ts'
+import { inSlices } from '../../src/util/steps.ts'
 import { pageQuery } from '../../src/api/pages.ts'
 
 test('selectPage gives the same pages as sorting the whole list', () => {
@@ -21,7 +22,7 @@ test('selectPage gives the same pages as sorting the whole list', () => {
   }
 })
 
-test('selectPageInSlices serves others in between, and gives the page of the list as it was at the call', async () => {
+test('pageSteps serves others in between, and gives the page of the list as it was at the call', async () => {
   let nowMs = 0
   let turns = 0
   const clock = {
@@ -34,7 +35,10 @@ test('selectPageInSlices serves others in between, and gives the page of the lis
   }
   const items = Array.from({ length: 100_000 }, (_, at) => 100_000 - at)
   const order = { value: (one: number) => one, id: String }
-  const page = await selectPageInSlices(items, { limit: 3, cursor: undefined }, order, (one) => one, clock)
+  const page = await inSlices(
+    pageSteps(items, { limit: 3, cursor: undefined }, order, (one) => one),
+    clock,
+  )
   expect(page).toMatchObject({ items: [1, 2, 3], total: 100_000 })
   expect(turns).toBeGreaterThan(5)
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { SettingsAlarms } from '../../src/admin/alarms/settings.ts'
+import { settingsAlarms } from '../../src/admin/alarms/settings.ts'
 import { finish } from '../../src/util/steps.ts'
 import type { Hooks } from '../../src/access/hooks.ts'
 import { SettingsExchange } from '../../src/cluster/settings-exchange.ts'
@@ -59,7 +59,7 @@ function clusterOf(nodes: readonly string[], comparing = nodes) {
       cluster.machine(node).process.enter(() => exchanges.get(node)!.publish(settingsOf(config, hooks)))
       cluster.run(100)
     },
-    alarms: (node: string) => new SettingsAlarms(exchanges.get(node)).problems(),
+    alarms: (node: string) => settingsAlarms(exchanges.get(node)),
   }
 }
 

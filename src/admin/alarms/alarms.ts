@@ -15,7 +15,7 @@ import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
-import { type ComparedNodes, SettingsAlarms } from './settings.ts'
+import { type ComparedNodes, settingsAlarms } from './settings.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
@@ -57,7 +57,7 @@ export class Alarms {
       new OutputAlarms(node.outputs),
       new ClientAlarms(broker.parts),
       new LimitAlarms(broker),
-      new SettingsAlarms(node.settings),
+      { problems: () => settingsAlarms(node.settings) },
     ]
     this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(broker.parts.clock)]))
   }

@@ -7,17 +7,8 @@ const maxKeys = 5
 const remedy = 'give all nodes the same configuration and files, and reload them; godwit config show lists the settings'
 
 /** Alarms for nodes whose settings differ from those of this one. */
-export class SettingsAlarms {
-  readonly #nodes: ComparedNodes | undefined
-
-  constructor(nodes: ComparedNodes | undefined) {
-    this.#nodes = nodes
-  }
-
-  problems(): AlarmCause[] {
-    const { self, differences } = this.#nodes ?? { self: '', differences: [] }
-    return differences.map((difference) => causeOf(self, difference))
-  }
+export function settingsAlarms(nodes: ComparedNodes | undefined): AlarmCause[] {
+  return nodes?.differences.map((difference) => causeOf(nodes.self, difference)) ?? []
 }
 
 function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {

@@ -26,10 +26,8 @@ export async function peek(
   const items: DestinationItem[] = []
   let bytes = 0
   const start = newest ? Infinity : last === undefined ? first : offsetOfLast(destination.logs[0]!, last)
-  for (const { log, priority, offset } of (newest ? positionsBackwards : positions)(
-    destination.logs,
-    cursor ?? `${destination.logs.length - 1}-${start}`,
-  )) {
+  const from = cursor ?? `${destination.logs.length - 1}-${start}`
+  for (const { log, priority, offset } of positions(destination.logs, from, newest)) {
     if (items.length === limit || bytes >= pageBytes)
       return { items, total: destination.messages, next: `${priority}-${offset}` }
     const message = log.read(offset, true)
@@ -61,21 +59,16 @@ function offsetOfLast(log: MessageLog, count: number): number {
 }
 
 /** @param cursor `PRIORITY-OFFSET` */
-function* positions(logs: readonly MessageLog[], cursor: string) {
+function* positions(logs: readonly MessageLog[], cursor: string, newest = false) {
   const [highest, first] = cursor.split('-').map(Number) as [number, number]
   for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
     const log = logs[priority]!
-    for (let offset = log.seek(priority === highest ? first : 0); offset < log.end; offset = log.seek(offset + 1))
-      yield { log, priority, offset }
-  }
-}
-
-function* positionsBackwards(logs: readonly MessageLog[], cursor: string) {
-  const [highest, first] = cursor.split('-').map(Number) as [number, number]
-  for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
-    const log = logs[priority]!
-    const end = Math.min(log.end, priority === highest ? first + 1 : Infinity)
-    for (let offset = previous(log, end); offset >= 0; offset = previous(log, offset)) yield { log, priority, offset }
+    const from = priority === highest ? first : newest ? Infinity : 0
+    if (newest)
+      for (let offset = previous(log, Math.min(log.end, from + 1)); offset >= 0; offset = previous(log, offset))
+        yield { log, priority, offset }
+    else
+      for (let offset = log.seek(from); offset < log.end; offset = log.seek(offset + 1)) yield { log, priority, offset }
   }
 }
 

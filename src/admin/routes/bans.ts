@@ -4,9 +4,10 @@ import type { Broker } from '../../broker/broker.ts'
 import { definedOnly } from '../../platform/defined-only.ts'
 import { timeText } from '../../platform/host.ts'
 import { whyFull } from '../../store/port.ts'
-import { mergePages, selectPage, selectPageInSlices, shortKey } from '../pages.ts'
+import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
 import { AdminProblem, malformed } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
+import { inSlices } from '../../util/steps.ts'
 
 const maxBans = 100_000
 const note =
@@ -24,7 +25,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
         isActiveBan(ban, wallMs) &&
         (search === '' || `${banTargetText(ban)} ${ban.reason}`.toLowerCase().includes(search))
       const order = { value: (ban: Ban) => ban.createdMs, id: idOf, descending: true, where: isWanted }
-      const page = await selectPageInSlices(index.byKey.values(), query, order, itemOf, clock)
+      const page = await inSlices(pageSteps(index.byKey.values(), query, order, itemOf), clock)
       const { items, ...rest } = mergePages([page], query.limit)
       return { items: items as BanItem[], ...rest }
     },

@@ -3,19 +3,15 @@ import { liveContract, logInContract, type credentials, type logIn } from '../..
 import { includes, type Scope } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
-import { checkOrigin, cookieText, type DashboardLogIns } from '../dashboard/log-ins.ts'
+import { checkOrigin, cookieText } from '../dashboard/log-ins.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
-import { maxViewers, type LiveFeed } from '../dashboard/live-feed.ts'
+import { maxViewers } from '../dashboard/live-feed.ts'
 import { AdminProblem } from '../problem.ts'
 import { bind, type Caller, type Exchange, type Route } from '../route.ts'
 
-interface LogInParts {
-  readonly logIns: DashboardLogIns
-  readonly feed: LiveFeed
+interface LogInParts extends Pick<Dashboard, 'logIns' | 'feed' | 'listeners' | 'publicUrl'> {
   readonly clock: Clock
-  readonly listeners: () => readonly string[]
-  readonly publicUrl?: URL | undefined
   readonly name: string
   readonly version: string
 }

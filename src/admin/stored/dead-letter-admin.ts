@@ -10,12 +10,13 @@ import type {
 import type { Broker } from '../../broker/broker.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { contentOf } from '../messages.ts'
-import { selectPage, selectPageInSlices } from '../pages.ts'
+import { selectPage, pageSteps } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
 import { untilDurable } from '../publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
 import { type FullLetter, recipientOf, resend } from '../../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
+import { inSlices } from '../../util/steps.ts'
 
 /** Letters that are sent together, so that they share a sync of the disk. */
 const batchLetters = 64
@@ -44,11 +45,8 @@ export class DeadLetterAdmin {
     if (Object.values(filters).every((filter) => filter === undefined))
       return selectPage(this.#letters.numbers(), request, order, (id) => this.#item(id))
     const { clock } = this.#broker.parts
-    const part = await selectPageInSlices(
-      this.#letters.numbers(),
-      { limit: searchedLetters, cursor },
-      order,
-      (id) => id,
+    const part = await inSlices(
+      pageSteps(this.#letters.numbers(), { limit: searchedLetters, cursor }, order, (id) => id),
       clock,
     )
     const examine = (id: number) => {
