@@ -63,7 +63,7 @@ function failureOf(status: number): Failure {
 
 /** The errors of versions 1 to 3 that name a fault of a point. They may quote it, so they are recognised first. */
 const ofPoint =
-  /unable to parse|parsing failed|type conflict|line protocol|(beyond|outside( of)?( the)?) retention|partial write: invalid/i
+  /unable to parse|parsing failed|(type|schema) conflict|line protocol|(beyond|outside( of)?( the)?) retention|partial write: invalid/i
 
 /** InfluxDB answers 400 to a bad point and to a bad URL, and version 3 also when its disk fails. */
 export function influxdbFailure(status: number, text: string): Failure | undefined {

@@ -28,9 +28,9 @@ const hourNs = 3_600_000_000_000n
 /** The longest shard by default. */
 const weekNs = 168 * Number(hourNs)
 
-const kinds: Readonly<Record<string, FieldKind>> = {
-  ...{ float: 'number', integer: 'number', unsigned: 'number', uinteger: 'number' },
-  ...{ string: 'text', boolean: 'flag' },
+function kindOf(type: string): FieldKind | undefined {
+  if (/^(float|u?integer|unsigned|[fiu]64)$/.test(type)) return 'number'
+  return type === 'string' ? 'text' : /^bool(ean)?$/.test(type) ? 'flag' : undefined
 }
 
 const conflictPatterns = [
@@ -38,6 +38,8 @@ const conflictPatterns = [
   /input field "(?<field>.*?)" on measurement "(?<measurement>.*?)" is type (?<given>\w+), already exists as type (?<stored>\w+)/g,
   // Version 3 does not name the measurement.
   /invalid column type for column '(?<field>.*?)', expected iox::column_type::field::(?<stored>\w+), got iox::column_type::field::(?<given>\w+)/g,
+  // InfluxDB Cloud, which also fixes the type in each measurement.
+  /schema conflict: table .*?[,:] column (?<field>.*?) is type (?<stored>\w+) but schema update has type (?<given>\w+)/g,
 ]
 
 /** @returns the requests to send in place of a refused one; none if the answer names no conflict that another name can solve */
@@ -122,10 +124,9 @@ function conflictsOf(answer: string): TypeConflict[] {
     for (const pattern of conflictPatterns)
       for (const { 0: found, groups } of text.matchAll(pattern)) {
         const { field, measurement, given, stored } = groups!
-        const kind = kinds[given!]
+        const kind = kindOf(given!)
         // Integers against floats are a mistake in the settings, which a second field would hide.
-        if (typeof kind === 'string' && kind !== kinds[stored!])
-          conflicts.set(found, { measurement, field: field!, kind })
+        if (kind !== undefined && kind !== kindOf(stored!)) conflicts.set(found, { measurement, field: field!, kind })
       }
   return [...conflicts.values()]
 }

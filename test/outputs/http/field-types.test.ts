@@ -123,3 +123,17 @@ test.each([
   expect(await send(sink, recordOf(lines.join('\n')))).toMatchObject({ type: 'rejected' })
   expect(requests.length).toBeLessThanOrEqual(most)
 })
+
+test.each([
+  ['"x"', 'column v is type f64 but schema update has type string', 'v_text', 'confirmed'],
+  ['1', 'already exists: column v is type bool but schema update has type f64', 'v_number', 'confirmed'],
+  ['1', 'already exists: column v is type i64 but schema update has type f64', 'v', 'rejected'],
+])('InfluxDB Cloud refuses %s: %s', async (value, conflict, name, type) => {
+  const answer = JSON.stringify({ message: `dml handler error: schema conflict: table out, ${conflict}` })
+  const { port, requests } = await receiver((response, { body }) =>
+    body.includes(' v=') ? response.writeHead(400).end(answer) : response.writeHead(204).end(),
+  )
+  const sink = await sinkOf({ to: `influxdb://127.0.0.1:${port}/iot` })
+  expect(await send(sink, recordOf(`{"v":${value}}`))).toMatchObject({ type })
+  expect(String(requests.at(-1)!.body)).toContain(` ${name}=${value} `)
+})
