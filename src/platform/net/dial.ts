@@ -52,7 +52,8 @@ export function dialBroker(
   const open = (stream: SocketStream | WebSocketStream): void => {
     if (isOver) return
     isOver = true
-    stream.feed(opened(stream))
+    if (stream instanceof WebSocketStream) stream.feedFromServer(opened(stream))
+    else stream.feed(opened(stream))
   }
   socket.setNoDelay(true).on('error', fail)
   socket.once(isTls ? 'secureConnect' : 'connect', () => {

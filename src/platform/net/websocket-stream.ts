@@ -60,6 +60,22 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
     return frames
   }
 
+  /** `feed` for a client. The frames of a server have no mask, and `ws` reads them. */
+  feedFromServer(events: StreamEvents): void {
+    const { socket } = this
+    let fault: Error | undefined
+    socket.on('message', (data: Buffer, isBinary: boolean) => {
+      if (!isBinary) fault ??= new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', refusals.text[1])
+      if (fault) socket.terminate()
+      else events.data(data)
+    })
+    socket.on('error', (error) => (fault = error))
+    socket.on('close', () => {
+      for (const written of this.#unwritten.splice(0)) written()
+      events.closed(fault)
+    })
+  }
+
   write(bytes: Bytes, written: () => void): void {
     if (this.socket.readyState === this.socket.OPEN) return this.socket.send(bytes, { binary: true }, written)
     // While the socket closes, `send` calls back before earlier writes have released their pages, so wait for the close.
