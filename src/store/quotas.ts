@@ -194,12 +194,13 @@ export class Share {
 
   /**
    * For items that cannot always be refused, such as messages in flight, so that others may be above their limit. Whatever
-   * they use, each owner has an equal part of what the first owner must leave.
+   * they use, each owner has an equal part of what the first owner must leave, but no more than its share.
    */
   get isFull(): boolean {
     if (this.hasRoom(1)) return false
     const { quota } = this
-    return this.used >= Math.floor((quota.limit * (100 - quota.percentOf(this.owner))) / 100 / quota.owners)
+    const percent = quota.percentOf(this.owner)
+    return this.used >= Math.floor((quota.limit * Math.min(percent, 100 - percent)) / 100 / quota.owners)
   }
 
   hasRoom(amount: number): boolean {

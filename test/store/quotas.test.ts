@@ -42,3 +42,9 @@ test('a refusal names the limit, and released room can be used again', () => {
   quota.release(northAnn, 810)
   expect([quota.used, quota.largest(), fill(quota, bob)]).toEqual([0, undefined, 900])
 })
+
+test.each([10, 50, 90])('the only user is full at its share of %i percent', (percent) => {
+  const share = quotaOf(100, percent).take(ann, 0)
+  while (!share.isFull) share.add(1)
+  expect(share.used).toBe(percent)
+})
