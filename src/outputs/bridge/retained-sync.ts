@@ -307,9 +307,17 @@ export class RetainedSync implements SubscriptionEvents {
     const local = this.#retained(topic)
     if (local === undefined || this.#sentSince.has(topic)) return false
     if (mark.wasEverOn(local)) return true
-    if (!isTwoWay(settings, topic) || this.#sentBefore.has(topic)) return false
+    if (!isTwoWay(settings, topic) || this.#isUncertain(topic)) return false
     if (restores || memory.readable.has(topic) || this.#wasEmptied(topic)) return true
     return !memory.hidden.has(topic) && !(this.#hidesOwn && context.buffer!.state.get(BridgeKey.showsOwn) === false)
+  }
+
+  /**
+   * A message that was just sent may be missing there without a deletion. Not so if a godwit has accepted it, and that needs a check:
+   * it drops a repeated message, although the first one may have been deleted.
+   */
+  #isUncertain(topic: string): boolean {
+    return this.#sentBefore.has(topic) && !(this.#marksCopies && this.#parts.memory.readable.has(topic))
   }
 
   /** Other messages may have filled the remote queue. So a missing one is asked for again, until none of its series comes. */
@@ -360,7 +368,7 @@ export class RetainedSync implements SubscriptionEvents {
         // The remote broker still has an earlier message of the bridge, so the last one has not arrived.
         if (this.#received.get(topic) === 'outdated' && !isSent) yield* this.#sendAgain(topic)
       } else if (mark.wasEverOn(local)) yield* isSent ? this.#sendAgain(topic) : this.#delete(local)
-      else if (doubtful.has(topic) || isSent) continue
+      else if (doubtful.has(topic) || this.#sentSince.has(topic) || this.#isUncertain(topic)) continue
       else if (memory.readable.has(topic) || this.#wasEmptied(topic)) yield* this.#delete(local)
       else {
         this.#repaired.add(topic)
