@@ -1,11 +1,10 @@
 import type { Busiest } from '../api/diagnostics.ts'
 import type { Broker } from '../broker/broker.ts'
+import type { TopicAccount } from '../message/topic.ts'
 import { clientFields } from './accounting.ts'
 
 /** What the counters of a session or topic were at the last sample. */
-interface Counted {
-  published: number
-  copies: number
+interface Counted extends TopicAccount {
   sampledPublished: number
   sampledCopies: number
 }

@@ -1,21 +1,14 @@
 import type { Clock, Log } from '../host.ts'
-import type { PersistedTables } from './forwarding/persisted-tables.ts'
-import type { KnownNodes } from './known-nodes.ts'
-import type { Membership } from './membership/membership.ts'
-import type { Links } from './transport/links.ts'
+import type { ClusterNode } from './cluster.ts'
 
 /** Clients are accepted after this time, whether the other nodes have answered or not. */
 const maxWaitMs = 5000
 /** The conditions must hold for this number of ticks, which leaves time to discover further nodes. */
 const stableTicks = 3
 
-export interface ReadinessParts {
+export interface ReadinessParts extends Pick<ClusterNode, 'links' | 'membership' | 'nodes' | 'persistedTables'> {
   readonly clock: Clock
   readonly log: Log
-  readonly links: Links
-  readonly membership: Membership
-  readonly nodes: KnownNodes
-  readonly persistedTables: PersistedTables
   /** There are addresses of other nodes to contact. */
   readonly joins: boolean
 }

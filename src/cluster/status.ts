@@ -1,14 +1,11 @@
 import type { ClusterNode } from './cluster.ts'
-import type { NodeId } from './transport/peers.ts'
+import type { NodeMember } from './membership/member.ts'
 import { wireVersions } from './transport/wire.ts'
 
 /** One line of `godwit cluster status`. */
-export interface NodeStatus {
-  readonly node: NodeId
-  readonly address: string
+export interface NodeStatus extends Pick<NodeMember, 'node' | 'address' | 'incarnation'> {
   /** `evicted`: the node was evicted, and still runs and has a link. */
   readonly state: 'self' | 'alive' | 'suspect' | 'dead' | 'left' | 'evicted'
-  readonly incarnation: number
   /** The wire version of the link; 0: there is no link. */
   readonly version: number
   /** The queue for the node on this one. */

@@ -1,11 +1,9 @@
 import { type MessageRate, type MessageRateLimits, MessageRates } from '../access/rates/message-rates.ts'
-import type { Log } from '../host.ts'
 import type { Allowance } from '../message/allowance.ts'
 import type { Message } from '../message/message.ts'
-import type { Ledger } from '../sessions/ledger.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import { checkClient, type Peer } from '../clients/peer.ts'
-import type { EventLog } from '../monitoring/events.ts'
+import type { MemoryParts } from './memory.ts'
 import type { Tenants } from './tenants.ts'
 
 /** Rate limits for messages and bytes that clients send. */
@@ -16,13 +14,9 @@ export interface Rates extends MessageRateLimits {
 
 export const noRates: Rates = { client: {}, user: {}, over: 'slow' }
 
-interface ThrottleParts {
+interface ThrottleParts extends Pick<MemoryParts, 'ledger' | 'events' | 'log' | 'now'> {
   readonly wheel: TimingWheel
-  readonly ledger: Ledger
-  readonly events: Pick<EventLog, 'limitReached'>
-  readonly log: Log
   readonly tenants: Tenants
-  readonly now: () => number
 }
 
 /** Gives each client its allowance. Without limits there is none, so that a PUBLISH only checks one field. */

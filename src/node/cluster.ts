@@ -1,14 +1,12 @@
 import { ClusterNode } from '../cluster/cluster.ts'
 import type { StandInRequest } from '../cluster/failover/failover.ts'
 import { Tunnels } from '../cluster/failover/tunnels.ts'
+import type { ClusterOptions } from '../cluster/options.ts'
 import type { ClusterConfig } from '../config/cluster.ts'
 import { hostPortText } from '../config/host-port.ts'
-import type { Host } from '../host.ts'
-import type { TopicTable } from '../message/topic.ts'
 import { ClusterDirectory } from '../platform/identity/cluster-directory.ts'
 import { expiryOf, openNodeIdentity } from '../platform/identity/node-identity.ts'
 import { TlsNet } from '../platform/tls/cluster-net.ts'
-import type { RecoveredSession, Store } from '../store/port.ts'
 import { ListenError } from './listen-error.ts'
 
 /** A failed node that runs inside the process of another one. */
@@ -32,13 +30,9 @@ export interface OpenCluster {
   close(): Promise<void>
 }
 
-export interface ClusterHost {
-  readonly host: Host
+export interface ClusterHost extends Pick<ClusterOptions, 'host' | 'store' | 'recovered' | 'topics'> {
   /** The data directory; undefined: nothing is stored. */
   readonly data: string | undefined
-  readonly store: Store
-  readonly recovered: { readonly sessions: readonly RecoveredSession[] }
-  readonly topics: TopicTable
   readonly standIn?: StandIn | undefined
 }
 

@@ -7,6 +7,7 @@ import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../acc
 import { Rehashing } from '../access/login/rehashing.ts'
 import type { JwksSource, RemoteKeys } from '../access/login/remote-keys.ts'
 import { ScramExchange, ScramUsers } from '../access/login/scram.ts'
+import type { LogInSources } from '../broker/connect/authentication.ts'
 import { inSlices } from '../util/steps.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import { withHashes } from '../access/login/users-file.ts'
@@ -34,12 +35,9 @@ export interface LogInHost extends Host {
   readonly remoteKeys?: RemoteKeys
 }
 
-export interface LogIns {
+export interface LogIns extends Pick<LogInSources, 'scram' | 'separate'> {
   readonly chain: Chain
   readonly methods: readonly CredentialSource[]
-  /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
-  readonly scram: (() => ScramExchange) | undefined
-  readonly separate: boolean
   readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined
   /** To be called when a reload has replaced them. */
   close(): void

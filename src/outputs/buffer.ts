@@ -10,6 +10,7 @@ import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../message/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../message/sender-note.ts'
+import type { OutputStats } from './control.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
@@ -20,17 +21,9 @@ import { RetainedOrigins, withoutRetain } from './superseded.ts'
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
 
-export interface BufferFigures {
-  /** Of the messages that are not confirmed. */
-  readonly lagMessages: number
-  readonly lagBytes: number
-  /** The age of the oldest one. */
-  readonly lagMs: number
+export interface BufferFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
   /** With the confirmed messages that are kept. */
   readonly storedBytes: number
-  readonly maxBytes: number | undefined
-  /** It refuses messages. */
-  readonly isFull: boolean
   /** Messages that a limit has kept out, or has removed before they were confirmed, or before the destination has lost them. */
   readonly dropped: number
 }

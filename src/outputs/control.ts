@@ -1,5 +1,6 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Message } from '../message/message.ts'
+import type { BufferDefinition } from './definition.ts'
 import type { Expression } from './expression.ts'
 import type { MissingField } from './fields.ts'
 import type { Degradation } from './outcomes.ts'
@@ -35,6 +36,7 @@ export interface OutputStats {
   readonly failingMs: number
   /** Of the oldest message that is not confirmed. */
   readonly offset: number
+  /** Of the messages that are not confirmed. */
   readonly lagMessages: number
   readonly lagBytes: number
   /** Age of the oldest message that is not confirmed; 0 without one. */
@@ -77,12 +79,7 @@ export interface HostedOutput {
 }
 
 /** An output of the configuration, on whichever node it runs. */
-export interface ConfiguredOutput {
-  readonly name: string
-  readonly tenant: string | undefined
-  /** As in `OutputStats`. */
-  readonly filters: readonly string[]
-  readonly stream: string | undefined
+export interface ConfiguredOutput extends Pick<BufferDefinition, 'name' | 'tenant' | 'filters' | 'stream'> {
   readonly when: Expression | undefined
   /** Most messages in a batch. */
   readonly batch: number

@@ -41,9 +41,7 @@ export interface TopicSettings {
   readonly retain: boolean | undefined
 }
 
-interface Republished {
-  readonly offset: number
-  readonly atMs: number
+interface Republished extends Pick<OutputRecord, 'offset' | 'atMs'> {
   /** Elements of the message up to this one, if more follow. Otherwise 0. */
   elements: number
   /** Undefined: it is in a loop. */

@@ -91,11 +91,8 @@ interface CopyPublication {
   readonly history?: readonly LogBranch[] | undefined
 }
 
-export interface Commit extends CopyChange {
-  readonly node: string
-  readonly epoch: number
+export interface Commit extends CopyChange, Pick<CopyState, 'node' | 'epoch' | 'commit'> {
   readonly holder: string
-  readonly commit: number
 }
 
 /** The copies of one broker or cluster. Each call is one transaction, and ends within a time limit. */

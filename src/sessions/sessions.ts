@@ -21,14 +21,9 @@ import { StoredFeeds } from './stored-feeds.ts'
 import { TenantShares } from './tenant-shares.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
-export interface SessionsOptions {
-  readonly ledger: Ledger
-  readonly slab: Slab
-  readonly store: Store
-  readonly limits: SessionLimits
+export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' | 'store' | 'limits' | 'effects'> {
   readonly clock: Clock
   readonly wheel: TimingWheel
-  readonly effects: SessionEffects
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
   readonly entryPages?: QueueEntryPages | undefined
   readonly fullQueues?: SessionContext['fullQueues']

@@ -1,13 +1,10 @@
 import type { Refusals } from '../../api/stats.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { busiestTenants } from '../../broker/monitoring/tenant-stats.ts'
-import type { OutputControl } from '../../outputs/control.ts'
 import { lazyModule } from '../../platform/descriptors.ts'
 import type { ProcessStats } from '../../platform/process-stats.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
-import type { Alarms } from '../alarms/alarms.ts'
 import type { ClusterControl } from '../control.ts'
-import type { ReplicaControl } from '../routes/replica.ts'
+import type { OverviewParts } from '../status.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
 import type { ClusterStats, NodeStats } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
@@ -28,14 +25,10 @@ export interface MetricSources {
   readonly handovers: (() => ClusterStats['handovers']) | undefined
 }
 
-export interface ScrapedNode {
-  readonly broker: Broker
+export interface ScrapedNode extends Pick<OverviewParts, 'broker' | 'alarms' | 'outputs' | 'replica'> {
   readonly control: ClusterControl
   readonly refusals: () => Refusals
   readonly measured: MetricSources
-  readonly alarms: Pick<Alarms, 'read'>
-  readonly outputs: OutputControl
-  readonly replica?: ReplicaControl | undefined
 }
 
 /** Each tenant has ten time series, and there may be thousands of tenants. */

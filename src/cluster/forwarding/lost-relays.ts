@@ -1,24 +1,16 @@
 import type { Message } from '../../message/message.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
-import type { Gossip } from '../gossip/gossip.ts'
+import type { ClusterNode } from '../cluster.ts'
 import { backlogKey } from '../gossip/keys.ts'
 import { relayKeyOf } from '../handover/claims.ts'
-import type { KnownNodes } from '../known-nodes.ts'
 import { parseRowKey, rowKey } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
-import type { Forwarding } from './forwarding.ts'
 import type { NodeQueue } from './node-queue.ts'
-import type { PersistedTables } from './persisted-tables.ts'
 import { decodeDurability, movedSessions } from './publish-frame.ts'
 import { type OutgoingStream, StreamDeliveryOptions } from './stream.ts'
 
-interface LostRelaysParts {
-  readonly gossip: Gossip
-  readonly nodes: KnownNodes
-  readonly forwarding: Forwarding
-  readonly persistedTables: PersistedTables
-}
+type LostRelaysParts = Pick<ClusterNode, 'gossip' | 'nodes' | 'forwarding' | 'persistedTables'>
 
 /** Messages that have waited for a node, and are not all acknowledged. */
 interface RelayBacklog {

@@ -1,19 +1,15 @@
 import type { ForwardedMessage, BrokerSide } from '../../cluster-port/cluster-port.ts'
 import type { Message } from '../../message/message.ts'
-import type { TopicTable } from '../../message/topic.ts'
 import type { Durability, Lsn, Store } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, rowKey } from '../tables.ts'
-import type { NodeId, Peers } from '../transport/peers.ts'
+import type { NodeId } from '../transport/peers.ts'
+import type { ForwardingParts } from './forwarding.ts'
 import { decodeDurability, movedSessions, PublishReader } from './publish-frame.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
 /** Shared by the receivers of all nodes. */
-export interface StreamReceiverContext {
-  readonly peers: Peers
-  readonly store: Store
-  readonly storedTables: ClusterTables
-  readonly topics: TopicTable
+export interface StreamReceiverContext extends Pick<ForwardingParts, 'peers' | 'store' | 'storedTables' | 'topics'> {
   readonly broker: BrokerSide
   /** See `LateMessageRelay.deliverCopy`. */
   readonly deliverToMoved: (message: Message, durability: Durability) => Lsn

@@ -1,21 +1,11 @@
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { ConfiguredDestination } from '../../cluster-port/cluster-port.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import type { Gossip } from '../gossip/gossip.ts'
+import type { ClusterNode } from '../cluster.ts'
 import { channelKey, KeyKind, StartState } from '../gossip/keys.ts'
-import type { Links } from '../transport/links.ts'
 import type { NodeId } from '../transport/peers.ts'
-import type { Forwarding } from './forwarding.ts'
-import type { LostRelays } from './lost-relays.ts'
-import type { PersistedTables } from './persisted-tables.ts'
 
-interface RestartParts {
-  readonly links: Links
-  readonly gossip: Gossip
-  readonly forwarding: Forwarding
-  readonly persistedTables: PersistedTables
-  readonly lostRelays: LostRelays
-}
+type RestartParts = Pick<ClusterNode, 'links' | 'gossip' | 'forwarding' | 'persistedTables' | 'lostRelays'>
 
 /**
  * A node may start again without a configured queue, stream or buffer: with an empty directory, or from a backup. It would discard the

@@ -1,6 +1,6 @@
-import type { Clock, Random } from '../../host.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
-import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
+import type { MembershipOptions } from '../membership/membership.ts'
+import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { Confirmations } from './confirmations.ts'
@@ -40,13 +40,7 @@ const defaultSettings: GossipSettings = {
   maxOwners: 10_000,
 }
 
-export interface GossipOptions {
-  readonly self: NodeId
-  /** Increases with each start. */
-  readonly incarnation: number
-  readonly clock: Clock
-  readonly random: Random
-  readonly peers: Peers
+export interface GossipOptions extends Pick<MembershipOptions, 'self' | 'incarnation' | 'clock' | 'random' | 'peers'> {
   /** For hashes; the same on all nodes of the cluster. */
   readonly key?: string
   readonly settings?: Partial<GossipSettings>

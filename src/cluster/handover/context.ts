@@ -1,39 +1,32 @@
 import type { BrokerSide, SessionDecision, SessionRequest } from '../../cluster-port/cluster-port.ts'
-import type { Clock, Log } from '../../host.ts'
+import type { Log } from '../../host.ts'
 import type { Message } from '../../message/message.ts'
 import { Reason } from '../../message/reason.ts'
-import type { TopicTable } from '../../message/topic.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
-import type { Store } from '../../store/port.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import { type Epochs, isLater } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
 import { NoteTable } from './session-notes.ts'
-import type { ClusterTables, ReceivedNote } from '../tables.ts'
+import type { ReceivedNote } from '../tables.ts'
 import type { FenceExtent } from './snapshot-frame.ts'
-import type { NodeId, Peers } from '../transport/peers.ts'
+import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
 import type { Gossip } from '../gossip/gossip.ts'
 import { backlogKey } from '../gossip/keys.ts'
-import type { Forwarding } from '../forwarding/forwarding.ts'
+import type { Forwarding, ForwardingParts } from '../forwarding/forwarding.ts'
 import type { EndedSessions } from './ended-sessions.ts'
 import type { EvictedSenders } from './evicted-senders.ts'
 import { HeldPacketIds } from './held-packet-ids.ts'
 import { ExportWindow } from './export-window.ts'
 
-export interface HandoverParts {
-  readonly peers: Peers
-  readonly clock: Clock
+export interface HandoverParts extends Pick<ForwardingParts, 'peers' | 'clock' | 'store' | 'topics' | 'storedTables'> {
   readonly epochs: Epochs
   readonly log: Log
-  readonly store: Store
-  readonly topics: TopicTable
-  readonly storedTables: ClusterTables
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
   readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own'>

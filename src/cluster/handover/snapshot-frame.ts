@@ -1,8 +1,8 @@
-import type { WillPacket } from '../../mqtt/packets.ts'
 import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { FeedProgress } from '../../sessions/stored-feeds.ts'
+import type { SessionHead } from '../../store/port.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { longQueueBytes } from './disk-room.ts'
@@ -40,12 +40,8 @@ export type FenceListener = (fenced: boolean, serial: number) => void
 export type FenceExtent = 'sent' | 'withdrawn'
 
 /** A session without its queue, as the exporting node sends it first. */
-export interface SessionSnapshot extends ReceivedSummary {
-  readonly epoch: number
-  readonly expirySeconds: number
-  readonly username: string | undefined
-  readonly authName?: string | undefined
-  readonly account?: string | undefined
+export interface SessionSnapshot
+  extends ReceivedSummary, Pick<SessionHead, 'epoch' | 'expirySeconds' | 'username' | 'authName' | 'account' | 'will'> {
   readonly subscriptions: readonly (readonly [filter: string, grant: number])[]
   /** By the filter of their subscription. */
   readonly conditions: ReadonlyMap<string, Conditions>
@@ -62,7 +58,6 @@ export interface SessionSnapshot extends ReceivedSummary {
   /** Time until the session ends, and until its will is published; Infinity: never. */
   readonly endLeftMs: number
   readonly willLeftMs: number
-  readonly will: WillPacket | undefined
   /** The session has received everything of these nodes up to these messages. */
   readonly receivedUpTo: readonly LastReceived[]
   /** After these messages, everything of these nodes came directly to the exporting node. */

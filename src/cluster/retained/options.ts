@@ -1,14 +1,11 @@
-import type { Clock, Log, Random } from '../../host.ts'
+import type { Host } from '../../host.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
 import type { Durability, Store } from '../../store/port.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
 
-export interface RetainedOptions {
+export interface RetainedOptions extends Host {
   readonly self: NodeId
-  readonly clock: Clock
-  readonly random: Random
-  readonly log: Log
   readonly peers: Peers
   readonly retained: RetainedStore
   readonly store: Store

@@ -1,5 +1,6 @@
-import type { Clock, Log, Net, ByteStream, StreamEvents, Host } from '../../host.ts'
+import type { Clock, Log, Net, ByteStream, StreamEvents } from '../../host.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { ClusterOptions } from '../options.ts'
 import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
@@ -34,7 +35,7 @@ export const defaultLinkLimits: LinkLimits = {
   refusedMs: 5000,
 }
 
-export interface LinksOptions {
+export interface LinksOptions extends Pick<ClusterOptions, 'address' | 'clusterId' | 'host' | 'net' | 'limits'> {
   readonly self: NodeId
   readonly incarnation: number
   /** Called for a new link before the modules learn of it. */
@@ -43,16 +44,10 @@ export interface LinksOptions {
   readonly whenStored?: (then: () => void) => void
   /** A node refuses this start, because it knows one with this incarnation. */
   readonly superseded?: (incarnation: number) => void
-  /** Where other nodes dial this one. */
-  readonly address: string
-  readonly clusterId: string
   readonly wire: { readonly oldest: number; readonly newest: number }
   readonly releaseCheck?: ReleaseCheck
-  readonly host: Host
-  readonly net: Net
   /** Read when a link comes up, so modules may be added after `Links` was created. */
   readonly modules: readonly ClusterModule[]
-  readonly limits?: Partial<LinkLimits>
 }
 
 const tickMs = 100

@@ -16,7 +16,7 @@ import { BridgeSubscriptions } from './subscriptions.ts'
 import type { UrlCopies } from './url-copies.ts'
 
 /** What outlasts a connection. */
-interface BridgeParts {
+export interface BridgeParts {
   readonly settings: BridgeSettings
   readonly context: SinkContext
   readonly mark: LoopMark

@@ -11,16 +11,15 @@ import { allowedReason, MqttError, publishReasons, Reason } from '../../message/
 import { senderNote } from '../../message/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../message/topic.ts'
 import { invalidTopic } from '../../publish/admission/address.ts'
-import { bridgeClientId, type SinkContext } from '../definition.ts'
+import { bridgeClientId } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import { withoutRetain } from '../superseded.ts'
+import type { BridgeParts } from './connection.ts'
 import type { AcceptedLink } from './connector.ts'
-import type { Echoes } from './echoes.ts'
 import type { ImportedMessages } from './imported.ts'
 import { type BridgeLink, First } from './link.ts'
-import { circling, type LoopMark } from './loop-mark.ts'
+import { circling } from './loop-mark.ts'
 import type { Lull } from './lull.ts'
-import type { RetainedMemory } from './retained-memory.ts'
 import type { RetainedSync } from './retained-sync.ts'
 import { type BridgeRule, type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
 import { BridgeKey, incomingChecksum } from './state.ts'
@@ -28,12 +27,7 @@ import type { AckSender, AckRecipient } from '../../durability/ack-gate.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
-interface IncomingParts {
-  readonly settings: BridgeSettings
-  readonly context: SinkContext
-  readonly mark: LoopMark
-  readonly memory: RetainedMemory
-  readonly echoes: Echoes
+interface IncomingParts extends Pick<BridgeParts, 'settings' | 'context' | 'mark' | 'memory' | 'echoes'> {
   readonly lull: Lull
   readonly imported: ImportedMessages
   readonly sync: RetainedSync

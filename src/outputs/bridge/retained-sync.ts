@@ -1,29 +1,22 @@
 import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../../routing/bridge-id.ts'
 import { Message } from '../../message/message.ts'
 import type { TopicFilter } from '../../message/topic.ts'
-import type { SinkContext } from '../definition.ts'
+import type { BridgeParts } from './connection.ts'
 import type { AcceptedLink } from './connector.ts'
 import type { ImportedMessages, ImportKind } from './imported.ts'
-import type { LoopMark } from './loop-mark.ts'
 import type { Lull } from './lull.ts'
 import { RetainedReplay } from './replay.ts'
 import { retainedCopyOf } from './retained-copy.ts'
-import { payloadChecksum, type RetainedMemory } from './retained-memory.ts'
-import { type BridgeRule, type BridgeSettings, importedTopic, isTwoWay } from './settings.ts'
+import { payloadChecksum } from './retained-memory.ts'
+import { type BridgeRule, importedTopic, isTwoWay } from './settings.ts'
 import { BridgeKey } from './state.ts'
 import type { BridgeSubscriptions, SubscriptionEvents } from './subscriptions.ts'
-import type { UrlCopies } from './url-copies.ts'
 import { MqttError } from '../../message/reason.ts'
 
 /** `known`: this broker has the message already. */
 type RetainedVerdict = ImportKind | 'known'
 
-interface SyncParts {
-  readonly settings: BridgeSettings
-  readonly context: SinkContext
-  readonly mark: LoopMark
-  readonly memory: RetainedMemory
-  readonly copies: UrlCopies
+interface SyncParts extends Pick<BridgeParts, 'settings' | 'context' | 'mark' | 'memory' | 'copies'> {
   readonly lull: Lull
   readonly imported: ImportedMessages
   readonly subscriptions: BridgeSubscriptions
