@@ -21,7 +21,7 @@ test('defaults', () => {
     userPropertyBytes: 8 * 1024,
     subscriptionsPerSession: 1000,
     topicAliases: 32,
-    // With values of 100 and 32, the throughput is only a third (docs/performance.md).
+    // With values of 100 and 32, the throughput is only a third.
     receiveMaximum: 1024,
     inflightMessages: 1024,
     queueMessages: automatic,
