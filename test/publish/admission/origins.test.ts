@@ -127,7 +127,7 @@ test('only the port, and the broker for its own topics, route a message without 
     ...Array<string>(2).fill('src/broker/broker.ts'),
     'src/publish/deduplication/publish-once.ts',
     ...Array<string>(2).fill('src/publish/publish-port.ts'),
-    'src/publish/transactions/publish-transactional.ts',
+    'src/publish/transactions/local-transactions.ts',
   ])
 })
 
