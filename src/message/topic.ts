@@ -241,6 +241,7 @@ export class TopicTable {
   }
 
   #add(hash: number, bytes: Uint8Array, start: number, end: number): Topic {
+    if (end - start > maxTopicBytes) return this.at(bytes, start, topicEndWithinLimit(bytes, start, end))
     let topic = this.#old.find(hash, bytes, start, end)
     if (topic === undefined) {
       topic = new Topic(readTopicName(bytes, start, end), copyBytes(bytes, start, end))
@@ -277,11 +278,24 @@ export class TopicTable {
     return this.at(this.#prefixedName, 0, length)
   }
 
-  /** The topic of a checked name. */
+  /** @throws MqttError as `at`, and 0x90 when the name is too long */
   named(name: string): Topic {
     const bytes = Buffer.from(name, 'utf8')
+    if (bytes.length > maxTopicBytes)
+      throw new MqttError(
+        Reason.topicNameInvalid,
+        'MQTT-4.7.3-3',
+        `a topic name may have ${maxTopicBytes} bytes at most`,
+      )
     return this.at(bytes, 0, bytes.length)
   }
+}
+
+/** Stores and nodes of 0.2.0 can have names above the limit, which no packet can carry. They are cut between two characters. */
+export function topicEndWithinLimit(bytes: Uint8Array, start: number, end: number): number {
+  let at = Math.min(end, start + maxTopicBytes)
+  while (at < end && at > start && (bytes[at]! & 0xc0) === 0x80) at--
+  return at
 }
 
 /** Checks the usual name, of printable ASCII characters, in one pass. */

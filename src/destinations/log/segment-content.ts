@@ -1,8 +1,9 @@
 import { varintLength } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
-import type { QoS, Topic, TopicTable } from '../../message/topic.ts'
+import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../message/topic.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { withShortenedTopic } from './long-topics.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
 //
@@ -92,8 +93,8 @@ export class SegmentEncoder {
 export class SegmentContent {
   /** Messages, including those that were removed since. */
   readonly count: number
-  readonly #bytes: Buffer
-  readonly #view: DataView
+  #bytes: Buffer
+  #view: DataView
   /** Where the row and the packet of each message begin, by index. */
   readonly #rows: Uint32Array
   readonly #packets: Uint32Array
@@ -155,8 +156,19 @@ export class SegmentContent {
       const index = this.#view.getUint16(row + Row.index, true)
       this.#rows[index] = row
       this.#packets[index] = at
-      at += this.#view.getUint32(row + Row.length, true)
+      const length = this.#view.getUint32(row + Row.length, true)
+      if (length > maxTopicBytes && this.#repair(row, at, at + length)) return this.#index(this.#bytes.length - 4)
+      at += length
     }
+  }
+
+  #repair(row: number, start: number, end: number): boolean {
+    const packet = withShortenedTopic(this.#bytes.subarray(start, end))
+    if (packet === undefined) return false
+    const bytes = (this.#bytes = Buffer.concat([this.#bytes.subarray(0, start), packet, this.#bytes.subarray(end)]))
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+    this.#view.setUint32(row + start + packet.length - end + Row.length, packet.length, true)
+    return true
   }
 
   #endOf(index: number): number {

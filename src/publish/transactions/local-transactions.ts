@@ -375,7 +375,9 @@ export class LocalTransactions {
   /** The message that asks the producer for a decision. */
   #check({ id, checkTopic, checks }: TransactionState): Message {
     const { topics, clock, limits } = this.#context
-    const topic = topics.named(checkTopic)
+    // Not `named`, which refuses the longest names that 0.2.0 has stored.
+    const name = Buffer.from(checkTopic)
+    const topic = topics.at(name, 0, name.length)
     const payload = Buffer.from(id)
     const properties = encodeMessageProperties({ userProperties: [['tx-check', String(checks)]] }, noPropertyLimits)
     const expiresAtMs = clock.now() + limits.transactionSeconds * 1000
