@@ -267,6 +267,7 @@ export class ClusterNode implements Cluster {
   /** Leaves the cluster for good: the other nodes discard their queues for this one. */
   leave(): void {
     this.membership.leave()
+    this.#storedTables.node.set('left', this.incarnation)
     this.stop()
   }
 
@@ -500,8 +501,8 @@ export class ClusterNode implements Cluster {
     this.links.forget(node)
     this.#addresses.forget(node)
     this.gossip.forget(node, incarnation)
-    this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
     this.#absent.forget(node)
+    this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
     this.retained.forget(node)
     this.#restarted.forget(node)
     return discarded

@@ -64,6 +64,12 @@ export function clusterTables(store: Store): ClusterTables {
   }
 }
 
+/** The other nodes of the cluster in which the store was last used, unless it has left them. */
+export function storedPeers(store: Store): Iterable<NodeId> {
+  const { node, addresses } = clusterTables(store)
+  return node.get('left') === node.get('incarnation') ? [] : addresses.keys()
+}
+
 /** The key of a row that belongs to a node or a session. Names of nodes contain no U+0000. */
 export function rowKey(owner: NodeId | number, name: string | number): string {
   // A concatenation would keep an additional object in memory for each row.

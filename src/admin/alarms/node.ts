@@ -1,5 +1,6 @@
 import { stepTexts } from '../../limits/memory.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
+import { storedPeers } from '../../cluster/tables.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { isUnreachable } from '../control.ts'
 import { counted, type AlarmCause } from './alarm.ts'
@@ -44,6 +45,15 @@ export class NodeAlarms {
         alarm: 'node-down',
         text: 'no address of cluster.join has answered, so subscribers on other nodes miss the messages of this one',
         remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
+      }
+    const { cluster, store } = this.#node.broker.parts
+    for (const node of cluster.alone ? storedPeers(store) : [])
+      yield {
+        alarm: 'node-down',
+        names: { node },
+        text: `this node was started without its cluster, so subscribers on node ${node} miss its messages`,
+        remedy:
+          'restart it with its cluster options; to run alone, first remove the others with godwit cluster evict NODE',
       }
     const unreachable = nodes.filter(isUnreachable)
     const lasting = this.#withoutLink.of(

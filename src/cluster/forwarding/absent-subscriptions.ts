@@ -56,8 +56,12 @@ export class AbsentSubscriptions {
   /** Returns to what gossip knows of the node. */
   forget(node: NodeId): void {
     const table = this.#parts.gossip.replica(node)
-    for (const [key, value] of this.#learned.get(node)?.values ?? [])
-      if (table?.get(key) !== value) this.#apply(node, key, table?.get(key) ?? 0, table ? value : 0)
+    for (const [key, value] of this.#learned.get(node)?.values ?? []) {
+      const current = table?.get(key) ?? 0
+      if (current === value) continue
+      this.#parts.persistedTables.persist(node, key, current)
+      this.#apply(node, key, current, table ? value : 0)
+    }
     this.#learned.delete(node)
   }
 
@@ -106,6 +110,7 @@ export class AbsentSubscriptions {
     learned.version = version
     learned.values.set(key, value)
     this.#learned.set(node, learned)
+    persistedTables.persist(node, key, value)
     this.#apply(node, key, value, 0)
   }
 }

@@ -318,6 +318,11 @@ export class Links implements Peers, LinkOwner {
     if (hello.clusterId !== clusterId) return `it is of cluster ${hello.clusterId}, and not of ${clusterId}`
     if (hello.node !== node) return `it calls itself ${hello.node}, and its certificate says ${node}`
     if (node === self) return `the node at ${address} is called ${self}, too: each needs a name of its own`
+    // After a restart at a new address, the old link is closed or falls silent.
+    const linked = this.#links.get(node)
+    const isAnswering = linked !== undefined && linked.silentTicks * tickMs < this.#limits.silenceMs / 2
+    if (isAnswering && linked.hello.address !== address && linked.hello.incarnation < hello.incarnation)
+      return `another node, at ${linked.hello.address}, is called ${node}, too, and is running: each needs a name of its own`
     if (releaseCheck && newest < releaseCheck.version) return releaseCheck.refusal(node)
     if (oldest > wire.newest || newest < wire.oldest)
       return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`

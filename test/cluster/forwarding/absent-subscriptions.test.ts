@@ -37,6 +37,19 @@ test.for([
   },
 )
 
+test('a learned filter survives a crash', () => {
+  const cluster = afterMissed('t', true)
+  cluster.crash('b')
+  cluster.run(2000)
+  cluster.crash('c')
+  cluster.restart('c')
+  cluster.until(() => cluster.machine('c').ready)
+  cluster.publish(cluster.client('c', 'p'), 't', ['first'])
+  for (const node of ['a', 'b']) cluster.restart(node)
+  cluster.run(10_000)
+  expect(cluster.client('a', 's', persistent).texts).toEqual(['first'])
+})
+
 test('a learned filter ends when its node returns without it', () => {
   const cluster = afterMissed('$share/g/t', true)
   const isKnown = () => cluster.node('c').forwarding.sharesWith('$share/g/t')

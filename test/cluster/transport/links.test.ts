@@ -210,6 +210,22 @@ describe('refused links', () => {
     expect(early.recorder.lines).toEqual([])
   })
 
+  test('of a later start at another address, until the running node with that name stops', () => {
+    const net = new VirtualNet(13)
+    const a = new Node(net, 'a', 'a:1')
+    const running = new Node(net, 'b', 'b:1', { incarnation: 5 })
+    running.links.join('a:1')
+    net.run(100)
+    const second = new Node(net, 'b', 'b:2', { incarnation: 7 })
+    second.links.join('a:1')
+    net.run(20_000)
+    expect(a.links.incarnationOf('b')).toBe(5)
+    expect(second.unexpectedWarnings).toEqual([expect.stringContaining('at b:1, is called b, too, and is running')])
+    running.links.stop()
+    net.run(20_000)
+    expect(a.links.incarnationOf('b')).toBe(7)
+  })
+
   test('between two nodes with one name', () => {
     const net = new VirtualNet(14)
     const a = new Node(net, 'a', 'a:1', { incarnation: 3 })
