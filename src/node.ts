@@ -261,7 +261,8 @@ export class RunningNode {
     outputs.configure(parts.outputs)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
-    this.#fileUsers = new FileUsers(broker.parts, clock, hooks)
+    const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
+    this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
     broker.restore(parts.recovered)

@@ -21,6 +21,10 @@ interface FileRemoval {
 export class Accounts {
   /** Whether a file of this node has the user. Undefined: it has no files of users. */
   isInFiles: (user: string) => boolean | undefined = () => undefined
+  /** False for a user whom only the files of other nodes have had. */
+  wasInFiles: (user: string) => boolean = () => true
+  /** Nothing is recorded yet of the users that the files have had. */
+  isFirstStart = false
   /** It may end the account of an earlier user with the name. */
   onFileLogIn: (user: string) => void = () => {}
   /** Then a user who is missing in them cannot log in, but is not deleted. */
@@ -74,16 +78,16 @@ export class Accounts {
     return (account.startsWith(stored) ? this.#users : this.#removals).hasEnded(user, account.slice(1))
   }
 
-  /** The user has logged in by a file, and the files of this node do not have it. */
+  /** The user has logged in by a file, and the files of this node no longer have it. */
   isMissing(user: string | undefined, account: string | undefined): user is string {
     if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
-    return this.#afterMove(user, account).startsWith(inFile)
+    return this.wasInFiles(user) && this.#afterMove(user, account).startsWith(inFile)
   }
 
   /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */
   isUnknown(user: string): boolean {
     if (this.hasExternalUsers || this.hasUnverifiedNames) return false
-    return this.isInFiles(user) === false && !this.#users.has(user)
+    return this.isInFiles(user) === false && !this.#users.has(user) && (this.isFirstStart || this.wasInFiles(user))
   }
 
   /** Ends the account of a user who was removed from the files. */

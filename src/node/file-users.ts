@@ -15,6 +15,11 @@ import type { Table } from '../store/tables/table.ts'
 //   name of a user who has logged in on this node    its account, and fingerprints of its password hashes, with spaces between
 //   "\0"                                             the files were empty, and the users have not been compared since
 //   "\0" + path                                      the file has ended with a line feed
+//
+// A member of a cluster has a row for each user of its files, because sessions and delayed messages move to it without a log-in.
+
+/** A stand-in has the table of the failed node and the files of another, so it cannot compare them. */
+type Role = 'single' | 'member' | 'stand-in'
 
 type UserFile = ReadonlyMap<string, Partial<FileUser>>
 
@@ -25,6 +30,7 @@ export class FileUsers {
   readonly #accounts: Accounts
   readonly #clock: SliceClock
   readonly #hasHooks: boolean
+  readonly #role: Role
   readonly #known: Table<string>
   #files: readonly UserFile[] = []
   #endedFiles: readonly string[] = []
@@ -32,12 +38,20 @@ export class FileUsers {
   #beforeEmpty: readonly UserFile[] | undefined = undefined
   #state: 'new' | 'started' | 'stopped' = 'new'
 
-  constructor({ accounts, store }: Pick<BrokerServices, 'accounts' | 'store'>, clock: SliceClock, hooks: Hooks) {
+  constructor(
+    { accounts, store }: Pick<BrokerServices, 'accounts' | 'store'>,
+    clock: SliceClock,
+    hooks: Hooks,
+    role: Role,
+  ) {
+    this.#role = role
     this.#hasHooks = hooks.authenticate !== undefined || hooks.exchange !== undefined
     this.#accounts = accounts
     this.#clock = clock
     this.#known = store.table('file-users', textCodec)
     accounts.isInFiles = (user) => (this.#files.length === 0 ? undefined : has(this.#files, user))
+    accounts.wasInFiles = (user) => role === 'single' || (role === 'member' && this.#known.has(user))
+    accounts.isFirstStart = role === 'member' && this.#known.size === 0
     accounts.onFileLogIn = (user) => this.#remember(user)
   }
 
@@ -74,7 +88,7 @@ export class FileUsers {
 
   /** Call it when the start has succeeded, and the node has the deletions of the other nodes. */
   start(): void {
-    if (this.#state !== 'new') return
+    if (this.#state !== 'new' || this.#role === 'stand-in') return
     this.#state = 'started'
     void inSlices(this.#compare([], false), this.#clock)
   }
@@ -122,6 +136,12 @@ export class FileUsers {
       if (++steps % itemsPerStep === 0) yield
     }
     if (this.#state !== 'stopped' && after === this.#files) known.delete(mark)
+    for (const file of this.#role === 'member' ? after : [])
+      for (const user of file.keys()) {
+        if (this.#state === 'stopped' || after !== this.#files) return
+        this.#remember(user)
+        if (++steps % itemsPerStep === 0) yield
+      }
   }
 
   /** Makes the row of a user agree with the files. */

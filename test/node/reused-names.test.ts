@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
+import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
 
@@ -184,4 +185,20 @@ test('a user whose weak hash the node has replaced continues after an empty file
     await site.reload()
   }
   expect(site.node.broker.parts.accounts.generationOf('lamp')).toBeUndefined()
+})
+
+test.each([false, true])('a member deletes the user of a moved session only if its file had it: %s', async (had) => {
+  await initCluster(join(files.folder, 'cluster'))
+  const yaml = `${config}\ncluster: { directory: cluster, node: b, listen: '127.0.0.1:0' }`
+  files.write('passwd', ann + (had ? passwordLine('lamp', 'x') : ''))
+  const first = await nodeOf(files, yaml)
+  await (await first.connect(0, { ...lamp, ...as('ann', 'x') })).disconnect()
+  // As after a drain: its user has never logged in here.
+  const { sessions } = first.node.broker
+  sessions.record(Object.assign(sessions.get('panel')!, { username: 'lamp' }))
+  await first.node.close()
+  files.write('passwd', ann)
+  const { node, connect } = await nodeOf(files, yaml)
+  await connect(0, as('ann', 'x'))
+  await expect.poll(() => node.broker.sessions.get('panel')?.username).toBe(had ? undefined : 'lamp')
 })
