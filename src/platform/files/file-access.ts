@@ -1,4 +1,5 @@
-import type { Stats } from 'node:fs'
+import { readFileSync, type Stats } from 'node:fs'
+import { attempt } from '../attempt.ts'
 import { isWindows } from './file-system.ts'
 
 /** User and groups of a process, for file permissions. */
@@ -14,6 +15,12 @@ function thisProcess(): ProcessOwner | undefined {
   return { user: geteuid(), groups: [getegid(), ...getgroups()] }
 }
 
+/** The group of the container image, and that of the systemd unit. */
+function isServiceGroup(gid: number): boolean {
+  const groups = attempt(() => readFileSync('/etc/group', 'utf8')) ?? ''
+  return gid === 1883 || String(gid) === /^godwit:[^:]*:(\d+):/m.exec(groups)?.[1]
+}
+
 /**
  * Whether other users of this machine can read a file. Access for its group is allowed if root or the reader owns the file,
  * and the group is root's or one of the reader's: this is how Kubernetes (with fsGroup) and systemd provide secrets.
@@ -25,6 +32,8 @@ export function isReadableByOthers(
   // Windows has access control lists, and reports the same mode for the owner and for others.
   if (isWindows() || reader === undefined || (mode & 0o077) === 0) return false
   if ((mode & 0o007) !== 0) return true
+  // Root runs commands for the service without being in its group.
+  if (reader.user === 0 && isServiceGroup(gid)) return false
   return !((uid === 0 || uid === reader.user) && (gid === 0 || reader.groups.includes(gid)))
 }
 

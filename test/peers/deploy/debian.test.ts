@@ -61,7 +61,7 @@ test('the package installs, runs within the limits of its unit, upgrades and is 
   const enabled = '/etc/systemd/system/multi-user.target.wants/godwit.service'
   const [config, users, data] = ['/etc/godwit/godwit.yaml', '/etc/godwit/users.yaml', '/var/lib/godwit']
 
-  await sh(`${install}; test -L ${enabled}; dpkg --verify godwit`)
+  await sh(`${install}; test -L ${enabled}; dpkg --verify godwit; godwit config check ${config}`)
   expect(await sh(`stat -c '%U:%G %a' ${config} ${users} ${data}`)).toBe(
     'root:root 644\nroot:godwit 640\ngodwit:godwit 700',
   )

@@ -16,3 +16,12 @@ test.each<[what: string, mode: number, uid: number, gid: number, open: boolean]>
 ])('a file that is %s', (_, mode, uid, gid, open) => {
   expect(isReadableByOthers({ mode, uid, gid }, broker)).toBe(open)
 })
+
+test.each([
+  [0, 0o640, 1883, false],
+  [0, 0o644, 1883, true],
+  [0, 0o640, 3000, true],
+  [1000, 0o640, 1883, true],
+])('only root accepts the group of the service without being in it (%#)', (user, mode, gid, open) => {
+  expect(isReadableByOthers({ mode, uid: 0, gid }, { user, groups: [user] })).toBe(open)
+})
