@@ -54,6 +54,10 @@ test.for([
   ['image.repository=', 'set image.repository'],
   ['config.auth=null', 'clients would need no log-in'],
   ['config.listeners[0].url=tcp://0.0.0.0', 'tcp://0.0.0.0 needs a port'],
+  ['config.listeners[0].url=tcp://127.0.0.1:1883', 'the Service cannot reach'],
+  ['permissions[0].effect=allow', 'permissions'],
+  ['replicaCount=three', 'replicaCount'],
+  ['persistence.class=fast', 'class'],
 ] as const)('the chart refuses %s', async ([value, message], context) => {
   const { code, err } = await run(tool('helm', context), ['template', chart, ...required, '--set', value])
   expect([code, err]).toEqual([1, expect.stringContaining(message)])
@@ -90,6 +94,12 @@ test('scaling changes no pod, and a change of the configuration does', async (co
     { name: 'tls-8883', port: 8883 },
     { name: 'ws-8083', port: 8083 },
   ])
+})
+
+test('a single pod waits for no other', async (context) => {
+  const { StatefulSet } = await render(tool('helm', context), '--set', 'replicaCount=1')
+  const value = 'mqtt-godwit-0.mqtt-godwit-nodes.plant.svc:7001'
+  expect(StatefulSet.spec.template.spec.containers[0].env).toContainEqual({ name: 'GODWIT_CLUSTER_JOIN', value })
 })
 
 /** The one request of the Kubernetes API that the role allows. It gives the `answers` in turn. */

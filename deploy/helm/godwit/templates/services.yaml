@@ -11,6 +11,9 @@ spec:
     {{- range .Values.config.listeners }}
     {{- $url := urlParse .url }}
     {{- if ne $url.scheme "unix" }}
+    {{- if regexMatch `^(127\.[0-9.]+|localhost|\[::1\])(:|$)` (lower $url.host) }}
+    {{- fail (printf "config.listeners: the Service cannot reach %s: use the address 0.0.0.0" .url) }}
+    {{- end }}
     {{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | required (printf "config.listeners: %s needs a port" .url) }}
     - { name: {{ $url.scheme }}-{{ $port }}, port: {{ $port }} }
     {{- end }}

@@ -12,7 +12,7 @@ spec:
   podManagementPolicy: OrderedReady
   selector:
     matchLabels: {{- include "godwit.selector" . | nindent 6 }}
-  # Nothing in the template depends on replicaCount, so scaling restarts no node.
+  # Only scaling from or to one node changes the template, and so restarts a node.
   template:
     metadata:
       labels: {{- include "godwit.selector" . | nindent 8 }}
@@ -65,7 +65,8 @@ spec:
             - { name: GODWIT_CLUSTER_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: GODWIT_CLUSTER_LISTEN, value: '0.0.0.0:7001' }
             - { name: GODWIT_CLUSTER_ADVERTISE, value: '$(GODWIT_CLUSTER_NODE).{{ $domain }}:7001' }
-            - { name: GODWIT_CLUSTER_JOIN, value: '{{ $name }}-0.{{ $domain }}:7001,{{ $name }}-1.{{ $domain }}:7001' }
+            # A node waits for an answer from these addresses, so they must exist.
+            - { name: GODWIT_CLUSTER_JOIN, value: '{{ $name }}-0.{{ $domain }}:7001{{ if ne (int .Values.replicaCount) 1 }},{{ $name }}-1.{{ $domain }}:7001{{ end }}' }
           ports:
             - { name: cluster, containerPort: 7001 }
             - { name: admin, containerPort: 18083 }
