@@ -63,6 +63,11 @@ async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, op
   const { clock, log } = host
   // An empty data directory means that the node is to be restored from its replica.
   if (config.replica) throw new ImportRefusal('start once without replica, which imports it')
+  if (config.cluster?.join.length)
+    throw new ImportRefusal(
+      'this node joins a cluster, which would deliver the messages twice if another node has imported them. ' +
+        'Remove mosquittoDb here, or, if no node has, start once without the cluster',
+    )
   const source = new MosquittoFile(bytes)
   log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
   const disk = folder.begin()

@@ -220,3 +220,9 @@ test('without anonymous clients, an imported session belongs to its user', async
   const { codeOf } = await twoSessions(false)
   expect(await codeOf(0, { clientId: 'own', ...as('bob', 'secret') })).toBe(0x85)
 })
+
+test('a node that joins a cluster refuses the import', async () => {
+  const cluster = "{ directory: c, node: b, listen: '127.0.0.1:0', join: ['127.0.0.1:25001'] }"
+  const yaml = `cluster: ${cluster}\nmosquittoDb: ${site(retainedOnly('old')).file}`
+  await expect(nodeOf(new AuthFiles(), yaml)).rejects.toThrow('this node joins a cluster')
+})
