@@ -185,7 +185,9 @@ durabilityByTopic: [{ filter: 'a, b', durability: os }]
 
 test('the documented setup for systemd gives the file the data directory of the unit', async () => {
   const read = (name: string): string => readFileSync(new URL(`../../${name}`, import.meta.url), 'utf8')
-  const data = /^ExecStart=.* --data (\S+)/m.exec(read('deploy/systemd/godwit.service'))![1]!
+  const unit = read('deploy/systemd/godwit.service')
+  expect(unit).not.toContain('--data')
+  const data = `/var/lib/${/^StateDirectory=(.*)/m.exec(unit)![1]}`
   const script = /^sudo sed -i '(.*)' \/etc\/godwit\/godwit.yaml$/m.exec(read('docs/guides/deployment.md'))![1]!
   await initialized()
   const { err } = await run('status -c godwit.yaml')
