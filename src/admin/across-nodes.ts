@@ -26,6 +26,8 @@ export const noOtherNodes: OtherNodes = {
 /** A request as one node sends it to another. */
 export type ForwardedRequest = Omit<HttpRequest, 'header'>
 
+type PeerRequest = ForwardedRequest & { readonly body: string; readonly takesShortPages?: true }
+
 /** What a node answers to another one: `value`, or a problem. */
 interface PeerAnswer {
   readonly value?: unknown
@@ -41,8 +43,9 @@ export class AcrossNodes {
   constructor(nodes: OtherNodes, answer: (request: ForwardedRequest, body: Bytes) => Promise<unknown>) {
     this.#nodes = nodes
     nodes.serve(async (bytes) => {
-      const { body, ...request } = JSON.parse(Buffer.from(bytes).toString()) as ForwardedRequest & { body: string }
-      return Buffer.from(JSON.stringify(await peerAnswer(() => answer(request, Buffer.from(body)))))
+      const { body, takesShortPages, ...request } = JSON.parse(Buffer.from(bytes).toString()) as PeerRequest
+      const run = () => answer(request, Buffer.from(body)).then(takesShortPages ? undefined : refuseShortPage)
+      return Buffer.from(JSON.stringify(await peerAnswer(run)))
     })
   }
 
@@ -91,7 +94,7 @@ export class AcrossNodes {
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
-    const text = JSON.stringify({ ...request, body: Buffer.from(body).toString() })
+    const text = JSON.stringify({ ...request, body: Buffer.from(body).toString(), takesShortPages: true })
     let answer: PeerAnswer
     try {
       answer = JSON.parse(Buffer.from(await this.#nodes.ask(node, Buffer.from(text), slow)).toString()) as PeerAnswer
@@ -155,6 +158,13 @@ async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeRes
     if (knownProblem(error)?.code !== 'no-answer') throw error
     return { node }
   }
+}
+
+/** An older release would take a page that has ended at its size for the last one. */
+function refuseShortPage(value: unknown): unknown {
+  const page = value as Partial<Page<unknown>> | undefined
+  if (page?.searchedTo === undefined || page.isPartial) return value
+  throw new AdminProblem(413, 'too-large', 'the page is too large: use a smaller limit, or ask an upgraded node')
 }
 
 async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {

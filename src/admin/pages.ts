@@ -14,6 +14,26 @@ export function shortKey(text: string): string {
   return text.length <= maxKey ? text : `${text.slice(0, maxKey)}${hash.hash53(text)}`
 }
 
+/** A page of one node ends with the item that reaches this size, because each topic or client id may have 64 KiB. */
+export const pageBytes = 1024 * 1024
+
+/** The characters in the texts of plain data. */
+export function textBytes(item: unknown): number {
+  if (typeof item === 'string') return item.length
+  if (typeof item !== 'object' || item === null) return 0
+  if (!Array.isArray(item) && item.constructor !== Object) return 0
+  return Object.values(item).reduce((sum: number, value) => sum + textBytes(value), 0)
+}
+
+/** Converts the items of a page, and ends it at `pageBytes`. */
+export function showPage<Source, Item>(page: Page<Source>, show: (item: Source) => Item): Page<Item> {
+  const items: Item[] = []
+  for (let bytes = 0; items.length < page.items.length && bytes < pageBytes; bytes += textBytes(items.at(-1)))
+    items.push(show(page.items[items.length]!))
+  const keys = page.keys.slice(0, items.length)
+  return { ...page, items, keys, ...(items.length < page.items.length && { searchedTo: keys.at(-1)! }) }
+}
+
 export interface PageOrder<Source> {
   readonly value: (item: Source) => string | number
   /** The same item has the same id on each node, and no other item has it. */
@@ -83,7 +103,7 @@ export function* pageSteps<Source, Item>(
     yield
   }
   cut()
-  return { items: best.map(({ item }) => show(item)), keys: best.map(({ key }) => key), total, descending }
+  return showPage({ items: best.map(({ item }) => item), keys: best.map(({ key }) => key), total, descending }, show)
 }
 
 /**

@@ -19,6 +19,7 @@ import { contentOf, requestTopic, requestMessage, expiryField } from './messages
 import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
 import { acceptAll, storeFull } from './publishing.ts'
 import type { SessionAdmin } from './sessions.ts'
+import { pageBytes, textBytes } from './pages.ts'
 
 interface Queued {
   readonly position: number
@@ -29,8 +30,6 @@ interface Queued {
   readonly ageSeconds: number | undefined
 }
 
-/** A page ends after so many bytes of payload. */
-const pageBytes = 1024 * 1024
 /** A search answers after this time, and continues with the next request. */
 const searchMs = 1000
 
@@ -51,7 +50,7 @@ export class QueueAdmin {
     const next = await this.#each(this.#sessions.find(name), search, (queued) => {
       const item = this.#show(queued, payload)
       items.push(item)
-      if (payload) bytes += item.bytes ?? 0
+      bytes += textBytes(item)
       return items.length < limit && bytes < pageBytes
     })
     return { items, ...(next !== undefined && { next }) }

@@ -11,6 +11,7 @@ import type { PackedRetained } from '../store/records/packed-message.ts'
 import { contentOf, requestMessage, requestTopic, expiryField } from './messages.ts'
 import { AdminProblem, malformed, parseField } from './problem.ts'
 import { untilDurable, publishMessage, clearRetained } from './publishing.ts'
+import { pageBytes, textBytes } from './pages.ts'
 
 interface RetainedPageRequest {
   readonly limit: number
@@ -18,8 +19,6 @@ interface RetainedPageRequest {
   readonly cursor?: string | undefined
 }
 
-/** A page ends after so many bytes of payload. */
-const pageBytes = 1024 * 1024
 /** Number of topics without a match after which the search checks its time slice. */
 const stride = 16
 
@@ -47,7 +46,7 @@ export class RetainedAdmin {
       }
       const item = this.#show(stored, payload)
       last = stored.name
-      if (payload) bytes += item.bytes
+      bytes += textBytes(item)
       items.push(item)
       return true
     })

@@ -26,6 +26,7 @@ import { untilDurable } from './publishing.ts'
 import { columns } from './session-columns.ts'
 import { sessionConditions, sessionTest } from './session-filter.ts'
 import { SessionIndex, type SessionQuery } from './session-index.ts'
+import { showPage } from './pages.ts'
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
@@ -53,7 +54,7 @@ export class SessionAdmin {
       : this.index
     const page = await index.page({ where, sortBy: sortBy[sort], descending, limit, after })
     const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
-    return { ...page, keys, items: page.items.map((session) => this.#summary(session)) }
+    return showPage({ ...page, keys }, (session) => this.#summary(session))
   }
 
   /** @throws AdminProblem when there is none */

@@ -9,7 +9,7 @@ import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { pageSteps, shortKey } from './pages.ts'
+import { pageSteps, shortKey, showPage } from './pages.ts'
 import { malformed, parseField } from './problem.ts'
 import { sessionConditions } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
@@ -55,7 +55,7 @@ export class SubscriptionAdmin {
         keys.push(key)
         items.push({ ...this.#subscriber(session), ...subscriptionOptions(session, filter, grant) })
       }
-    return { items, keys, total, descending: false }
+    return showPage({ items, keys, total, descending: false }, (item) => item)
   }
 
   /**

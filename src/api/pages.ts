@@ -39,7 +39,7 @@ export interface Page<Item> {
   readonly descending: boolean
   /** As in `ListPage`. */
   readonly isPartial?: boolean
-  /** A search has ended after this key. Further matches may follow it. */
+  /** A search or a large page has ended after this key. Further items may follow it. */
   readonly searchedTo?: SortKey
 }
 

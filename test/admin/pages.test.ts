@@ -57,3 +57,20 @@ test('natural pages of several nodes have each name once, in order', () => {
   } while (next)
   expect(found).toEqual(names)
 })
+
+test('pages of large items end early, and together have all items of all nodes', () => {
+  const numbers = Array.from({ length: 200 }, (_, at) => at)
+  const nodes = [0, 1].map((node) => numbers.filter((number) => number % 2 === node))
+  const show = (number: number) => ({ number, topic: 'x'.repeat(number % 2 === 0 ? 60_000 : 1) })
+  const listed: unknown[] = []
+  let cursor: string | undefined
+  do {
+    const request = pageQuery.parse({ limit: '1000', cursor })
+    const pages = nodes.map((node) => selectPage(node, request, { value: Number, id: String }, show))
+    expect(JSON.stringify(pages).length).toBeLessThan(1_200_000)
+    const { items, next } = mergePages(pages, request.limit)
+    listed.push(...items)
+    cursor = next
+  } while (cursor !== undefined)
+  expect(listed).toEqual(numbers.map(show))
+})

@@ -10,7 +10,7 @@ import type {
 import type { Broker } from '../../broker/broker.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { contentOf } from '../messages.ts'
-import { selectPage, pageSteps } from '../pages.ts'
+import { selectPage, pageSteps, textBytes } from '../pages.ts'
 import { AdminProblem, missing } from '../problem.ts'
 import { untilDurable } from '../publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
@@ -79,7 +79,7 @@ export class DeadLetterAdmin {
       const letter = this.#letters.letter(id) && this.show(id)
       if (letter === undefined) replay.fail(`message ${id} is damaged`)
       else batch.push(this.#send(letter, replay))
-      bytes += letter?.bytes ?? 0
+      bytes += textBytes(letter)
       if (batch.length < batchLetters && bytes < batchBytes) continue
       await Promise.all(batch.splice(0))
       bytes = 0

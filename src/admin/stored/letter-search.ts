@@ -4,6 +4,7 @@ import type { DeadLetterItem, LetterFilters } from '../../api/stored-messages.ts
 import { bufferAddress } from '../../destinations/address.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../message/topic.ts'
+import { pageBytes, textBytes } from '../pages.ts'
 
 /** One request searches so many letters of a node. Each of them may have to be read from the disk. */
 export const searchedLetters = 5000
@@ -49,19 +50,25 @@ export async function searchPart<Entry>(
   const slices = new Slices(clock, 1)
   const items: DeadLetterItem[] = []
   const keys: SortKey[] = []
-  let [total, bytes, count] = [0, 0, 0]
+  let [total, bytes, shownBytes, count] = [0, 0, 0, 0]
   // Only the first page goes on to count all matches.
-  while (count < part.items.length && bytes < searchedBytes && (cursor === undefined || total < limit)) {
+  while (
+    count < part.items.length &&
+    bytes < searchedBytes &&
+    shownBytes < pageBytes &&
+    (cursor === undefined || total < limit)
+  ) {
     const [letter, isMatch] = examine(part.items[count]!)
     if (isMatch && total++ < limit) {
       items.push(letter)
+      shownBytes += textBytes(letter)
       keys.push(part.keys[count]!)
     }
     count++
     bytes += letter.bytes ?? 0
     if (slices.isOver()) await slices.next()
   }
-  const hasMore = count < part.items.length || (count === size && part.total > size)
+  const hasMore = count < part.items.length || (count === size && part.total > size) || part.searchedTo !== undefined
   return {
     ...{ items, keys, total, descending: part.descending },
     ...((hasMore || cursor !== undefined) && { isPartial: true }),

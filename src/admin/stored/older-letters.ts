@@ -49,9 +49,9 @@ export class OlderLetters {
     const ids: number[] = []
     let cursor: PageRequest['cursor']
     do {
-      const { items, keys } = await this.#part(cursor)
+      const { items, keys, searchedTo } = await this.#part(cursor)
       for (const letter of items) if (this.#matches(letter, filters)) ids.push(letter.id)
-      cursor = keys[limit - 1]
+      cursor = searchedTo ?? keys[limit - 1]
     } while (cursor !== undefined)
     return ids
   }
