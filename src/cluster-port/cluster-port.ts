@@ -231,6 +231,10 @@ export interface Cluster {
      * False: do not change the topic, because a newer change is known. If there is no room for the message, its stamp is removed.
      */
     retains(message: Message): boolean
+    /** Whether the first comparison with a linked node is under way, so that messages may be missing here. */
+    isCopying(): boolean
+    /** Whether this node has received, and had room for, all that the other nodes had at this time of `Clock.now`. */
+    hasAllOf(atMs: number): boolean
   }
   readonly forwarding: {
     /** Gives a message that is published here an id that is unique in the cluster. */

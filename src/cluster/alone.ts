@@ -26,7 +26,7 @@ export const alone: Cluster = {
   nodes: { isDraining: () => false },
   leases: { risk: () => undefined, awaitsEvicted: () => false },
   handover: { began() {}, ended() {}, awaitsMerge: () => false, heldIds: { received() {}, released() {} } },
-  retained: { retains: () => true },
+  retained: { retains: () => true, isCopying: () => false, hasAllOf: () => true },
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,

@@ -1,11 +1,12 @@
 // Who has published a message, as outputs need it. It travels beside the message, so clients can neither set nor read it.
 //
-//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0004 SHARE [\t]] \0 CLIENT \0 USER
+//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0004 SHARE [\t | \n]] \0 CLIENT \0 USER
 //
 //   \u0001   the message had the retain flag, and this copy has not
 //   \u0003   it is a dead letter of an output, or the replay of one
 //   \u0004   the user whose share of a buffer it uses, as JSON, if that is not USER. Earlier releases take it as a part of OUTPUT
 //   \t       another node has set a newer retained message for its topic. To JSON it is white space
+//   \n       there was no room to retain it
 
 export interface Sender {
   /** The output or bridge that has published it. Each field is empty if there is none. */
@@ -63,14 +64,26 @@ export function markRetained(note: string | undefined = '\0\0'): string {
   return retainedMark + note
 }
 
-export function markOutdated(note: string | undefined = '\0\0'): string {
+export function markOutdated(note: string | undefined): string {
+  return withMark('\t', note)
+}
+
+export function markUnretained(note: string | undefined): string {
+  return withMark('\n', note)
+}
+
+function withMark(mark: string, note = '\0\0'): string {
   const end = note.indexOf('\0')
   const share = note.lastIndexOf(shareMark, end) < 0 ? shareMark + JSON.stringify(parseSenderNote(note).user) : ''
-  return `${note.slice(0, end)}${share}\t${note.slice(end)}`
+  return `${note.slice(0, end)}${share}${mark}${note.slice(end)}`
 }
 
 export function isOutdated(note: string | undefined): boolean {
   return note !== undefined && note[note.indexOf('\0') - 1] === '\t'
+}
+
+export function isUnretained(note: string | undefined): boolean {
+  return note !== undefined && note[note.indexOf('\0') - 1] === '\n'
 }
 
 export function wasRetained(note: string | undefined): boolean {

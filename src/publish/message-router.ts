@@ -4,7 +4,7 @@ import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../message/message.ts'
-import { allOutputs, markOutdated } from '../message/sender-note.ts'
+import { allOutputs, markOutdated, markUnretained } from '../message/sender-note.ts'
 import { parseFilter, type Topic } from '../message/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-port/cluster-port.ts'
@@ -375,6 +375,7 @@ export class MessageRouter {
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     message.stamp = undefined
+    if (this.#parts.senders.areNoted) message.sender = markUnretained(message.sender)
     ledger.notRetained++
     ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
     return false

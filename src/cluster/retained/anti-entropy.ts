@@ -41,6 +41,10 @@ class ComparedNode {
   requestedAt = -1
   /** The list of a bucket that is being received. */
   list: BucketListing | undefined = undefined
+  /** The hashes were equal, or this node has led a comparison to its end. */
+  isCompared = false
+  /** When the last one began that has left nothing missing here. */
+  completeMs = -Infinity
 
   constructor(readonly flow: RetainedFlowControl) {}
 }
@@ -54,6 +58,8 @@ interface BucketComparison {
   readonly open: Map<number, number>
   openTopics: number
   activeMs: number
+  /** Called at its end, unless it is abandoned. */
+  readonly done: () => void
   /** A bucket was listed in this turn. */
   isListing: boolean
 }
@@ -79,6 +85,8 @@ export class RetainedAntiEntropy {
   /** Nodes to compare with after the current comparison. */
   readonly #waiting = new Set<NodeId>()
   #comparison: BucketComparison | undefined = undefined
+  /** When a link last came up, or the first comparison on one made progress. */
+  #copyingMs = -Infinity
 
   constructor(parts: RetainedAntiEntropyParts) {
     this.#parts = parts
@@ -87,6 +95,7 @@ export class RetainedAntiEntropy {
 
   linked(node: NodeId, flow: RetainedFlowControl): void {
     this.#nodes.set(node, new ComparedNode(flow))
+    this.#copyingMs = this.#options.clock.now()
     this.requestDigest(node)
   }
 
@@ -98,6 +107,26 @@ export class RetainedAntiEntropy {
 
   tick(nowMs: number): void {
     if (this.#comparison !== undefined && nowMs - this.#comparison.activeMs > stallMs) this.#finish()
+    // Only the leader learns when a comparison is complete.
+    const awaited = this.awaitedNode()
+    if (awaited !== undefined && this.#comparison === undefined) this.requestDigest(awaited, true)
+  }
+
+  /** A linked node whose messages have not been compared yet, unless that has stalled. */
+  awaitedNode(): NodeId | undefined {
+    if (this.#options.clock.now() - this.#copyingMs > stallMs) return undefined
+    for (const [node, { isCompared }] of this.#nodes) if (!isCompared) return node
+    return undefined
+  }
+
+  hasAllOf(node: NodeId, atMs: number): boolean {
+    return (this.#nodes.get(node)?.completeMs ?? -Infinity) >= atMs
+  }
+
+  #compared(node: NodeId, completeMs: number): void {
+    const other = this.#nodes.get(node)!
+    other.isCompared = true
+    other.completeMs = completeMs
   }
 
   /** Requests the digest of a node. @param wantsBuckets the answer must contain the hashes of its buckets */
@@ -112,6 +141,7 @@ export class RetainedAntiEntropy {
   digest(from: NodeId, digest: RetainedDigest): void {
     const ours = this.#parts.buckets
     const isSame = ours.hasRoot(digest.root)
+    if (isSame) this.#compared(from, this.#options.clock.now())
     if (!digest.wantsAnswer) this.#compareDigest(from, digest, isSame)
     else if (isSame) this.#sendDigest(from, false, false, false)
     else if (digest.wantsBuckets) this.#sendDigest(from, false, false, true)
@@ -167,7 +197,7 @@ export class RetainedAntiEntropy {
 
   #compare(node: NodeId, theirs: ArrayLike<number>, requestedAt: number): void {
     const { random, clock } = this.#options
-    const { buckets: ours, agreements } = this.#parts
+    const { buckets: ours, agreements, isFull } = this.#parts
     if (this.#comparison !== undefined) return void this.#waiting.add(node)
     const differing: number[] = []
     for (let bucket = 0; bucket < bucketCount; bucket++) {
@@ -178,7 +208,12 @@ export class RetainedAntiEntropy {
     const first = random.below(differing.length + 1)
     const buckets = [...differing.slice(first), ...differing.slice(0, first)]
     const activeMs = clock.now()
-    this.#comparison = { node, buckets, at: 0, open: new Map(), openTopics: 0, activeMs, isListing: false }
+    const { flow } = this.#nodes.get(node)!
+    const { refused } = flow.receipt
+    const wasFull = isFull()
+    const done = (): void =>
+      this.#compared(node, wasFull || isFull() || flow.receipt.refused > refused ? -Infinity : activeMs)
+    this.#comparison = { node, buckets, at: 0, open: new Map(), openTopics: 0, activeMs, done, isListing: false }
     this.#continue(this.#comparison)
   }
 
@@ -189,8 +224,9 @@ export class RetainedAntiEntropy {
     if (comparison.isListing) return
     const { node, buckets, open } = comparison
     if (comparison.at === buckets.length) {
-      if (open.size === 0) this.#finish()
-      return
+      if (open.size > 0) return
+      comparison.done()
+      return this.#finish()
     }
     const bucket = buckets[comparison.at]!
     const topics = this.#parts.buckets.names(bucket).size
@@ -237,6 +273,7 @@ export class RetainedAntiEntropy {
     if (comparison === undefined || topics === undefined) return
     this.#nodes.get(from)?.flow.enqueue(names, () => {
       if (this.#comparison !== comparison) return
+      if (!this.#nodes.get(from)!.isCompared) this.#copyingMs = this.#options.clock.now()
       comparison.open.delete(bucket)
       comparison.openTopics -= topics
       this.#continue(comparison)

@@ -108,6 +108,14 @@ export class RetainedReplication implements ClusterModule {
     return true
   }
 
+  isCopying(): boolean {
+    return this.#antiEntropy.awaitedNode() !== undefined
+  }
+
+  hasAllOf(atMs: number): boolean {
+    return [...this.#options.members(), ...this.#flows.keys()].every((node) => this.#antiEntropy.hasAllOf(node, atMs))
+  }
+
   /** The stamp for a change that is made here. It is newer than that of the current message. */
   stampFor({ topic }: Message): Stamp {
     return this.#clock.next(this.#options.retained.stampOf(topic.name))

@@ -1,7 +1,8 @@
 import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
 import { copyInto, varintLength, writeVarint } from '../../message/bytes.ts'
 import { producerOffsetProperty } from '../../message/producer-offset.ts'
-import { isOutdated } from '../../message/sender-note.ts'
+import type { Message } from '../../message/message.ts'
+import { isOutdated, isUnretained } from '../../message/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../../message/topic.ts'
 import { type Batch, type OutputRecord, type Position, RecordError, type SendResult } from '../sink.ts'
 import type { BridgeLink } from './link.ts'
@@ -20,6 +21,8 @@ export interface OutgoingMessage {
   readonly localTopic: string
   readonly qos: QoS
   retain: boolean
+  /** This broker had no room to retain it. */
+  readonly isUnretained: boolean
   readonly expiresAtMs: number
   /** Its properties are `batch.bytes[start, payloadStart)`, and its payload follows. */
   readonly start: number
@@ -55,8 +58,8 @@ export class BatchContext {
   rewoundEnd = (): number => 0
   /** A PUBLISH was given to the link. */
   onWritten = (_message: OutgoingMessage): void => {}
-  /** A retained message was read from the buffer. */
-  onRetained = (_localTopic: string): void => {}
+  /** A retained message was read from the buffer. False: it must not be sent. */
+  onRetained = (_message: Message): boolean => true
   readonly #rules: readonly BridgeRule[]
   readonly #topics = new Map<string, RemoteTopic | undefined>()
 
@@ -115,6 +118,7 @@ export class BridgeBatch implements Batch {
       throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
     const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
     const retain = message.retain && !isOutdated(message.sender)
+    if (retain && !this.context.onRetained(message)) return
     const start = this.#used
     const markStart = start + (properties?.length ?? 0)
     const end = markStart + mark.bytes + to - from
@@ -131,7 +135,6 @@ export class BridgeBatch implements Batch {
     this.#used = end
     // QoS 0 is raised, so that the remote broker confirms the message.
     const qos = Math.min(topic.qos, Math.max(1, message.qos)) as QoS
-    if (retain) this.context.onRetained(message.topic.name)
     this.unsettled++
     this.messages.push({
       batch: this,
@@ -141,6 +144,7 @@ export class BridgeBatch implements Batch {
       localTopic: message.topic.name,
       qos,
       retain,
+      isUnretained: retain && isUnretained(message.sender),
       expiresAtMs,
       start,
       payloadStart,
@@ -150,7 +154,7 @@ export class BridgeBatch implements Batch {
   }
 
   expired({ message }: OutputRecord): void {
-    if (message.retain) this.context.onRetained(message.topic.name)
+    if (message.retain) this.context.onRetained(message)
   }
 
   send(end: Position, done: (result: SendResult) => void): void {

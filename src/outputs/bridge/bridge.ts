@@ -71,7 +71,7 @@ export class Bridge implements Sink {
       this.#outgoing.add(batch, { ...end, stream: end.stream + clone })
     })
     this.#batches.onWritten = (message) => this.#connection?.written(message)
-    this.#batches.onRetained = (topic) => this.#exported?.add(topic)
+    this.#batches.onRetained = (message) => this.#exported?.read(message) ?? true
     this.#batches.rewoundEnd = () => rewoundEnd(context)
   }
 

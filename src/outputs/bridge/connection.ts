@@ -84,11 +84,11 @@ export class BridgeConnection {
   }
 
   /** A PUBLISH was given to the link. */
-  written({ batch, offset, qos, topic, localTopic, retain, payloadStart, end }: OutgoingMessage): void {
+  written({ batch, offset, qos, topic, localTopic, retain, isUnretained, payloadStart, end }: OutgoingMessage): void {
     if (!this.#overlaps) return
     const { echoes, context } = this.#parts
     const payload = batch.bytes.subarray(payloadStart, end)
-    if (retain) this.#sync.sent(localTopic, payload)
+    if (retain) this.#sync.sent(localTopic, payload, isUnretained)
     if (!this.#accepted.isPlain) return
     const remote = Buffer.from(topic).toString()
     const echoQos = Math.min(qos, this.subscriptions.qosOf(remote))
@@ -109,6 +109,9 @@ export class BridgeConnection {
 
   /** The backlogs go first. Then the retained messages of the remote broker include the changes of both sides. */
   #beginSubscribing(nowMs: number): boolean {
+    const { settings, context } = this.#parts
+    // A retained message that has not reached this node yet would count as new.
+    if (settings.in.length > 0 && context.broker!.parts.cluster.retained.isCopying()) return false
     const waitedMs = nowMs - this.#sinceMs
     const isSent = !this.#overlaps || (waitedMs > startMs && this.#parts.outgoing.isIdle)
     if (!isSent && waitedMs <= maxDelayMs.outgoing) return false

@@ -1,4 +1,6 @@
 import { Message } from '../../message/message.ts'
+import { isUnretained } from '../../message/sender-note.ts'
+import { bridgeIdOf, retainedCopyId } from '../../routing/bridge-id.ts'
 import type { TopicFilter } from '../../message/topic.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { SinkContext } from '../definition.ts'
@@ -27,6 +29,7 @@ interface ExportedTopic {
 /**
  * The local topics of `out` for which the remote broker may have a retained message from this one. A topic that has no local message
  * when the buffer is sent gets a deletion: its last change has expired or was dropped, or MQTT 3.1.1 has not passed on the expiry.
+ * That does not follow if there was no room for the message, or if another node may have it.
  *
  * A comparison with the remote broker cannot replace this. The bridge may not be allowed to read, and others may publish there too.
  */
@@ -36,7 +39,8 @@ export class ExportedTopics {
   isCompared = (): boolean => false
   readonly #settings: BridgeSettings
   readonly #mark: LoopMark
-  readonly #parts: Pick<BrokerServices, 'retained' | 'topics' | 'now'>
+  readonly #parts: Pick<BrokerServices, 'retained' | 'topics' | 'now' | 'cluster'>
+  readonly #startMs: number
   readonly #buffer: NonNullable<SinkContext['buffer']>
   readonly #topics = new Map<string, ExportedTopic>()
   /** Several topics share a row of the state. */
@@ -54,6 +58,7 @@ export class ExportedTopics {
     this.#settings = settings
     this.#mark = mark
     this.#parts = broker!.parts
+    this.#startMs = this.#parts.now()
     this.#buffer = buffer!
     this.copies = new UrlCopies(settings, context)
     this.#budget = new TopicBudget(context, 'expired retained messages can remain on the remote broker')
@@ -64,6 +69,9 @@ export class ExportedTopics {
       for (const topic of topics) this.#topics.set(topic, { row, expiresAtMs: Infinity })
     }
     for (const topic of this.#topics.keys()) this.#budget.take(topic)
+    // A restart loses these messages without a deletion.
+    for (const topic of this.#topics.keys())
+      if (broker!.publishing.router.durabilityOf(this.#parts.topics.named(topic)) === 'memory') this.#remove(topic)
     this.#search = this.#addExisting()
   }
 
@@ -77,8 +85,17 @@ export class ExportedTopics {
     this.#review = undefined
   }
 
-  /** The buffer has a retained message for the topic. */
-  add(topic: string): void {
+  /** The buffer has a retained message. False: it is a deletion of the review, which a message before it has made obsolete. */
+  read(message: Message): boolean {
+    const { topic, sender, payloadLength, expiresAtMs } = message
+    const isOfReview = payloadLength === 0 && sender === undefined && bridgeIdOf(message) === retainedCopyId
+    if (isOfReview && this.#isTracked(topic.name)) return this.#topics.has(topic.name)
+    if (isUnretained(sender) && expiresAtMs > this.#parts.now()) this.#remove(topic.name)
+    else this.#add(topic.name)
+    return true
+  }
+
+  #add(topic: string): void {
     if (this.#topics.has(topic) || !this.#isTracked(topic)) return
     if (!this.#budget.admit(topic)) return void (this.#hasSkipped = true)
     if ((this.#rows.get(this.#lastRow)?.size ?? rowTopics) >= rowTopics) this.#rows.set(++this.#lastRow, new Set())
@@ -90,16 +107,16 @@ export class ExportedTopics {
 
   /** Call it before the position of the buffer passes these messages. */
   settled(messages: readonly OutgoingMessage[]): void {
-    for (const { batch, retain, localTopic, payloadStart, end, expiresAtMs, outcome } of messages) {
+    for (const { batch, retain, isUnretained, localTopic, payloadStart, end, expiresAtMs, outcome } of messages) {
       if (!retain) continue
       const isExpired = expiresAtMs <= this.#parts.now()
       if (outcome === true && !isExpired) this.copies.exchanged(localTopic, batch.bytes.subarray(payloadStart, end))
       // A deletion that is refused is a dead letter, and is not repeated.
-      if (payloadStart === end && !isExpired) {
+      if ((payloadStart === end || isUnretained) && !isExpired) {
         this.#remove(localTopic)
         this.copies.forget(localTopic)
       } else {
-        this.add(localTopic)
+        this.#add(localTopic)
         const known = this.#topics.get(localTopic)
         if (known)
           known.expiresAtMs = outcome === true && !isExpired && this.#remote.knowsExpiry ? expiresAtMs : Infinity
@@ -142,7 +159,8 @@ export class ExportedTopics {
 
   /** An earlier release has sent them without a record, and a crash may have lost the last rows. */
   *#addExisting(): Generator<void, void> {
-    const { retained, now } = this.#parts
+    const { retained, cluster, now } = this.#parts
+    while (cluster.retained.isCopying()) yield
     this.#hasSkipped = false
     let count = 0
     for (const { source } of this.#settings.out)
@@ -154,7 +172,7 @@ export class ExportedTopics {
 
   #addLocal(message: Message): void {
     const { name } = message.topic
-    if (!this.#mark.wasEverOn(message)) this.add(name)
+    if (!this.#mark.wasEverOn(message)) this.#add(name)
     if (this.#topics.has(name) || isTwoWay(this.#settings, name)) this.copies.existing(name, message.payload())
   }
 
@@ -166,7 +184,7 @@ export class ExportedTopics {
       for (const topic of this.copies.topics()) {
         if (this.#isMissing(topic) && this.copies.isThere(topic)) {
           // Its deletion may have gone to another URL.
-          if (this.#isTracked(topic)) this.add(topic)
+          if (this.#isTracked(topic)) this.#add(topic)
           else if (this.isCompared()) missing.push(topic)
         }
         if (++count % stepTopics === 0) yield
@@ -204,6 +222,9 @@ export class ExportedTopics {
   }
 
   #isMissing(topic: string): boolean {
-    return (this.#parts.retained.get(topic)?.expiresAtMs ?? -Infinity) <= this.#parts.now()
+    const { retained, cluster, now } = this.#parts
+    const message = retained.get(topic)
+    if (message !== undefined) return message.expiresAtMs <= now()
+    return retained.tombstone(topic) !== undefined || cluster.retained.hasAllOf(this.#startMs)
   }
 }

@@ -3,6 +3,7 @@ import { Message } from '../../message/message.ts'
 import { senderNote } from '../../message/sender-note.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Broker } from '../../broker/broker.ts'
+import type { PeerSession } from '../../clients/peer.ts'
 import { bridgeClientId } from '../definition.ts'
 import type { LoopMark } from './loop-mark.ts'
 
@@ -12,7 +13,7 @@ import type { LoopMark } from './loop-mark.ts'
  *   live       a new message
  *   copy       the retained message of the remote broker, which differs from the local one
  *   outdated   the same, but a newer local one waits in the buffer. So it is not retained
- *   repeated   the same, but it was published without its retain flag before. So subscribers and outputs have it
+ *   repeated   the same, but it was published before without being retained. So subscribers and outputs have it
  */
 export type ImportKind = 'live' | 'copy' | 'outdated' | 'repeated'
 
@@ -61,6 +62,12 @@ export class ImportedMessages {
     )
     message.sender = this.#sender
     return message
+  }
+
+  /** Whether the result of `formOf` would be retained. */
+  hasRoomFor(message: Message): boolean {
+    const { tenant } = message.publisher as Pick<PeerSession, 'tenant'>
+    return message.payloadLength === 0 || !this.#broker.parts.retained.refusal(message, tenant?.limits.retained)
   }
 
   /** The limit of a tenant for retained messages also holds for those of its bridge. */

@@ -287,7 +287,8 @@ export class BridgeIncoming {
     if (limit) throw this.#keepAsLetter('too-large', message, kind !== 'live', `it is larger than limits.${limit}`)
     if (fault !== undefined)
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
-    return imported.formOf(message, kind)
+    const form = imported.formOf(message, kind)
+    return kind === 'repeated' && !imported.hasRoomFor(form) ? undefined : form
   }
 
   /** @returns why they are not accepted. Invalid ones are left out, so that the dead letter can be replayed */
@@ -325,7 +326,11 @@ export class BridgeIncoming {
   }
 
   #submit(message: Message): boolean {
+    const { ledger } = this.#broker.parts
+    const { notRetained } = ledger
     const result = this.#broker.publishing.submit('bridge', message)
+    if (message.retain && !(result instanceof MqttError))
+      this.#parts.sync.published(message, ledger.notRetained > notRetained)
     const refusal = result instanceof MqttError ? result : undefined
     // A queue that does not exist may never be created, and all other topics would wait for it.
     const isFinal = refusal?.reason === Reason.topicNameInvalid

@@ -14,13 +14,15 @@ const stepMessages = 1000
 export class RetainedCopy {
   readonly #settings: BridgeSettings
   readonly #mark: LoopMark
-  readonly #parts: Pick<BrokerServices, 'retained' | 'now'>
+  readonly #parts: Pick<BrokerServices, 'retained' | 'now' | 'cluster' | 'clock'>
   readonly #buffer: NonNullable<SinkContext['buffer']>
   #searches: { readonly filter: string; readonly messages: Iterator<Message | undefined, void> }[] = []
   /** The topic for which the buffer had no room. */
   #pending: string | undefined = undefined
   /** `RetainedSync` compares those with the remote broker. */
   #skipsTwoWay = false
+  /** The searches have waited for the messages of other nodes. Those published in this time of `Clock.wall` are in the buffer. */
+  #wait: { readonly fromMs: number; readonly toMs?: number } | undefined = undefined
 
   constructor(settings: BridgeSettings, mark: LoopMark, { broker, buffer }: SinkContext) {
     this.#settings = settings
@@ -54,7 +56,13 @@ export class RetainedCopy {
   }
 
   step(): void {
-    const { retained } = this.#parts
+    const { retained, cluster, clock } = this.#parts
+    if (this.#wait !== undefined && this.#wait.toMs === undefined) {
+      if (cluster.retained.isCopying()) return
+      const { fromMs } = this.#wait
+      this.#begin(this.#copied)
+      this.#wait = { fromMs, toMs: clock.wall() }
+    }
     for (let count = 0; count < stepMessages && this.#searches.length > 0; count++) {
       const { filter, messages } = this.#searches[0]!
       // It is read again, because it may have changed.
@@ -72,6 +80,8 @@ export class RetainedCopy {
   #isWanted(message: Message, filter: string): boolean {
     const settings = this.#settings
     const { name } = message.topic
+    const setMs = message.stamp?.ms ?? 0
+    if (this.#wait !== undefined && setMs > this.#wait.fromMs && setMs <= this.#wait.toMs!) return false
     if (ruleFor(settings.out, name)?.source !== filter || name === settings.localStateTopic) return false
     return !this.#mark.wasEverOn(message) && !(this.#skipsTwoWay && isTwoWay(settings, name))
   }
@@ -87,7 +97,8 @@ export class RetainedCopy {
   }
 
   #begin(copied: readonly string[]): void {
-    const { retained, now } = this.#parts
+    const { retained, now, cluster, clock } = this.#parts
+    this.#wait = cluster.retained.isCopying() ? { fromMs: clock.wall() } : undefined
     const all = this.#settings.retain ? [...new Set(this.#settings.out.map(({ source }) => source))] : []
     this.#copied = copied.filter((filter) => all.includes(filter))
     this.#pending = undefined

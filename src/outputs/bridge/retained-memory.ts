@@ -27,7 +27,10 @@ export class RetainedMemory {
   }
 }
 
-/** Plain MQTT 3.1.1 removes the retain flag from live messages. This stores the checksum of the last one of each topic. */
+/**
+ * The checksum of the last message of each topic that was delivered here without being retained: there was no room, or plain MQTT 3.1.1
+ * has removed the retain flag.
+ */
 class DeliveredPayloads {
   warning: string | undefined = undefined
   readonly #state: OutputState
@@ -48,7 +51,7 @@ class DeliveredPayloads {
     const key = fingerprint(topic)
     this.#state.set(BridgeKey.delivered + key, payloadChecksum(payload))
     if (this.#keys.add(key).size <= maxTopics) return
-    this.warning = `more than ${maxTopics} topics arrive with plain MQTT 3.1.1, so retained messages can repeat`
+    this.warning = `more than ${maxTopics} topics arrive with plain MQTT 3.1.1 or above a retained limit, so retained messages can repeat`
     this.#oldest ??= this.#keys.values()
     this.#remove(this.#oldest.next().value!)
   }

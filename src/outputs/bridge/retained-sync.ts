@@ -135,15 +135,23 @@ export class RetainedSync implements SubscriptionEvents {
   }
 
   /** The bridge has sent a retained message. */
-  sent(topic: string, payload: Uint8Array): void {
+  sent(topic: string, payload: Uint8Array, isUnretained: boolean): void {
     const { readable, delivered } = this.#parts.memory
     if (this.#hidesOwn) readable.delete(topic)
-    delivered.delete(topic)
+    if (isUnretained) delivered.set(topic, payload)
+    else delivered.delete(topic)
     if (this.#phase === 'done') return
     const isNew = !this.#sentBefore.has(topic) && !this.#sentSince.has(topic)
     if (isNew && !this.#budgets.sent.admit(topic)) this.#isIncomplete = true
-    else if (this.#phase === 'before') this.#sentBefore.set(topic, payloadChecksum(payload))
+    else if (this.#phase === 'before' && !isUnretained) this.#sentBefore.set(topic, payloadChecksum(payload))
     else this.#sentSince.add(topic)
+  }
+
+  /** An incoming message was published with its retain flag. */
+  published(message: Message, isUnretained: boolean): void {
+    const { delivered } = this.#parts.memory
+    if (isUnretained) delivered.set(message.topic.name, message.payload())
+    else if (!this.#accepted.isPlain) delivered.delete(message.topic.name)
   }
 
   /** A godwit has answered a retained message. It refuses the check of a topic that the bridge may not read. */
@@ -203,8 +211,8 @@ export class RetainedSync implements SubscriptionEvents {
     const mayBeLeft = this.#wasReplaying && this.#phase !== 'done'
     if (verdict === 'known' || (mayBeLeft && this.#isCurrent(message))) return 'known'
     if (replay?.has(packet.remoteTopic) === true) this.#received.set(name, verdict)
-    if ((replay !== undefined || mayBeLeft) && delivered.has(name, message.payload()))
-      return verdict === 'outdated' ? 'known' : 'repeated'
+    const mayBeCopy = this.#accepted.isPlain ? replay !== undefined || mayBeLeft : verdict !== 'live'
+    if (mayBeCopy && delivered.has(name, message.payload())) return verdict === 'outdated' ? 'known' : 'repeated'
     delivered.delete(name)
     return verdict
   }
@@ -214,9 +222,14 @@ export class RetainedSync implements SubscriptionEvents {
     const replay = this.#interrupted
     if (this.#marksCopies ? !hasCopyMark(message) : replay === undefined || packetId === 0) return false
     const local = this.#retained(message.topic.name)
-    const isEqual = local !== undefined && isCopyOf(local, message)
+    const isEqual = (local !== undefined && isCopyOf(local, message)) || this.#isUnretained(message)
     if (this.#marksCopies || (isRepeated && replay!.packetIds.get(remoteTopic) === packetId)) return isEqual
     return replay!.take(remoteTopic, isEqual, true, this.#nowMs) && isEqual
+  }
+
+  /** With plain MQTT 3.1.1, this cannot be told from a message that has come without its retain flag. */
+  #isUnretained(message: Message): boolean {
+    return !this.#accepted.isPlain && this.#parts.memory.delivered.has(message.topic.name, message.payload())
   }
 
   #compare(
@@ -233,7 +246,9 @@ export class RetainedSync implements SubscriptionEvents {
     // Without the bridge flag, only the result of a subscription has the retain flag.
     const isTooLate =
       isEqual && !isMarked && !this.#accepted.isPlain && replay.isPastMarker && this.#parts.memory.isPrompt
-    const isCounted = replay.take(remoteTopic, isEqual || isMarked, message.qos > 0, this.#nowMs) && !isTooLate
+    const isUnretained = this.#isUnretained(message)
+    const isCounted =
+      replay.take(remoteTopic, isEqual || isMarked || isUnretained, message.qos > 0, this.#nowMs) && !isTooLate
     if (!(this.#marksCopies ? hasCopyMark(message) : isCounted)) return isMarked ? 'known' : 'live'
     if (replay.has(remoteTopic)) replay.packetIds.set(remoteTopic, packetId)
     if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
@@ -245,6 +260,7 @@ export class RetainedSync implements SubscriptionEvents {
       return 'known'
     }
     const isWaiting = this.#parts.context.buffer!.progress.offset < this.#backlogEnd
+    if (isUnretained) return isWaiting ? 'known' : 'copy'
     if (!isMarked && !isEarlierOwn) return isOwn && isWaiting ? 'outdated' : 'copy'
     if (!isOwn && !isWaiting && !this.#sentSince.has(name)) return 'copy'
     if (!replay.isIncomplete || replay.has(remoteTopic)) this.#received.set(name, 'outdated')

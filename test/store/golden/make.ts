@@ -218,6 +218,7 @@ async function stamped(data: string, first: number, then: () => void): Promise<v
       ...alone,
       alone: false,
       retained: {
+        ...alone.retained,
         retains: (message) => {
           message.stamp = { ms: 1_700_000_000_000 + count, count: count++, node: 'näher' }
           return true
