@@ -93,3 +93,23 @@ test('times in composite types and ranges follow the rules of time columns, and 
     expect.soft(await query(`select c${at}::text from t where c${at} <> '${stored}'::${type}`)).toEqual([])
   await expect(send(values.with(0, '(,2026-01-15 07:30 CET+1)'))).rejects.toThrow('"CET+1" is ambiguous')
 })
+
+test('a date with dots is not read month first', async () => {
+  const { url, query } = await startPostgres()
+  const rows: [type: string, given: unknown][] = [
+    ['timestamptz', '05.12.2026 14:30:00'],
+    ['date', '5.12.26'],
+    ['date[]', ['05.12.2026']],
+    ['date[]', '{05.12.2026}'],
+    ['daterange', '[05.12.2026,)'],
+  ]
+  await query(`create table t (${rows.map(([type], at) => `c${at} ${type}`).join()})`)
+  const columns = Object.fromEntries(rows.map((_, at) => [`c${at}`, `payload[${at}]`]))
+  const values = rows.map(([, given]) => given)
+  const { send } = await writerOf(url, 't', { columns })
+  for (const value of values)
+    await expect(send(values.map((one) => (one === value ? one : null)))).rejects.toThrow('month first')
+  await query(`alter role current_user set DateStyle = 'ISO, DMY'`)
+  expect(await (await writerOf(url, 't', { columns })).send(values)).toBe('ok')
+  expect(JSON.stringify(await query('select t::text from t')).match(/2026-12-05/g)).toHaveLength(rows.length)
+})

@@ -58,7 +58,7 @@ const catalogColumns = `
     relkind = 'v' or exists (select from pg_trigger where not tgisinternal and tgtype & 7 = 5
       and (tgrelid = c.oid or c.oid in (select relid from pg_partition_ancestors(tgrelid)))) as "hasAfterInsert",
     case when t.typcategory = 'C' then format('%s.%I', t.typnamespace::regnamespace, t.typname) end as composite,
-    t.typcategory = 'A' as "isArray",
+    t.typcategory = 'A' as "isArray", current_setting('DateStyle') like '%MDY' as "isMonthFirst",
     (select array_agg(btrim(f.typoutput::text, '"') in ${timeOutputs} order by place) from (
         select a.atttypid, a.attnum from pg_attribute a where a.attrelid = e.typrelid and a.attnum > 0 and not a.attisdropped
         union all select rngsubtype, generate_series(1, 2) from pg_range where rngtypid = e.oid) fields (id, place)
@@ -160,7 +160,7 @@ function tableOf(found: readonly CatalogColumn[], shape: RowShape): TargetTable 
     quotedName: path.map(pg.escapeIdentifier).join('.'),
     positions: `${schema}.${positionsName}`,
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
-    types: filled.map(({ kind, isArray, timeFields }) => ({ kind, isArray, timeFields })),
+    types: filled.map(({ kind, isArray, timeFields, isMonthFirst }) => ({ kind, isArray, timeFields, isMonthFirst })),
     composites: filled.map(({ composite }) => composite),
     intervalModifiers: filled.map(({ intervalModifier }) => intervalModifier),
     allowsPlpgsql,

@@ -21,6 +21,8 @@ export interface ColumnType {
   readonly isArray: boolean
   /** For each field of a composite type or a range: whether it is a timestamp or a date. Null: none is. */
   readonly timeFields?: readonly boolean[] | null | undefined
+  /** The database reads `05.12.2026` as a day in May. */
+  readonly isMonthFirst?: boolean | undefined
 }
 
 /** Null: NULL. */
@@ -94,8 +96,9 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
           const value = expression.evaluate(record) ?? null
           if (isPayload && isNanText(value)) return null
           const { timezone } = expression
-          if (type.timeFields) return cellOf(fieldTimesOf(value, type.timeFields, timezone, record.atMs), type)
-          return cellOf(type.kind === 'time' ? timesOf(value, type.isArray, timezone, record.atMs) : value, type)
+          if (type.timeFields) return cellOf(fieldTimesOf(value, type, timezone, record.atMs), type)
+          const text = cellOf(type.kind === 'time' ? timesOf(value, type.isArray, timezone, record.atMs) : value, type)
+          return text !== null && hasZone(type.kind) ? once(text.length, () => checkedDates(text, type)) : text
         } catch (error) {
           throw error instanceof RecordError ? new RecordError(`column ${name}: ${error.message}`) : error
         }
@@ -156,11 +159,15 @@ function isoTimeOf(text: string, zone: TimeZone | undefined, arrivalMs: number):
 }
 
 /** The same for the fields in a text such as `(a,"2030-01-31 12:00")`. The database reads other forms, such as `infinity`. */
-function fieldTimesOf(value: Value, isTime: readonly boolean[], zone: TimeZone | undefined, arrivalMs: number): Value {
-  if (isList(value)) return mapList(value, (item) => fieldTimesOf(item, isTime, zone, arrivalMs))
+function fieldTimesOf(value: Value, type: ColumnType, zone: TimeZone | undefined, arrivalMs: number): Value {
+  if (isList(value)) return mapList(value, (item) => fieldTimesOf(item, type, zone, arrivalMs))
   if (typeof value !== 'string' || !/[)\]]$/.test(value.trim())) return value
   return once(value.length + timeWork, () =>
-    mapFields(value.trim(), isTime, (field) => isoTimeOf(field, zone, arrivalMs) ?? withIsoOffsets(field)),
+    mapFields(
+      value.trim(),
+      type.timeFields!,
+      (field) => isoTimeOf(field, zone, arrivalMs) ?? withIsoOffsets(checkedDates(field, type)),
+    ),
   )
 }
 
@@ -205,6 +212,14 @@ function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
 }
 
 const hasZone = (kind: ColumnKind): boolean => kind === 'time' || kind === 'zoned'
+
+/** Dates with dots usually begin with the day. @throws RecordError */
+function checkedDates(text: string, { isMonthFirst }: ColumnType): string {
+  const date = isMonthFirst && /(?<![\d.:])\d\d?\. ?\d\d?\. ?\d{2,4}/.exec(text)?.[0]
+  if (date)
+    throw new RecordError(`the database would read "${date}" month first: use ISO 8601, or set its DateStyle to DMY`)
+  return text
+}
 
 /** A month in a date, a zone of the tz database, or one of POSIX with a name for summer time. */
 const unambiguous = /^((jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*-|etc\/gmt)|\d[a-z]{3}$/i
