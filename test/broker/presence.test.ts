@@ -186,6 +186,23 @@ describe('in a cluster', () => {
     expect(historyOf(watcher, 'mover').filter((it) => it !== 'repeated')).toEqual(['connected', 'connected'])
   })
 
+  test.each(['node-lost', 'broker-crashed'])(
+    'the clients of a node that returns at once get one event: %s',
+    (reason) => {
+      const { cluster, watcher } = watched()
+      for (const id of ['lamp', 'mover']) cluster.client('a', id)
+      cluster.run(500)
+      cluster.crash('a')
+      if (reason === 'node-lost') cluster.machine('a').replaceDisk()
+      cluster.restart('a')
+      cluster.run(2000)
+      cluster.client('b', 'mover')
+      cluster.run(20_000)
+      expect(historyOf(watcher)).toEqual(['connected', reason])
+      expect(eventsOf(watcher, 'mover').at(-1)).toMatchObject({ event: 'connected' })
+    },
+  )
+
   test('after a partition, the last event of each client is true on both sides', () => {
     const { cluster, watcher } = watched()
     const second = cluster.persistentSubscriber('a', 'second', '$events/#')

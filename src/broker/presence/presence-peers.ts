@@ -10,8 +10,8 @@ type Change =
   | readonly [type: 'online', key: string, visit: Visit]
   /** A `disconnected` event was published for a client of `node`. */
   | readonly [type: 'offline', key: string, node: string]
-  /** Forget the caller's clients. Those that are online follow. */
-  | readonly [type: 'reset']
+  /** Forget the caller's clients. Those that are online follow. `run` differs after each start of the caller. */
+  | readonly [type: 'reset', run?: number]
   /** The caller has reported the clients of the called node as disconnected. */
   | readonly [type: 'lost']
   /** Answer when all events that were published so far have arrived. */
@@ -32,6 +32,7 @@ interface PresencePeer {
   /** Clients that were reported as disconnected while the node could not be reached. */
   readonly reported: Set<string>
   reachedMs: number
+  readonly run: number | undefined
 }
 
 /** A node that does not answer delays CONNACK by this time, twice at most. */
@@ -48,6 +49,9 @@ export class PresencePeers {
   readonly #calls: NodeCalls
   readonly #peers = new Map<string, PresencePeer>()
   readonly #telling = new Set<string>()
+  /** Clients of nodes that have restarted, until an event about them. A node that has lost its data publishes none. */
+  readonly #unreported = new Map<string, { readonly visit: Visit; readonly node: string; readonly sinceMs: number }>()
+  readonly #run: number
   #unsent: Change[] = []
   /** For the next round of `settle`. */
   #waiting: (() => void)[] = []
@@ -55,6 +59,7 @@ export class PresencePeers {
 
   constructor(context: PeersContext) {
     this.#context = context
+    this.#run = context.sequence.last
     this.#calls = new NodeCalls(ChannelKind.presence, context, {
       called: (reader, answer) => this.#called(reader, () => answer(0)),
       linked: (node) => this.#sendAll(node),
@@ -67,6 +72,7 @@ export class PresencePeers {
 
   /** Tells the other nodes, at the end of the turn. */
   tell(change: Change): void {
+    if (change[0] === 'offline') this.#unreported.delete(change[1])
     if (this.self !== '' && this.#unsent.push(change) === 1) this.#context.clock.endOfTurn(() => this.#flush())
   }
 
@@ -90,10 +96,15 @@ export class PresencePeers {
   /** The clients of nodes that have been unreachable for some time. Each is given once. */
   *lostClients(): Generator<readonly [key: string, visit: Visit, node: string], void> {
     const { clock, state } = this.#context
-    if (this.#peers.size === 0 && state.size <= 1) return
+    if (this.#peers.size === 0 && this.#unreported.size === 0 && state.size <= 1) return
     const reachable = this.#calls.channel.nodes()
     for (const node of reachable) if (state.has(node)) this.#tellLost(node)
     const afterMs = lostAfterMs + rankMs * reachable.filter((node) => node < this.self).length
+    for (const [key, { visit, node, sinceMs }] of this.#unreported) {
+      if (clock.now() - sinceMs < afterMs) break
+      this.#unreported.delete(key)
+      yield [key, visit, node]
+    }
     for (const [node, peer] of this.#peers) {
       if (reachable.includes(node)) peer.reachedMs = clock.now()
       if (clock.now() - peer.reachedMs < afterMs) continue
@@ -141,7 +152,7 @@ export class PresencePeers {
 
   #sendAll(node: string): void {
     const online = Array.from(this.#context.online(), ([key, visit]): Change => ['online', key, visit])
-    this.#send([node], [['reset'], ...online])
+    this.#send([node], [['reset', this.#run], ...online])
   }
 
   #flush(): void {
@@ -181,16 +192,22 @@ export class PresencePeers {
     this.#calls.channel.whenForwarded(answer)
   }
 
+  #resetPeer(node: string, run: number | undefined): PresencePeer {
+    const peer: PresencePeer = { online: new Map(), reported: new Set(), reachedMs: this.#context.clock.now(), run }
+    this.#peers.set(node, peer)
+    return peer
+  }
+
   #apply(from: string, change: Change): void {
     const context = this.#context
     let peer = this.#peers.get(from)
     if (change[0] === 'online') {
-      peer ??= { online: new Map(), reported: new Set(), reachedMs: context.clock.now() }
-      this.#peers.set(from, peer)
+      peer ??= this.#resetPeer(from, undefined)
       peer.online.set(change[1], change[2])
       peer.reported.delete(change[1])
     } else if (change[0] === 'offline') {
       const [, key, node] = change
+      this.#unreported.delete(key)
       const host = this.#peers.get(node)
       if (node === from) {
         host?.online.delete(key)
@@ -198,7 +215,10 @@ export class PresencePeers {
       } else if (host?.online.has(key)) host.reported.add(key)
       context.outdated([key])
     } else if (change[0] === 'reset') {
-      this.#peers.delete(from)
+      const { run, reachedMs } = this.#resetPeer(from, change[1] ?? peer?.run)
+      if (peer && peer.run !== run)
+        for (const [key, visit] of peer.online)
+          if (!peer.reported.has(key)) this.#unreported.set(key, { visit, node: from, sinceMs: reachedMs })
       // What the node has published about them without a link arrives now.
       context.outdated(peer?.online.keys() ?? [])
     } else if (change[0] === 'lost') context.outdated(Array.from(context.online(), ([key]) => key))
