@@ -18,6 +18,7 @@ export const ChannelKind = {
   settings: 20,
   clocks: 22,
   replicas: 23,
+  commits: 26,
   deletions: 27,
   absentSubscriptions: 30,
   wills: 33,

@@ -138,3 +138,18 @@ test('an abort is not confirmed while a node that may have committed is unreacha
   rejoin(cluster)
   expect([b.send('$tx/1/$commit'), b.send('$tx/2/$commit')]).toEqual([0, 0x83])
 })
+
+test.each(['b', 'c'])('after an eviction, node %s tells a committed transaction from an open one', (node) => {
+  const { cluster, received, a } = setUp()
+  for (const id of ['done', 'open']) a.send(`$tx/${id}/t`, id)
+  expect(a.send('$tx/done/$commit')).toBe(0)
+  cluster.run(500)
+  cluster.crash('a')
+  cluster.run(20_000)
+  cluster.node('b').evict('a')
+  cluster.add('c', ['b'])
+  cluster.run(10_000)
+  const producer = new Producer(cluster, node)
+  const codes = ['done/$commit', 'done/$abort', 'open/$commit'].map((end) => producer.send(`$tx/${end}`))
+  expect([codes, received()]).toEqual([[0, 0x83, 0x83], ['done']])
+})
