@@ -5,6 +5,8 @@ import { object } from './schema-parts.ts'
 /** The program itself needs most of this. */
 export const minMemoryBytes = 128 * 2 ** 20
 
+const messageIdBytes = 180
+
 const memoryShape = {
   limitBytes: wholeNumber(minMemoryBytes, 2 ** 40)
     .optional()
@@ -29,11 +31,18 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
 }
 
 /** Default limits that depend on the memory limit: at most a quarter of it for each kind of message, and half for sessions. */
-export function limitsWithin(limitBytes: number, { retainedBytes }: Limits, heapBytes = Infinity): Partial<Limits> {
+export function limitsWithin(
+  limitBytes: number,
+  { retainedBytes, deduplicationIds }: Limits,
+  heapBytes = Infinity,
+): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
+  // Message ids and small retained messages are in the heap.
+  const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
   return {
     transactionBytesTotal: Math.floor(limitBytes / 8),
-    retainedBytes: Math.min(retainedBytes, quarter),
+    retainedBytes: Math.min(retainedBytes, inHeap),
+    deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     delayedBytes: Math.floor(limitBytes / 8),
     deadLetterBytes: quarter,
     sessionBytes: Math.min(2 * quarter, Math.floor(heapBytes / 2)),

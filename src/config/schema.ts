@@ -96,7 +96,7 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
     'Most retained messages in the broker, without its own `$SYS` topics.',
   ),
   retainedBytes: wholeNumber(0, tebibyte).describe(
-    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` where that is less.',
+    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` or a third of the heap where that is less.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
@@ -123,7 +123,7 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
     'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
   ),
   deduplicationIds: wholeNumber(1, 10 * million).describe(
-    'Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early.',
+    'Most message ids that a node remembers. With more, the oldest of users with many ids are forgotten early. By default they take at most a quarter of `memory.limitBytes` and a third of the heap.',
   ),
   transactions: wholeNumber(0, million).describe('Most open transactions on a node. 0 forbids transactions.'),
   transactionsPerUser: wholeNumber(1, million).describe(

@@ -63,10 +63,15 @@ test('defaults', () => {
     burst: 20_000,
     neighbours: 65_536,
   })
-  expect(limitsWithin(256 * mebibyte, defaultLimits, 96 * mebibyte).sessionBytes).toBe(48 * mebibyte)
+  expect(limitsWithin(256 * mebibyte, defaultLimits, 96 * mebibyte)).toMatchObject({
+    sessionBytes: 48 * mebibyte,
+    retainedBytes: 32 * mebibyte,
+    deduplicationIds: 186_413,
+  })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
     transactionBytesTotal: 64 * mebibyte,
     retainedBytes: 128 * mebibyte,
+    deduplicationIds: 745_654,
     delayedBytes: 64 * mebibyte,
     deadLetterBytes: 128 * mebibyte,
     sessionBytes: 256 * mebibyte,
