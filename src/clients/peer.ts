@@ -47,7 +47,7 @@ export interface Peer {
   readonly unreadBytes: number
   /** `unreadBytes` and all that waits to be sent. */
   readonly heldBytes: number
-  /** Memory of an incomplete packet and of long topics with an alias, which counts in `OutputTurn.input`. */
+  /** Memory of an incomplete packet and of topic aliases, which counts in `OutputTurn.input`. */
   readonly inputBytes?: number
   readonly output: { readonly unsentBytes: number; readonly writes: number }
   /** 0: it may be idle for ever. */

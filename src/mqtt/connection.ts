@@ -410,10 +410,10 @@ export class Connection<S> implements StreamEvents {
     if (alias > this.#limits.topicAliases)
       throw new MqttError(Reason.topicAliasInvalid, 'MQTT-3.3.2-9', `topic alias ${alias} is above the maximum`)
     if (alias > 0) {
-      const aliases = (this.#topicAliases ??= new TopicAliases(this.#context.turn.input))
+      const { input } = this.#context.turn
+      const aliases = (this.#topicAliases ??= new TopicAliases(input))
       if (topic === undefined) return aliases.get(alias)
-      aliases.set(alias, topic)
-      this.#limitInput()
+      if (aliases.set(alias, topic) && input.bytes > input.maxBytes) input.makeRoom()
     }
     if (topic === undefined) throw protocolError('MQTT-3.3.2-8', 'PUBLISH with neither topic nor alias')
     return topic

@@ -4,10 +4,12 @@ import type { Topic } from '../message/topic.ts'
 /** A connection keeps a longer topic only if its client sets an alias, and then counts it. */
 export const maxUncountedTopicBytes = 512
 
+/** Part of the usual memory of a connection: about eight aliases. */
+const uncountedBytes = 4096
+
 /** The topic aliases that one client has set. */
 export class TopicAliases {
-  /** Memory of the long topics. */
-  bytes = 0
+  #allBytes = 0
   readonly #topics: (Topic | undefined)[] = []
   readonly #total: { bytes: number }
 
@@ -16,11 +18,18 @@ export class TopicAliases {
     this.#total = total
   }
 
-  set(alias: number, topic: Topic): void {
-    const more = countedBytes(topic) - countedBytes(this.#topics[alias])
+  /** The memory that counts in the total. */
+  get bytes(): number {
+    return Math.max(0, this.#allBytes - uncountedBytes)
+  }
+
+  /** True: `bytes` has grown. */
+  set(alias: number, topic: Topic): boolean {
+    const before = this.bytes
+    this.#allBytes += aliasBytes(topic) - aliasBytes(this.#topics[alias])
     this.#topics[alias] = topic
-    this.bytes += more
-    this.#total.bytes += more
+    this.#total.bytes += this.bytes - before
+    return this.bytes > before
   }
 
   /** @throws MqttError 0x82; 0x94 is for an alias above the maximum (MQTT 5.0, 3.3.4) */
@@ -36,6 +45,6 @@ export class TopicAliases {
 }
 
 /** A topic has its name in UTF-8, and as a string of up to twice that size. */
-function countedBytes(topic: Topic | undefined): number {
-  return topic === undefined || topic.bytes.length <= maxUncountedTopicBytes ? 0 : 3 * topic.bytes.length
+function aliasBytes(topic: Topic | undefined): number {
+  return topic === undefined ? 0 : 400 + 3 * topic.bytes.length
 }

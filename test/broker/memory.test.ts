@@ -146,6 +146,29 @@ test('long topics of aliases count like incomplete packets, until they are repla
   expect(server.broker.parts.turn.input.bytes).toBe(0)
 })
 
+test.each([
+  [8, 20, false],
+  [32, 20, true],
+  [8, 500, true],
+])('%i aliases of %i bytes for each of 20 clients: disconnects are %s', (count, length, isLimited) => {
+  const { server } = setup()
+  const clients = Array.from({ length: 20 }, (_, at) => server.client(`${at}`))
+  for (const client of clients)
+    for (let topicAlias = 1; topicAlias <= count; topicAlias++)
+      client.publish(`${topicAlias}`.padEnd(length), '', { properties: { topicAlias } })
+  expect(clients.some(({ closed }) => closed)).toBe(isLimited)
+})
+
+test('the topics for which the broker sets aliases have a total length', () => {
+  const client = setup()
+    .server.client('a', { properties: { topicAliasMaximum: 32 } })
+    .subscribe('#')
+  for (let at = 0; at < 32; at++) client.publish(`${at}`.padEnd(500))
+  expect(
+    client.takePackets().filter((packet) => packet.cmd === 'publish' && packet.properties?.topicAlias),
+  ).toHaveLength(6)
+})
+
 test('the broker sets no alias for a long topic', () => {
   const { server } = setup()
   const client = server.client('a', { properties: { topicAliasMaximum: 5 } }).subscribe('#')
