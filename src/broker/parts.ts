@@ -116,6 +116,7 @@ export function createParts(
   const sessions: Sessions = new Sessions({
     ...{ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel, fullQueues },
     memoryLimitBytes: () => memory.limitBytes,
+    isClustered: !cluster.alone,
   })
   sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
   retained.share(sessions.quotas, limits)

@@ -80,7 +80,8 @@ export class SubscribeHandler {
 
   subscribe(from: Client, packet: SubscribePacket): void {
     from.allowance?.charge(packet.entries.map(({ filter }) => filter))
-    const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet))
+    const conditions = conditionsOf(packet.userProperties ?? [])
+    const requests = packet.entries.map((entry) => withOptions(requestOf(entry, from), packet, conditions))
     authorizeFilters(this.#parts, from, requests, () => this.#grant(from, packet, requests))
   }
 
@@ -113,8 +114,10 @@ export class SubscribeHandler {
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
     const confirmation = this.#markRetainedEnd(from, packet)
     if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
+    // A waiting SUBACK must not keep the whole packet in memory.
+    const { packetId } = packet
     const suback = (client: Client) => {
-      client.suback(packet.packetId, answer.codes, answer.why, answer.userProperties)
+      client.suback(packetId, answer.codes, answer.why, answer.userProperties)
       session.releaseRetained()
       for (const start of answer.starts) start()
     }
@@ -139,7 +142,10 @@ export class SubscribeHandler {
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, destination } = request
-    const denied = request.denied ?? this.#limitRefusal(session, request)
+    const denied =
+      request.denied ??
+      this.#limitRefusal(session, request) ??
+      (destination && this.#consuming.port.replacementRefusal(from))
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
@@ -264,7 +270,11 @@ function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): Req
 }
 
 /** Adds what the user properties of SUBSCRIBE and the address of a queue or stream ask for. */
-function withOptions(request: RequestedFilter, { userProperties = [] }: SubscribePacket): RequestedFilter {
+function withOptions(
+  request: RequestedFilter,
+  { userProperties = [] }: SubscribePacket,
+  conditions: Conditions | undefined,
+): RequestedFilter {
   const { filter, parsed } = request
   if (request.denied || !parsed) return request
   const invalid = (why: string): RequestedFilter => ({
@@ -275,7 +285,6 @@ function withOptions(request: RequestedFilter, { userProperties = [] }: Subscrib
   if (/^\$(queue|stream):/.test(parsed.group ?? '') && !destination?.routesByFilter)
     return invalid('the form is $share/$queue:NAME/FILTER or $share/$stream:NAME[:GROUP]/FILTER, with a valid name')
   const { group } = destination ?? parsed
-  const conditions = conditionsOf(userProperties)
   if (conditions !== undefined && propertyEntry(filter, conditions).length > maxEntryLength)
     return invalid('the filter and its match: properties are too long')
   if (conditions !== undefined && (group !== undefined || destination?.kind === 'queue'))

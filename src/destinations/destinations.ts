@@ -87,6 +87,7 @@ export class Destinations {
   /** The name of this node; empty without a cluster. */
   readonly self: string
   readonly clock: Clock
+  readonly tasks: Tasks
   readonly outputNodes: OutputNodes
   /** With the buffers of outputs. */
   configured: Definitions
@@ -139,6 +140,7 @@ export class Destinations {
     this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
     this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
     const destinations = destinationContext(parts)
+    this.tasks = destinations.tasks
     this.#context = {
       parts,
       destinations,
@@ -285,7 +287,7 @@ export class Destinations {
 
   stop(): void {
     for (const { destination } of this.hosted.values()) destination.flush()
-    this.#context.destinations.tasks.stop()
+    this.tasks.stop()
   }
 
   readonly #attachHere: Attach = (consumer, request, attached) => {

@@ -179,7 +179,7 @@ function namesDollarLevels(filter: string, name: string): boolean {
   return secondSlash > 0 && filter.charCodeAt(secondSlash + 1) === dollar
 }
 
-function levelsOf(text: string): number {
+export function levelsOf(text: string): number {
   let levels = 1
   for (let at = text.indexOf('/'); at >= 0; at = text.indexOf('/', at + 1)) levels++
   return levels
@@ -207,6 +207,7 @@ export class TopicTable {
   #limit: number
   #young: Generation
   #youngBytes = 0
+  #limitBytes = generationBytes
   #old: Generation
   /** State of a linear congruential generator. */
   #random: number
@@ -227,6 +228,8 @@ export class TopicTable {
   /** Clients choose the names, so the table keeps at most an eighth of the memory that the process may use. */
   fitInto(memoryBytes: number): void {
     this.#limit = Math.min(generationTopics, Math.floor(memoryBytes / 16 / topicBytes))
+    // Each name is also a string of up to twice its size.
+    this.#limitBytes = Math.min(generationBytes, Math.floor(memoryBytes / 128))
   }
 
   /**
@@ -248,7 +251,7 @@ export class TopicTable {
       this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0
       if (this.#old.size > 0 && this.#random >>> 26 !== 0) return topic
     }
-    if (this.#young.size >= this.#limit || this.#youngBytes >= generationBytes) {
+    if (this.#young.size >= this.#limit || this.#youngBytes >= this.#limitBytes) {
       this.#youngBytes = 0
       this.#old = this.#young
       this.#young = new Generation(1024)

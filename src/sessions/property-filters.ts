@@ -19,7 +19,7 @@ export function conditionsOf(userProperties: Conditions): Conditions | undefined
 
 /** The subscriptions of a session that has conditions on the user properties of messages. */
 export class PropertyFilters {
-  /** Their size in `limits.sessionBytes`. */
+  /** The size of the conditions in `limits.sessionBytes`. */
   bytes = 0
   readonly #conditions = new Map<string, Conditions>()
   /** For each subscription, a function that removes it from its matrix. */
@@ -41,13 +41,16 @@ export class PropertyFilters {
     this.remove(filter)
     let matrix = this.#matrices.find(({ isFull }) => !isFull)
     if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
-    this.#removals.set(filter, matrix.add(filter, valuesOf(conditions)))
+    this.#removals.set(
+      filter,
+      matrix.add(filter, () => valuesOf(conditions)),
+    )
     if (conditions !== undefined) this.#conditions.set(filter, conditions)
-    this.bytes += conditionsSize(filter, conditions)
+    this.bytes += conditionsSize(conditions)
   }
 
   remove(filter: string): void {
-    this.bytes -= conditionsSize(filter, this.#conditions.get(filter))
+    this.bytes -= conditionsSize(this.#conditions.get(filter))
     this.#removals.get(filter)?.()
     this.#removals.delete(filter)
     this.#conditions.delete(filter)

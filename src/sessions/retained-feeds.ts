@@ -8,6 +8,7 @@ import type { Lsn } from '../store/port.ts'
 import type { RetainedSource, SessionContext } from './session-context.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
+import { retainedFeedSize } from './session-size.ts'
 import type { FeedPosition, FeedProgress } from './stored-feeds.ts'
 
 /** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
@@ -64,8 +65,7 @@ export class RetainedFeeds {
   holds = 0
   readonly #session: Session
   readonly #context: SessionContext
-  /** Size of the noted topics in `limits.sessionBytes`. */
-  bytes = 0
+  #noteBytes = 0
   #feeds: RetainedFeed[] = []
   #durableFeeds = 0
   #lastId = 0
@@ -81,6 +81,11 @@ export class RetainedFeeds {
   constructor(session: Session, context: SessionContext) {
     this.#session = session
     this.#context = context
+  }
+
+  /** Its size in `limits.sessionBytes`. */
+  get bytes(): number {
+    return this.#noteBytes + retainedFeedSize * (this.#feeds.length + this.#markers.length)
   }
 
   get isDone(): boolean {
@@ -128,6 +133,7 @@ export class RetainedFeeds {
     if (isDurable) this.#durableFeeds++
     this.#lastId = id
     this.#endSeq = undefined
+    this.#context.resized(this.#session)
   }
 
   /** A message was added to the session's queue. Call it while its record is open, so that both are stored atomically. */
@@ -158,7 +164,7 @@ export class RetainedFeeds {
 
   #note(topic: string, lastId: number): void {
     this.#updated ??= new Map()
-    if (!this.#updated.has(topic)) this.bytes += noteBytes(topic)
+    if (!this.#updated.has(topic)) this.#noteBytes += noteBytes(topic)
     this.#updated.set(topic, lastId)
     this.#context.feeds.saveUpdate(this.#session.number, topic, lastId)
     this.#context.resized(this.#session)
@@ -173,10 +179,11 @@ export class RetainedFeeds {
       this.#durableFeeds--
       feeds.deletePosition(number, position.id)
     }
-    if (this.#durableFeeds > 0 || this.#updated === undefined) return
-    for (const topic of this.#updated.keys()) feeds.deleteUpdate(number, topic)
-    this.#updated = undefined
-    this.bytes = 0
+    if (this.#durableFeeds === 0 && this.#updated !== undefined) {
+      for (const topic of this.#updated.keys()) feeds.deleteUpdate(number, topic)
+      this.#updated = undefined
+      this.#noteBytes = 0
+    }
     this.#context.resized(this.#session)
   }
 
@@ -184,7 +191,9 @@ export class RetainedFeeds {
   addMarker(marker: EndMarker): boolean {
     if (this.#markers[0]?.connection !== marker.connection) this.#markers = []
     if (this.#markers.length >= maxMarkers) return false
+    if (this.#markers.length > 0 && !this.#context.mayGrow(this.#session, retainedFeedSize)) return false
     this.#markers.push(marker)
+    this.#context.resized(this.#session)
     return true
   }
 
@@ -268,6 +277,7 @@ export class RetainedFeeds {
     if (isInFlight && this.#markers.some(({ followsQos2 }) => followsQos2)) return
     for (const { connection, message, subscriptionIds } of this.#markers.splice(0))
       connection.sender.send(message, 0, false, false, 0, subscriptionIds)
+    this.#context.resized(this.#session)
   }
 
   #deliver(retained: Message, delivery: Delivery<LocalSubscriber>): void {

@@ -81,10 +81,7 @@ export interface SessionContext extends OutboxContext {
 }
 
 /** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
-export type SessionSubscriptions = Pick<
-  PackedSubscriptions,
-  'size' | 'characters' | 'get' | 'has' | 'keys' | typeof Symbol.iterator
->
+export type SessionSubscriptions = Pick<PackedSubscriptions, 'size' | 'get' | 'has' | 'keys' | typeof Symbol.iterator>
 
 /** The retained messages of the broker; see `RetainedStore.matching`. */
 export interface RetainedSource {

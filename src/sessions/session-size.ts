@@ -1,26 +1,44 @@
+import { levelsOf } from '../message/topic.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
+import { maxPacked } from '../store/records/subscriptions.ts'
 import type { Conditions } from './property-filters.ts'
-import type { SessionSubscriptions } from './session-context.ts'
 
 // Estimates of the memory that counts in `limits.sessionBytes`.
 
 /** A session without its subscriptions and its queue. */
 export function sessionSize(key: string, will: WillPacket | undefined): number {
   const willBytes =
-    will === undefined ? 0 : 300 + will.topic.length + will.payload.length + (will.properties?.length ?? 0)
+    will === undefined ? 0 : 300 + 3 * will.topic.length + will.payload.length + (will.properties?.length ?? 0)
   return 500 + key.length + willBytes
 }
 
-/** A filter is kept in the session, and level by level in the subscription tree. */
-export function subscriptionsSize({ size, characters }: Pick<SessionSubscriptions, 'size' | 'characters'>): number {
-  return 100 * size + 3 * characters
+/** A filter is kept in the session, and level by level in the subscription tree, where most filters share their first levels. */
+export function filterSize(filter: string): number {
+  const groupBytes = filter.startsWith('$share/') ? 700 : 0
+  return 100 + 3 * Buffer.byteLength(filter) + 70 * Math.max(0, levelsOf(filter) - 6) + groupBytes
 }
 
-export function conditionsSize(filter: string, conditions: Conditions | undefined): number {
-  return (
-    conditions?.reduce((sum, [name, value]) => sum + 100 + 3 * (name.length + value.length), 3 * filter.length) ?? 0
-  )
+/**
+ * @param filterBytes the sum of `filterSize`
+ * @param isClustered the filters are also in the table that other nodes get
+ */
+export function subscriptionsSize(count: number, filterBytes: number, isClustered: boolean): number {
+  return (isClustered ? 2 : 1) * filterBytes + 100 * Math.max(0, count - maxPacked)
 }
+
+/** From its first condition on, a session has all its filters in a `SubscriptionMatrix`. */
+export function matrixSize(filterBytes: number): number {
+  return 1500 + 4 * filterBytes
+}
+
+export function conditionsSize(conditions: Conditions | undefined): number {
+  if (conditions === undefined) return 0
+  const names = new Set(conditions.map(([name]) => name))
+  return conditions.reduce((sum, [name, value]) => sum + 250 + 4 * Buffer.byteLength(name + value), 450 * names.size)
+}
+
+/** The search for the retained messages of a new subscription, or the marker of their end, until they are sent. */
+export const retainedFeedSize = 1000
 
 /** The stored position of a reader or a consumer group in a stream. */
 export const offsetSize = 3500

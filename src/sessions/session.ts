@@ -12,6 +12,7 @@ import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
 import type { RetainedSource, SessionContext, SessionSubscriptions } from './session-context.ts'
 import { SessionDelivery } from './session-delivery.ts'
+import { filterSize } from './session-size.ts'
 import type { FeedProgress } from './stored-feeds.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
@@ -41,6 +42,8 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Whose quotas it uses, and its size in `limits.sessionBytes`: 0 unless it is registered in `Sessions`. */
   owner = anonymous
   keptBytes = 0
+  /** The sum of `filterSize` for its subscriptions. */
+  filterBytes = 0
   /** When the will is published and the session ends, while the client is offline; monotonic milliseconds. */
   willDueMs: number
   endDueMs: number
@@ -66,6 +69,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     super(context)
     this.expirySeconds = expirySeconds
     this.#subscriptions = subscriptions
+    if (subscriptions.size > 0) for (const [filter] of subscriptions) this.filterBytes += filterSize(filter)
     // With Infinity as their initial value, V8 would allocate a number for each of these fields.
     this.willDueMs = this.endDueMs = this.dueMs = Infinity
   }
@@ -77,7 +81,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Adds or replaces a subscription with its conditions. @param grant packed by `packGrant` */
   subscribe(filter: string, grant: number, conditions?: Conditions): void {
     if (this.#subscriptions === noSubscriptions) this.#subscriptions = new PackedSubscriptions()
-    if (!this.#subscriptions.has(filter)) this.context.countSubscriptions(this, 1)
+    if (!this.#subscriptions.has(filter)) this.#count(filter, 1)
     this.resetDeliveryRights()
     if (conditions !== undefined) this.propertyFilters ??= new PropertyFilters(this.#subscriptions.keys())
     this.propertyFilters?.set(filter, conditions)
@@ -93,11 +97,16 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   unsubscribe(filter: string): void {
-    if (this.#subscriptions.has(filter)) this.context.countSubscriptions(this, -1)
+    if (this.#subscriptions.has(filter)) this.#count(filter, -1)
     this.resetDeliveryRights()
     this.#subscriptions.delete(filter)
     this.propertyFilters?.remove(filter)
     this.context.changed(this)
+  }
+
+  #count(filter: string, change: 1 | -1): void {
+    this.filterBytes += change * filterSize(filter)
+    this.context.countSubscriptions(this, change)
   }
 
   /** For a session that ends. `propertyFilters` stays, as its rows are deleted last. */
@@ -105,6 +114,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.context.countSubscriptions(this, -this.#subscriptions.size)
     this.resetDeliveryRights()
     this.#subscriptions.clear()
+    this.filterBytes = 0
     this.context.changed(this)
   }
 

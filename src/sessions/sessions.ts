@@ -15,7 +15,14 @@ import { QueueQuotas } from './queue-limits.ts'
 import { Session } from './session.ts'
 import { type RetainedSource, type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
-import { conditionsSize, sessionSize, subscriptionsSize } from './session-size.ts'
+import {
+  conditionsSize,
+  filterSize,
+  matrixSize,
+  retainedFeedSize,
+  sessionSize,
+  subscriptionsSize,
+} from './session-size.ts'
 import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
 import { TenantShares } from './tenant-shares.ts'
@@ -29,6 +36,7 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
   readonly fullQueues?: SessionContext['fullQueues']
   /** The memory limit of the process; Infinity: it is not known. */
   readonly memoryLimitBytes?: () => number
+  readonly isClustered?: boolean
 }
 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
@@ -36,6 +44,9 @@ const willRetryMs = 100
 
 /** A known session gets a will of this size also when its owner's share is used up. */
 const smallWillBytes = 1000
+
+/** Below this, a session can repeat a subscription also when its owner's share is used up. */
+const smallFeedBytes = 32 * retainedFeedSize
 
 /** Shortest interval between two searches of one queue for expired messages. */
 const minExpiryIntervalMs = 1000
@@ -64,6 +75,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly feeds: StoredFeeds
   readonly now: () => number
   readonly atEndOfTurn: (run: () => void) => void
+  readonly #isClustered: boolean
   readonly #byId = new Map<string, Session>()
   readonly #byNumber = new PagedArray<Session>()
   /** For the next message that expires in each queue. */
@@ -88,6 +100,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   constructor(options: SessionsOptions) {
     const { ledger, slab, store, limits, clock, wheel, effects, entryPages = new QueueEntryPages() } = options
+    this.#isClustered = options.isClustered === true
     this.entryPages = entryPages
     this.ledger = ledger
     this.slab = slab
@@ -168,13 +181,22 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.sessionQuota.refuse(owner, more)
   }
 
-  /** Why a session cannot have a further subscription, or larger conditions. */
+  /** Why a session cannot have a further subscription, larger conditions, or a further search for retained messages. */
   refuseSubscription(session: Session, filter: string, conditions: Conditions | undefined): string | undefined {
-    const more =
-      conditionsSize(filter, conditions) +
-      (session.subscriptions.has(filter)
-        ? -conditionsSize(filter, session.propertyFilters?.conditions.get(filter))
-        : subscriptionsSize({ size: 1, characters: filter.length }))
+    const { subscriptions, filterBytes, propertyFilters } = session
+    const added = subscriptions.has(filter) ? 0 : 1
+    const hasMatrix = propertyFilters !== undefined
+    const size = (count: number, bytes: number, withMatrix: boolean): number =>
+      subscriptionsSize(count, bytes, this.#isClustered) + (withMatrix ? matrixSize(bytes) : 0)
+    const before =
+      size(subscriptions.size, filterBytes, hasMatrix) + conditionsSize(propertyFilters?.conditions.get(filter))
+    const after =
+      size(
+        subscriptions.size + added,
+        filterBytes + added * filterSize(filter),
+        hasMatrix || conditions !== undefined,
+      ) + conditionsSize(conditions)
+    const more = after - before + (session.retainedFeedBytes < smallFeedBytes ? 0 : retainedFeedSize)
     return more > 0 ? this.sessionQuota.refuse(session.owner, more) : undefined
   }
 
@@ -193,10 +215,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   /** Counts the present size of a session for an owner. */
   #charge(session: Session, owner: string): void {
+    const { subscriptions, filterBytes, propertyFilters } = session
     const bytes =
       sessionSize(session.clientId, session.will) +
-      subscriptionsSize(session.subscriptions) +
-      (session.propertyFilters?.bytes ?? 0) +
+      subscriptionsSize(subscriptions.size, filterBytes, this.#isClustered) +
+      (propertyFilters === undefined ? 0 : matrixSize(filterBytes) + propertyFilters.bytes) +
       session.retainedFeedBytes
     if (session.keptBytes !== 0 && owner !== session.owner) {
       this.#countInTenant(session, session.owner, -1)

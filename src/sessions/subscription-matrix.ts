@@ -70,11 +70,14 @@ export class SubscriptionMatrix {
     return this.#used === allBits
   }
 
-  /** @returns a function that removes the subscription; call it once */
-  add(filter: string, conditions: PropertyValues): () => void {
+  /**
+   * @param conditions called again for the removal, as its result is too large to keep
+   * @returns a function that removes the subscription; call it once
+   */
+  add(filter: string, conditions: () => PropertyValues): () => void {
     const bit = ~this.#used & (this.#used + 1n)
-    this.#toggle(bit, filter, conditions)
-    return () => this.#toggle(bit, filter, conditions)
+    this.#toggle(bit, filter, conditions())
+    return () => this.#toggle(bit, filter, conditions())
   }
 
   /** The subscriptions whose filter matches the topic. */

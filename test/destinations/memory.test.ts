@@ -90,9 +90,33 @@ test('the subscriptions of connected readers count in limits.sessionBytes', () =
   const reader = broker.connect('reader')
   const codes = ['a', 'a', 'b', 'c', 'd'].flatMap((level) => {
     reader.subscribe(`${stream}/t/${level}`)
+    broker.advance(200)
     return reader.suback.granted as number[]
   })
   expect(codes).toEqual([1, 1, 1, 1, 0x97])
   reader.client.send({ cmd: 'disconnect' })
   expect(sessionQuota.used).toBe(before)
+})
+
+test.each(['queue', 'stream'] as const)('replaced subscriptions to a %s count until they are freed', (kind) => {
+  const broker = DestinationBroker[kind]({}, { limits: { sessionBytes: 30_000 } })
+  const { sessionQuota } = broker.broker.parts.sessions
+  const reader = broker.consumer('reader')
+  const before = sessionQuota.used
+  const subscriptions = numbers(0, 5).map(() => ({ topic: broker.address, qos: 1 as const }))
+  reader.client.send({ cmd: 'subscribe', messageId: 1, subscriptions })
+  expect(reader.suback.granted).toEqual([1, 1, 1, 0x97, 0x97])
+  broker.advance(200)
+  expect(sessionQuota.used).toBe(before)
+  broker.fill(2)
+  expect(reader.drain()).toEqual(['0', '1'])
+})
+
+test('the open messages of a group do not count for a creator that has left', () => {
+  const broker = DestinationBroker.stream({}, { hooks: { authenticate: () => true } })
+  const join = (username: string) => broker.client(username, { username }).subscribe(`$share/g/${stream}`, 1)
+  join('eve').send({ cmd: 'disconnect' })
+  join('ann')
+  broker.fill(1)
+  expect(broker.destination.context.openMessages.largest()?.owner).toBe('[null,"ann"]')
 })

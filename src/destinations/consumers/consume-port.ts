@@ -17,7 +17,7 @@ import {
   type SubscribeCheckParts,
 } from './subscribe-checks.ts'
 
-export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits'>
+export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits' | 'gate'>
 export type FeedOptions = Omit<AttachRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
 
 /** A queue or stream of the peer's tenant, with the unchecked names that its client has sent. */
@@ -57,7 +57,7 @@ export class ConsumePort {
     if (filter === undefined) return void answer(invalidName)
     const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(filter), denied: undefined }
     authorizeFilters(this.#parts, peer, [check], () => {
-      const denied = check.denied ?? this.#overLimit(peer, filter)
+      const denied = check.denied ?? this.#overLimit(peer, filter) ?? this.replacementRefusal(peer)
       if (denied) answer(denied)
       else
         this.open(peer, filter, { start, prefetch }, consumer, (refusal, offset) => {
@@ -77,6 +77,14 @@ export class ConsumePort {
           sessions.sessionQuota.refusal(peer.session!.owner, feedSize))
         : 'limits.subscriptionsPerSession is reached'
     return why === undefined || feeds.has(filter) ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
+  }
+
+  /** A replaced feed stays in memory for a while. Without room, a peer can still repeat each subscription once, as after a reconnect. */
+  replacementRefusal(peer: Peer): MqttError | undefined {
+    const own = this.#peers.get(peer)
+    if (own === undefined || own.cancelled.size < Math.max(1, own.feeds.size)) return undefined
+    const why = this.#parts.sessions.sessionQuota.refuse(peer.session!.owner, feedSize)
+    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
   }
 
   /** For a subscription that has passed `authorizeFilters`, perhaps on an earlier connection. @param filter with the tenant's prefix */
@@ -117,9 +125,9 @@ export class ConsumePort {
     const feed = own?.feeds.get(filter)
     if (own === undefined || feed === undefined) return
     own.feeds.delete(filter)
-    this.#uncount(peer, feed)
+    own.cancelled.set(feed, filter)
+    peer.session?.countFeeds?.(-1)
     feed.cancel()
-    if (feed.isAttached) own.cancelled.set(feed, filter)
   }
 
   /** Returns the messages that the peer has not settled. @param hasCrashed one of them may have caused its end */
@@ -127,13 +135,29 @@ export class ConsumePort {
     const own = this.#peers.get(peer)
     this.#peers.delete(peer)
     if (own === undefined) return
-    for (const feed of own.feeds.values()) this.#uncount(peer, feed)
-    for (const feed of [...own.feeds.values(), ...own.cancelled.keys()]) feed.close(hasCrashed)
+    if (own.feeds.size > 0) peer.session?.countFeeds?.(-own.feeds.size)
+    const feeds = [...own.feeds.values(), ...own.cancelled.keys()]
+    own.cancelled.clear()
+    for (const feed of feeds) {
+      this.#uncount(feed)
+      feed.close(hasCrashed)
+    }
   }
 
-  #uncount({ session }: Peer, { request }: Feed): void {
-    session?.countFeeds?.(-1)
+  #uncount({ request }: Feed): void {
     this.#parts.sessions.sessionQuota.release(request.owner!, feedSize)
+  }
+
+  /** Waiting tasks and SUBACKs refer to feeds that have ended, so these count until both are done. */
+  #freeEnded(own: PeerFeeds): void {
+    const ended = [...own.cancelled.keys()].filter(({ isAttached }) => !isAttached)
+    if (ended.length === 0) return
+    own.isFreeing = true
+    const free = (): void => {
+      own.isFreeing = false
+      for (const feed of ended) if (own.cancelled.delete(feed)) this.#uncount(feed)
+    }
+    this.#destinations.tasks.create(() => this.#parts.gate.sendWhenDurable(own.peer, 0, free))()
   }
 
   tick(): void {
@@ -143,7 +167,7 @@ export class ConsumePort {
         feed.refresh()
         if (feed.noticeDeletion()) this.#deleted(own.peer, feed.request)
       }
-      for (const feed of own.cancelled.keys()) if (!feed.isAttached) own.cancelled.delete(feed)
+      if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)
     }
     this.reviewPermissions()
   }

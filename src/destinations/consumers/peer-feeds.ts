@@ -25,8 +25,10 @@ export interface ProtocolConsumer extends Omit<FeedTarget, 'take'> {
 export class PeerFeeds {
   /** By their filters, with the prefix of the tenant. */
   readonly feeds = new Map<string, Feed>()
-  /** Unsubscribed, with messages that the peer may still settle. The values are their filters. */
+  /** Unsubscribed or replaced, and still in memory: the peer may settle their messages. The values are their filters. */
   readonly cancelled = new Map<Feed, string>()
+  /** Some of `cancelled` are about to be removed. */
+  isFreeing = false
   /** A feed has found that nothing can be sent, and waits for `wake`. */
   isAwaited = false
 

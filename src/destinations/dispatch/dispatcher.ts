@@ -541,6 +541,9 @@ export class Dispatcher {
   }
 
   #membersChanged(): void {
+    // The creator may have left, and use up its share elsewhere.
+    const owner = this.members.all[0]?.request.owner
+    if (this.#share !== undefined && owner !== undefined) this.chargeTo(owner)
     this.#keyQueues.activateAll()
     this.wake()
   }

@@ -26,7 +26,14 @@ import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { hasRoom, type RoomParts } from './room.ts'
-import { keyOf, outcomeSeconds, sessionPrefix, Transaction, type TransactionState } from './transaction.ts'
+import {
+  checkTopicBytes,
+  keyOf,
+  outcomeSeconds,
+  sessionPrefix,
+  Transaction,
+  type TransactionState,
+} from './transaction.ts'
 import { assert } from '../../message/reason.ts'
 
 export type TransactionalParts = Pick<
@@ -144,7 +151,7 @@ export class LocalTransactions {
     if (status !== TransactionOutcome.open && status !== TransactionOutcome.unknown) return status
     const message = request.message!
     const transaction = this.byKey.get(key) ?? this.#begin(key, request)
-    const exceeded = this.#exceeded(transaction, message)
+    const exceeded = this.#exceeded(transaction, message, checkTopicBytes(request))
     if (exceeded !== undefined) return this.#abort(transaction, exceeded)
     const { current } = transaction
     const { checkTopic, checkPublisher } = request.checkTopic === '' ? current : request
@@ -251,19 +258,25 @@ export class LocalTransactions {
   }
 
   #count(transaction: Transaction): void {
-    const { current, bytes, countedBytes } = transaction
+    const { current, countedBytes } = transaction
+    const bytes = transaction.bytes + checkTopicBytes(current)
     this.bytesQuota.take(current.scope, bytes)
     this.bytesQuota.release(current.scope, countedBytes)
     transaction.countedBytes = bytes
   }
 
-  #exceeded({ size, bytes, current }: Transaction, message: Message): TransactionOutcome | undefined {
+  #exceeded(
+    { size, bytes, current }: Transaction,
+    message: Message,
+    topicBytes: number,
+  ): TransactionOutcome | undefined {
     const { limits, store } = this.#context
     if (size === 0 && this.countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
     if (size === 0 && this.byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
       return TransactionOutcome.tooLarge
-    return store.full || this.bytesQuota.refuse(current.scope, message.bytes) !== undefined
+    const more = message.bytes + Math.max(0, topicBytes - checkTopicBytes(current))
+    return store.full || this.bytesQuota.refuse(current.scope, more) !== undefined
       ? TransactionOutcome.storeFull
       : undefined
   }

@@ -80,6 +80,11 @@ export class Transaction extends StoredMessages implements Timed {
   }
 }
 
+/** The response topic stays in memory, as a string of up to two bytes for each character. */
+export function checkTopicBytes({ checkTopic }: Pick<TransactionState, 'checkTopic'>): number {
+  return 2 * checkTopic.length
+}
+
 export function keyOf({ scope, id }: { readonly scope: string; readonly id: string }): string {
   return fingerprint(`${scope}\0${id}`)
 }

@@ -1,7 +1,7 @@
 import { ownText } from '../../message/own-text.ts'
 
 /** With more subscriptions, a map is faster than a linear search. */
-const maxPacked = 32
+export const maxPacked = 32
 
 /**
  * The packed grants of a session, by the filter of the SUBSCRIBE packet. Up to `maxPacked` of them are in one string,
@@ -14,7 +14,7 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   #few = ''
   /** Contains all subscriptions once there were more than `maxPacked`; then `#few` is empty. */
   #many: Map<string, number> | undefined = undefined
-  /** Number of subscriptions in `#few`, or of the characters of the filters in `#many`. */
+  /** Number of subscriptions in `#few`. */
   #size = 0
 
   /** @param grants without duplicate filters */
@@ -33,11 +33,6 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
     return this.#many?.size ?? this.#size
   }
 
-  /** About the length of all filters together. */
-  get characters(): number {
-    return this.#many === undefined ? this.#few.length : this.#size
-  }
-
   get(filter: string): number | undefined {
     if (this.#many !== undefined) return this.#many.get(filter)
     const entry = new SubscriptionCursor(this.#few)
@@ -49,10 +44,7 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   }
 
   set(filter: string, grant: number): void {
-    if (this.#many !== undefined) {
-      if (!this.#many.has(filter)) this.#size += filter.length
-      return void this.#many.set(filter, grant)
-    }
+    if (this.#many !== undefined) return void this.#many.set(filter, grant)
     const entry = new SubscriptionCursor(this.#few)
     const known = entry.find(filter)
     if (known || this.#size < maxPacked) {
@@ -66,14 +58,11 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   #useMap(grants: readonly (readonly [filter: string, grant: number])[]): void {
     this.#many = new Map(grants)
     this.#few = ''
-    this.#size = grants.reduce((sum, [filter]) => sum + filter.length, 0)
+    this.#size = 0
   }
 
   delete(filter: string): boolean {
-    if (this.#many !== undefined) {
-      if (this.#many.has(filter)) this.#size -= filter.length
-      return this.#many.delete(filter)
-    }
+    if (this.#many !== undefined) return this.#many.delete(filter)
     const entry = new SubscriptionCursor(this.#few)
     if (!entry.find(filter)) return false
     this.#few = ownText(entry.replacedBy(''))
