@@ -7,6 +7,7 @@ import { OrderedItems, type ItemPosition } from './ordered.ts'
 import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
 import { anonymous, type Quota, type Quotas, shareUsedUp } from '../store/quotas.ts'
 import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
+import { RetainedReserve } from './reserve.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
@@ -41,7 +42,7 @@ export interface RetainedWatcher {
 /** More than packing adds to a message: its fixed parts and the session key of its publisher. */
 const maxPackingBytes = 70_000
 
-/** When there are more, the oldest are dropped. */
+/** When there are more, some are dropped. */
 const defaultMaxTombstones = 1_000_000
 
 /**
@@ -76,6 +77,7 @@ export class RetainedStore {
   readonly #volumes = new Map<string, RetainedVolume>()
   /** Volume of the broker's `$SYS` topics, which do not count for the limits. */
   readonly #sysVolume: RetainedVolume = { ...empty }
+  readonly #reserve = new RetainedReserve()
   readonly #setTimes = new SetTimes()
   #quotas: { readonly messages: Quota; readonly bytes: Quota } | undefined = undefined
   #verifiesUsers = (): boolean => false
@@ -93,9 +95,14 @@ export class RetainedStore {
     this.#verifiesUsers = () => quotas.verifiesUsers()
     this.#shareInTenant = (limit, used, own) => quotas.shareInTenant(limit, used, own)
     this.#quotas = {
-      messages: quotas.create('limits.retainedMessages', () => limits.retainedMessages),
-      bytes: quotas.create('limits.retainedBytes', () => limits.retainedBytes),
+      messages: quotas.create('limits.retainedMessages', () => this.#reserve.addedTo(limits.retainedMessages)),
+      bytes: quotas.create('limits.retainedBytes', () => this.#reserve.addedTo(limits.retainedBytes)),
     }
+  }
+
+  /** See `RetainedReserve`. */
+  openReserve(): void {
+    if (this.#quotas !== undefined) this.#reserve.open(this.#quotas.messages)
   }
 
   /**
@@ -240,6 +247,7 @@ export class RetainedStore {
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
     const owner = this.#limitedOwner(message)
+    packed.owner = message.owner
     const refusal = this.#refusal(packed, kept, quota, owner)
     if (refusal === undefined) {
       if (owner !== undefined && owner !== anonymous) message.owner = owner
@@ -280,7 +288,7 @@ export class RetainedStore {
     const more = message.bytes - (kept?.bytes ?? 0)
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
-    if (limit !== undefined) return { limit, isQuota: false }
+    if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
     const [share] = this.#shareRefusal(message, kept, owner) ?? []
     if (share) return { limit: share === this.#quotas!.bytes ? 'retainedBytes' : 'retainedMessages', isQuota: false }
     if (quota === undefined) return undefined
@@ -291,9 +299,16 @@ export class RetainedStore {
     return ofQuota && { limit: ofQuota, isQuota: true }
   }
 
+  /** The quotas include the reserve. In it, shares also apply to the messages of other nodes. */
+  #fitsReserve(message: PackedRetained, kept: PackedRetained | undefined, owner = message.owner): boolean {
+    const { messages } = this.#limits
+    if (this.#reserve.addedTo(messages) === messages) return false
+    return this.#shareRefusal(message, kept, owner ?? defaultOwner(message.name)) === undefined
+  }
+
   /** Restores a message or tombstone that was read from the store, whatever the limits are now. */
   restore(message: PackedRetained): void {
-    if (message.isEmpty) this.clear(message, message.stamp)
+    if (message.isEmpty) this.clear(message, message.stamp, anonymous)
     else this.#store(message, this.#messages.find(message.name))
   }
 
@@ -320,14 +335,18 @@ export class RetainedStore {
     this.#notifyAdded(name, stamp)
   }
 
-  /** Removes the topic's message. With a stamp, adds a tombstone. False when nothing has changed. */
-  clear({ name }: { readonly name: string }, stamp?: Stamp): boolean {
+  /**
+   * Removes the topic's message. With a stamp, adds a tombstone. False when nothing has changed.
+   * @param owner of the tombstone, if the topic is not known
+   */
+  clear({ name }: { readonly name: string }, stamp?: Stamp, owner?: string): boolean {
     this.onCleared?.(name)
     const kept = this.#messages.find(name)
+    const last = kept ?? this.#tombstones.find(name)
     if (kept !== undefined) this.#remove(kept)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (stamp === undefined) return kept !== undefined
-    this.#addTombstone(new Tombstone(name, stamp, false))
+    this.#addTombstone(new Tombstone(name, stamp, false, last?.owner ?? owner))
     return true
   }
 
@@ -422,6 +441,7 @@ export class RetainedStore {
   tick(nowMs: number): void {
     this.#setTimes.note(this.#lastSerial, nowMs)
     this.removeExpired(nowMs)
+    if (this.#quotas !== undefined) this.#reserve.closeIfUnneeded(Object.values(this.#quotas))
   }
 
   /**
@@ -480,7 +500,7 @@ export class RetainedStore {
   #expireMessage(kept: PackedRetained): void {
     this.#remove(kept)
     const { name, stamp } = kept
-    if (this.#watcher && stamp !== undefined) this.#addTombstone(new Tombstone(name, stamp, true))
+    if (this.#watcher && stamp !== undefined) this.#addTombstone(new Tombstone(name, stamp, true, kept.owner))
   }
 
   #addTombstone(tombstone: Tombstone): void {

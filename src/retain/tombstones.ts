@@ -3,6 +3,7 @@ import type { Stamp } from '../message/stamp.ts'
 import type { Topic } from '../message/topic.ts'
 import { ExpiryHeap, type HeapItem } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
+import { tenantNameOf } from './owners.ts'
 
 /** Records that the message of a topic was cleared or has expired, with the stamp of that change. */
 export class Tombstone implements HeapItem {
@@ -16,6 +17,8 @@ export class Tombstone implements HeapItem {
     readonly name: string,
     readonly stamp: Stamp,
     readonly expired: boolean,
+    /** Of the message that was removed. Undefined: there was none. */
+    readonly owner: string | undefined,
   ) {}
 
   /** An estimate of its memory. */
@@ -33,13 +36,17 @@ export function clearingMessage(topic: Topic, stamp: Stamp | undefined): Message
 
 const emptyPayload = new Uint8Array(0)
 const longTopicLength = 1024
+/** More than the age of any tombstone. */
+const dropFirstMs = 2 ** 48
 
 /** Tombstones ordered by name, with one per topic at most. */
 export class Tombstones {
-  bytes = 0
   readonly #all = new OrderedItems<Tombstone>()
-  readonly #others = new ExpiryHeap<Tombstone>()
-  readonly #dropFirst = new ExpiryHeap<Tombstone>()
+  readonly #tenants = new TombstoneGroup([({ name }) => tenantNameOf(name), ({ owner }) => owner])
+
+  get bytes(): number {
+    return this.#tenants.bytes
+  }
 
   get size(): number {
     return this.#all.size
@@ -53,25 +60,19 @@ export class Tombstones {
     return this.#all.all()
   }
 
-  /** The one to drop when there are too many: the oldest for an expired message or a long topic, or else the oldest. */
+  /** The one to drop when there are too many. It is of the tenant that has most, and there of the owner that has most. */
   firstToDrop(): Tombstone | undefined {
-    return this.#dropFirst.firstExpired(Infinity) ?? this.#others.firstExpired(Infinity)
+    return this.#tenants.firstToDrop()
   }
 
   add(tombstone: Tombstone): void {
     this.#all.insert(tombstone)
-    this.bytes += tombstone.bytes
-    this.#heapOf(tombstone).add(tombstone, tombstone.stamp.ms)
+    this.#tenants.change(tombstone, 1)
   }
 
   remove(tombstone: Tombstone): void {
     this.#all.remove(tombstone)
-    this.bytes -= tombstone.bytes
-    this.#heapOf(tombstone).remove(tombstone)
-  }
-
-  #heapOf({ expired, name }: Tombstone): ExpiryHeap<Tombstone> {
-    return expired || name.length > longTopicLength ? this.#dropFirst : this.#others
+    this.#tenants.change(tombstone, -1)
   }
 
   /** Up to `maxCount` tombstones after `name`. */
@@ -82,5 +83,39 @@ export class Tombstones {
     if (next?.name === name) next = this.#all.after(position, name)
     for (; next !== undefined && batch.length < maxCount; next = this.#all.after(position, next.name)) batch.push(next)
     return batch
+  }
+}
+
+/** Tombstones in the order in which they are dropped: of the largest subgroup, those of expired messages and long topics, then the oldest. */
+class TombstoneGroup implements HeapItem {
+  heapIndex = -1
+  bytes = 0
+  readonly #order = new ExpiryHeap<Tombstone | TombstoneGroup>()
+  readonly #groups = new Map<string | undefined, TombstoneGroup>()
+
+  /** @param keys one for each level of subgroups */
+  constructor(readonly keys: readonly ((tombstone: Tombstone) => string | undefined)[]) {}
+
+  firstToDrop(): Tombstone | undefined {
+    const first = this.#order.firstExpired(Infinity)
+    return first instanceof TombstoneGroup ? first.firstToDrop() : first
+  }
+
+  change(tombstone: Tombstone, sign: 1 | -1): void {
+    const { name, stamp, expired, bytes } = tombstone
+    this.bytes += sign * bytes
+    if (this.keys.length > 0) this.#changeGroup(tombstone, sign)
+    else if (sign < 0) this.#order.remove(tombstone)
+    else this.#order.add(tombstone, stamp.ms - (expired || name.length > longTopicLength ? dropFirstMs : 0))
+  }
+
+  #changeGroup(tombstone: Tombstone, sign: 1 | -1): void {
+    const key = this.keys[0]!(tombstone)
+    let group = this.#groups.get(key)
+    if (group === undefined) this.#groups.set(key, (group = new TombstoneGroup(this.keys.slice(1))))
+    group.change(tombstone, sign)
+    this.#order.remove(group)
+    if (group.bytes > 0) this.#order.add(group, -group.bytes)
+    else this.#groups.delete(key)
   }
 }

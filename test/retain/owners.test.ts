@@ -1,9 +1,11 @@
 import { expect, test } from 'vitest'
+import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { Message } from '../../src/message/message.ts'
 import { senderNote } from '../../src/message/sender-note.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { relayedOwner } from '../../src/retain/owners.ts'
-import { anonymous, ownerOf } from '../../src/store/quotas.ts'
+import { RetainedStore } from '../../src/retain/retained.ts'
+import { anonymous, ownerOf, Quotas } from '../../src/store/quotas.ts'
 import { RecordWriter } from '../../src/store/records/codec.ts'
 import { MessageReader, writeBody } from '../../src/store/records/message.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -95,4 +97,46 @@ test.for([
   cluster.run(3000)
   expect([usedBy(cluster, 'a', eve), usedBy(cluster, 'b', eve)]).toEqual([10, 10])
   expect(retain(cluster, 'b', 'ann', 'ann')).toBe(5)
+})
+
+test('a user that fills its share on both sides of a partition leaves room for others', () => {
+  const cluster = new TestCluster(['a', 'b'], { limits: { ...limits, sharePercent: 90 } })
+  for (const node of ['a', 'b']) cluster.machine(node).broker.parts.sessions.quotas.verifiesUsers = () => true
+  cluster.partition(['a'], ['b'])
+  for (const node of ['a', 'b']) retain(cluster, node, 'eve', node)
+  cluster.heal()
+  cluster.until(() => ['a', 'b'].every((node) => cluster.node(node).retained.counts.noRoom > 0))
+  retain(cluster, 'a', 'kim', 'k')
+  for (const node of ['a', 'b'])
+    expect([usedBy(cluster, node, eve), usedBy(cluster, node, ownerOf(undefined, 'kim'))]).toEqual([20, 2])
+})
+
+test.each([
+  ['another tenant', '$tenant/south/', (at: number) => ownerOf('south', `u${at}`)],
+  ['another user', '$tenant/north/', () => ownerOf('north', 'eve')],
+  ['topics without a message', '$tenant/north/', () => undefined],
+])('deletions of %s do not displace a tombstone', (_, prefix, ownerAt) => {
+  const store = new RetainedStore({ messages: 20, bytes: Infinity }, 5)
+  store.share(new Quotas(limits), { ...limits, retainedBytes: Infinity })
+  const remove = (name: string, owner: string | undefined, ms: number): void => {
+    if (owner !== undefined) store.set(Object.assign(retainedMessage(name), { owner }))
+    store.clear({ name }, { ms, count: 0, node: 'a' })
+  }
+  remove('$tenant/north/door', ownerOf('north', 'kim'), 0)
+  for (let at = 1; at < 20; at++) remove(prefix + at, ownerAt(at), at)
+  expect([store.tombstones, store.stampOf('$tenant/north/door')?.ms]).toEqual([5, 0])
+})
+
+test('dropped tombstones raise an alarm only while a node can miss them', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  const { broker } = cluster.machine('a')
+  const alarms = new LimitAlarms(broker)
+  const drop = () => {
+    broker.parts.retained.droppedTombstones++
+    return [...alarms.problems(cluster.time.now())].map(({ reason }) => reason)
+  }
+  expect(drop()).toEqual([])
+  cluster.crash('b')
+  cluster.run(1000)
+  expect(drop()).toEqual(['tombstones-full'])
 })

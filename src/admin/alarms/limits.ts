@@ -25,7 +25,7 @@ export class LimitAlarms {
   }
 
   *problems(nowMs: number): Generator<AlarmCause> {
-    const { sessions, ledger } = this.#broker.parts
+    const { sessions, ledger, retained, cluster } = this.#broker.parts
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
@@ -38,6 +38,13 @@ export class LimitAlarms {
       ...{ alarm: 'limit', reason: 'retained-full' },
       text: `${counted(count, 'message')} not retained, because a limit was reached`,
       remedy: 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
+    }))
+    const dropped = this.#increases.of(retained, retained.droppedTombstones)
+    this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({
+      alarm: 'limit',
+      reason: 'tombstones-full',
+      text: `${counted(count, 'deletion')} of retained messages forgotten, so a node that was away can bring them back`,
+      remedy: 'start or evict the missing node, then check the retained messages (godwit retained ls)',
     }))
     yield* this.#refusals.problems(nowMs)
   }

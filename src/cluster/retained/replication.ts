@@ -227,6 +227,7 @@ export class RetainedReplication implements ClusterModule {
     }
     message.persistent = durabilityClass !== 'memory'
     if (!retained.set(message)) {
+      retained.openReserve()
       this.counts.noRoom++
       if (clock.now() >= this.#warnedMs + fullMs) {
         this.#warnedMs = clock.now()
