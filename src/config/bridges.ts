@@ -7,10 +7,12 @@ import { readText } from '../message/text.ts'
 import { parseFilter, parseTopicName } from '../message/topic.ts'
 import { type BridgeRule, type BridgeSettings, reversed } from '../outputs/bridge/settings.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
+import { defaultPorts } from '../platform/net/default-ports.ts'
 import type { DialTls } from '../platform/net/dial.ts'
 import { certificateFilesIn, keyPairFault } from '../platform/tls/client-files.ts'
 import { lazyModule } from '../platform/descriptors.ts'
 import { besideFile } from './files.ts'
+import type { ListenAddress } from './listener.ts'
 import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/entry.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
@@ -164,6 +166,16 @@ const schemes = new Map([
   ...['mqtt', 'mqtts', 'ws', 'wss'].map((scheme) => [scheme, scheme] as const),
   ...[['tcp', 'mqtt'] as const, ['tls', 'mqtts'] as const, ['ssl', 'mqtts'] as const],
 ])
+
+/** Whether one of the URLs in `OutputDefinition.to` names a listener of this broker. */
+export function leadsToListener(to: string, listeners: readonly ListenAddress[]): boolean {
+  return to.split(', ').some((text) => {
+    const { hostname, port, protocol } = new URL(text)
+    const host = hostname === 'localhost' ? '127.0.0.1' : hostname.replace(/^\[|\]$/g, '')
+    const hosts = ['127.0.0.1', '::1'].includes(host) ? [host, 'localhost', '0.0.0.0', '::'] : [host]
+    return listeners.some((own) => own.port === Number(port || defaultPorts[protocol]) && hosts.includes(own.host))
+  })
+}
 
 function urlOf(text: string): string | undefined {
   const [, given = '', rest = ''] = /^([a-z]+)(:\/\/.*)$/i.exec(text) ?? []

@@ -13,6 +13,11 @@ const filterKeys = [
   ['durabilityByTopic', 'filter'],
 ]
 
+const prefixKeys = ['localPrefix', 'remotePrefix'].flatMap((key) => [
+  ['bridges', '*', key],
+  ['bridges', '*', '*', key],
+])
+
 /** @param takesList the key can have several filters */
 export function filterWarning(filter: string, takesList: boolean): string | undefined {
   if (/(^|\/)\*+(\/|$)/.test(filter)) return '* is no wildcard in MQTT; use + for one level, or # for all that follow'
@@ -23,12 +28,20 @@ export function filterWarning(filter: string, takesList: boolean): string | unde
 
 /** @param written the values of a configuration file */
 export function filterWarnings(written: unknown): [KeyPath, string][] {
-  return filterKeys.flatMap((keys) =>
+  const ofFilters = filterKeys.flatMap((keys) =>
     textsAt(written, keys, []).flatMap(([path, filter]): [KeyPath, string][] => {
       const warning = filterWarning(filter, keys[0] !== 'queues' && keys[0] !== 'streams')
       return warning === undefined ? [] : [[path, warning]]
     }),
   )
+  return [...ofFilters, ...prefixWarnings(written)]
+}
+
+function prefixWarnings(written: unknown): [KeyPath, string][] {
+  return prefixKeys
+    .flatMap((keys) => textsAt(written, keys, []))
+    .filter(([, prefix]) => /[\p{L}\p{N}]$/u.test(prefix))
+    .map(([path, prefix]) => [path, `it does not end with /, so the topic a/b becomes ${prefix}a/b`])
 }
 
 function textsAt(value: unknown, keys: readonly string[], path: KeyPath): [KeyPath, string][] {

@@ -5,7 +5,7 @@ import type { OutputDefinition } from '../outputs/definition.ts'
 import type { Config } from './config.ts'
 import { findTimeZone, timeZoneRule } from '../platform/time-zone.ts'
 import { condition, expression } from './expression.ts'
-import { bridgeOf } from './bridges.ts'
+import { bridgeOf, leadsToListener } from './bridges.ts'
 import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
 import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } from './outputs/entry.ts'
@@ -111,8 +111,14 @@ export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, prob
 }
 
 /** What is valid, and probably not meant. */
-export function outputWarnings({ outputs = [], destinations, tenants, store }: Config): [string[], string][] {
-  return outputs.flatMap(({ name, kind, stream, tenant }) => {
+export function outputWarnings({
+  outputs = [],
+  destinations,
+  tenants,
+  store,
+  listeners,
+}: Config): [string[], string][] {
+  return outputs.flatMap(({ name, kind, stream, tenant, to }) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
     if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
@@ -120,6 +126,8 @@ export function outputWarnings({ outputs = [], destinations, tenants, store }: C
       warnings.push([[...path, 'stream'], 'it is not in the section streams; the output waits until it exists'])
     if (tenant !== undefined && !tenants.named.has(tenant) && tenants.others === undefined)
       warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
+    if (kind === 'bridge' && leadsToListener(to, listeners))
+      warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])
     return warnings
   })
 }

@@ -20,6 +20,7 @@ import { BridgeKey, type Rewind } from './state.ts'
 import { MqttError } from '../../message/reason.ts'
 
 const tickMs = 50
+const toItself = 'the bridge is connected to its own broker; check the host and port of its URL'
 
 /**
  * A connection to another broker. To its output it is a sink; the messages of `in` arrive on the same connection.
@@ -44,6 +45,8 @@ export class Bridge implements Sink {
   #connection: BridgeConnection | undefined = undefined
   /** Of the last connection. */
   #hasCaughtUp = false
+  #localPort: number | undefined = undefined
+  #isToItself = false
   #stopTicks: (() => void) | undefined = undefined
   #state: '0' | '1' | undefined = undefined
 
@@ -54,7 +57,8 @@ export class Bridge implements Sink {
     this.#host = context.host
     this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
     this.#mark = new LoopMark(id, this.#clientId)
-    this.#connector = new BridgeConnector(settings, this.#clientId, whileSafe(dial, context), context.host.clock)
+    const safeDial = whileSafe(dial, context, (port) => (this.#localPort = port))
+    this.#connector = new BridgeConnector(settings, this.#clientId, safeDial, context.host.clock)
     this.#outgoing = new BridgeOutgoing(settings, context)
     // Brokers from one disk image have the same stream. The remote broker keeps a mark for each, by their client ids.
     const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
@@ -79,6 +83,7 @@ export class Bridge implements Sink {
     const { incoming, subscriptions } = this.#connection ?? {}
     const { warning, flight } = this.#outgoing
     const warnings = [
+      this.#isToItself && toItself,
       warning,
       flight?.warning,
       subscriptions?.warning,
@@ -150,6 +155,10 @@ export class Bridge implements Sink {
     const seconds = connack.properties?.sessionExpiryInterval ?? Infinity
     if (seconds < settings.sessionExpirySeconds && keepsSession && settings.in.length > 0)
       log.warn({ url, seconds }, 'the remote broker has lowered the session expiry; a longer outage loses messages')
+    // The remote broker may have a bridge to this one with the same client id.
+    const client = this.#broker.parts.sessions.get(this.#clientId)?.connection
+    this.#isToItself = client?.remote.endsWith(`:${this.#localPort}`) === true
+    if (this.#isToItself) log.warn({ url }, toItself)
     this.#retained!.connected(accepted)
     this.#exported!.connected(accepted)
     this.#outgoing.attach(accepted)
@@ -225,11 +234,12 @@ function rewoundEnd({ buffer }: SinkContext): number {
 }
 
 /** A CONNECT takes the remote session from whoever has it, and the process may have been paused since the attempt began. */
-function whileSafe(dial: DialUrl, { buffer }: SinkContext): DialUrl {
+function whileSafe(dial: DialUrl, { buffer }: SinkContext, onPort: (localPort?: number) => void): DialUrl {
   return (url, opened, failed) =>
     dial(
       url,
-      (stream) => {
+      (stream, localPort) => {
+        onPort(localPort)
         if (buffer!.mayRun()) return opened(stream)
         failed(new Error('another node may have taken over the bridge'))
         return { data() {}, closed() {} }

@@ -163,9 +163,10 @@ export class BridgeConnector {
         if (variant.isCheck) return again(index + 1)
         if (variant.asksForOffsets && unexplained.has(reason) && this.#accepted.get(url) !== variant)
           return again(index + 1)
+        const advice = reason === Reason.clientIdNotValid ? clientIdAdvice(this.#clientId) : ''
         if (reason !== 0)
           return fail(
-            `the connection is refused: ${reasonName(reason)}`,
+            `the connection is refused: ${reasonName(reason)}${advice}`,
             needsOperator.has(reason) ? 'blocked' : 'retry',
           )
         const hadSession = this.#silent.get(url)
@@ -227,6 +228,11 @@ export class BridgeConnector {
       },
     }
   }
+}
+
+function clientIdAdvice(clientId: string): string {
+  const remedy = 'set another `clientId`, or remove that session on the remote broker'
+  return `; the client id "${clientId}" is not allowed there, or its session belongs to another user: ${remedy}`
 }
 
 /** Leaves a session and its messages as they were, and ends one that the check has created. */

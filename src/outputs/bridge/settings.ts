@@ -47,7 +47,7 @@ export interface BridgeSettings {
  */
 export type DialUrl = (
   url: string,
-  opened: (stream: ByteStream) => StreamEvents,
+  opened: (stream: ByteStream, localPort?: number) => StreamEvents,
   failed: (error: Error) => void,
 ) => () => void
 

@@ -6,6 +6,7 @@ import { definedOnly } from '../defined-only.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
 import { trustingContext } from '../tls/trust.ts'
+import { defaultPorts } from './default-ports.ts'
 import { SocketStream } from './socket-stream.ts'
 import { WebSocketStream } from './websocket-stream.ts'
 
@@ -22,8 +23,6 @@ export interface DialTls {
   readonly verifyHost: boolean
 }
 
-const defaultPorts: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 80, 'wss:': 443 }
-
 /**
  * Connects to an MQTT broker at a URL with mqtt, mqtts, ws or wss. Calls one of `opened` and `failed`, in a later turn.
  * @returns cancels the attempt, or destroys its stream
@@ -31,7 +30,7 @@ const defaultPorts: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:'
 export function dialBroker(
   text: string,
   tls: DialTls,
-  opened: (stream: ByteStream) => StreamEvents,
+  opened: (stream: ByteStream, localPort?: number) => StreamEvents,
   failed: (error: Error) => void,
 ): () => void {
   const url = new URL(text)
@@ -52,8 +51,8 @@ export function dialBroker(
   const open = (stream: SocketStream | WebSocketStream): void => {
     if (isOver) return
     isOver = true
-    if (stream instanceof WebSocketStream) stream.feedFromServer(opened(stream))
-    else stream.feed(opened(stream))
+    if (stream instanceof WebSocketStream) stream.feedFromServer(opened(stream, socket.localPort))
+    else stream.feed(opened(stream, socket.localPort))
   }
   socket.setNoDelay(true).on('error', fail)
   socket.once(isTls ? 'secureConnect' : 'connect', () => {
