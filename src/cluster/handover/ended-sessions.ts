@@ -9,6 +9,14 @@ import type { RequiredOwner } from './owner-field.ts'
 const rowsPerTick = 1000
 /** Follows the key of an end. Its value stands for the user whose clean start it was. */
 const byUser = '/user'
+/** The same for the time of the last clean start, by the clock of its node. */
+const atTime = '/time'
+
+/** A client has continued its session while some nodes were unreachable. */
+export interface Resumption {
+  readonly wallMs: number
+  readonly unreachable: readonly string[]
+}
 
 /**
  * Sessions that have ended while another node still claims them: by a clean start that could not reach that node, or because it has an
@@ -30,8 +38,9 @@ export class EndedSessions {
   }
 
   /** The session of this claim key has ended, with all its copies up to `epoch`. */
-  add(claim: string, epoch: number, by?: RequiredOwner): void {
+  add(claim: string, epoch: number, by?: RequiredOwner, wallMs = 0): void {
     const key = keyOf(claim, epoch)
+    this.#set(key + atTime, Math.floor(wallMs))
     if ((this.#rows.get(key) ?? 0) >= epoch) return
     this.#set(key + byUser, by ? valueOf(by.user) : 0)
     this.#set(key, epoch)
@@ -44,6 +53,15 @@ export class EndedSessions {
     const users = new Map(this.#nodes.valuesOf(key + byUser))
     const ends = [...this.#nodes.valuesOf(key)].filter(([, value]) => value >= epoch)
     return ends.every(([node]) => ![0, valueOf(user)].includes(users.get(node)!))
+  }
+
+  /** Only clean starts that this node could not know have asked for the end, and the client has resumed the session after them. */
+  isBefore(claim: string, epoch: number, { wallMs, unreachable }: Resumption): boolean {
+    const key = keyOf(claim, epoch)
+    if ((this.#rows.get(key) ?? 0) >= epoch) return false
+    const times = new Map(this.#nodes.valuesOf(key + atTime))
+    const ends = [...this.#nodes.valuesOf(key)].filter(([, value]) => value >= epoch)
+    return ends.every(([node]) => unreachable.includes(node) && (times.get(node) || Infinity) < wallMs)
   }
 
   /** The tables with the end are complete, so they also name its user. */
@@ -65,13 +83,15 @@ export class EndedSessions {
   tick(): void {
     const nodes = this.#nodes
     if (this.#rows.size === 0 || ![...nodes.all()].every((node) => nodes.isCurrent(node))) return
-    if (this.#unchecked.length === 0) this.#unchecked = [...this.#rows.keys()].filter((key) => !key.endsWith(byUser))
+    if (this.#unchecked.length === 0)
+      this.#unchecked = [...this.#rows.keys()].filter((key) => !key.endsWith(byUser) && !key.endsWith(atTime))
     for (const key of this.#unchecked.splice(-rowsPerTick)) {
       const claim = endedClaimKey(key)
       const epochs = Array.from(nodes.valuesOf(claim), ([, value]) => claimedEpoch(value))
       if (epochs.some((epoch) => epoch > 0 && epoch <= this.#rows.get(key)! && keyOf(claim, epoch) === key)) continue
       this.#set(key, 0)
       this.#set(key + byUser, 0)
+      this.#set(key + atTime, 0)
     }
   }
 

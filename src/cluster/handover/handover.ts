@@ -27,7 +27,7 @@ import { endedClaimKey } from './ended-sessions.ts'
 import { type HeldPacketIds, readHeldIds } from './held-packet-ids.ts'
 import { readOfferedState } from './offered-state.ts'
 import { SessionMerger } from './merger.ts'
-import { readOwner } from './owner-field.ts'
+import { isForeign, readOwner } from './owner-field.ts'
 import { LateMessageRelay } from './late-messages.ts'
 import { WaitingClients } from './waiting-clients.ts'
 import type { NodeId, ClusterModule } from '../transport/peers.ts'
@@ -180,7 +180,7 @@ export class Handover implements ClusterModule {
   #endOthers({ clientId, claimant }: SessionRequest): void {
     const { claims, endedSessions } = this.#parts
     for (const { epoch, persistent } of this.#context.claimsOf(clientId))
-      if (persistent) endedSessions.add(claims.keyOf(clientId), epoch, claimant)
+      if (persistent) endedSessions.add(claims.keyOf(clientId), epoch, claimant, this.#parts.clock.wall())
   }
 
   /** A session that has not moved on ends together with its older copies. */
@@ -248,6 +248,7 @@ export class Handover implements ClusterModule {
       if (isBeaten || this.#context.isEnded(session.clientId, session.epoch)) return this.#retryLater(waiting)
       if (!request.clean && this.#mayBeOutdated(session)) return this.#retryLater(waiting)
       this.#exporter.resume(session)
+      if (!request.clean && !isForeign(session, request.claimant)) this.#merger.resumed(session)
       this.#context.unused.delete(session)
       return decide({ epoch: epochs.clean(session.epoch) })
     }
@@ -265,7 +266,7 @@ export class Handover implements ClusterModule {
     const ended = Math.max(0, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
     const begin = (after: number) => decide({ epoch: after > 0 ? epochs.clean(after) : epochs.first() })
     if (request.clean && epoch > 0)
-      endedSessions.add(claims.keyOf(request.clientId), movedEpoch(epoch), request.claimant)
+      endedSessions.add(claims.keyOf(request.clientId), movedEpoch(epoch), request.claimant, this.#parts.clock.wall())
     if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
     if (absentOwner !== 'wait' || (epoch === 0 && !this.#context.awaitsTables)) return begin(ended)
     const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)

@@ -5,6 +5,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
+import type { Resumption } from './ended-sessions.ts'
 import { readEntry, type TransferredEntry } from './entry-frame.ts'
 import { epochAbove, hasEnded, isLater, mayBeResumed } from './epochs.ts'
 import {
@@ -64,6 +65,7 @@ export class SessionMerger {
   /** Sessions here for which another node has a higher claim or has announced the end, with the time since when. */
   readonly #superseded = new Map<Session, number>()
   readonly #reclaimed = new WeakSet<Session>()
+  readonly #resumptions = new WeakMap<Session, Resumption>()
   #firstTickMs = Infinity
 
   constructor(context: HandoverContext, exporter: SessionExporter, effects: MergerEffects) {
@@ -81,6 +83,13 @@ export class SessionMerger {
 
   ended(session: Session): void {
     this.#superseded.delete(session)
+  }
+
+  /** Its client connects without a clean start. */
+  resumed(session: Session): void {
+    const { nodes, clock } = this.#context.parts
+    const unreachable = [...nodes.all()].filter((node) => !this.#context.isLive(node) || !nodes.isCurrent(node))
+    if (unreachable.length > 0) this.#resumptions.set(session, { wallMs: clock.wall(), unreachable })
   }
 
   /** Claims an imported session, and compares the claim with those of other nodes. */
@@ -134,14 +143,23 @@ export class SessionMerger {
     this.#offer(session, node)
   }
 
-  /** A clean start of another user ends nothing: the session gets an epoch above the end, and above the session of that user. */
+  /**
+   * A clean start ends nothing if it was of another user, or the client has resumed the session since. The session then gets an epoch above
+   * the end, and above the other session.
+   */
   #applyEnd(session: Session, node: NodeId): void {
     const { sessions, parts } = this.#context
     const { clientId, epoch, username } = session
-    if (username === undefined || this.#exporter.wasExported(session)) return this.#exporter.end(session, node)
+    const resumption = this.#resumptions.get(session)
+    if ((username ?? resumption) === undefined || this.#exporter.wasExported(session))
+      return this.#exporter.end(session, node)
     const key = parts.claims.keyOf(clientId)
     if (!parts.endedSessions.isComplete(key, epoch)) return
-    if (!parts.endedSessions.isByOthers(key, epoch, username)) return this.#exporter.end(session, node)
+    const isByOthers = username !== undefined && parts.endedSessions.isByOthers(key, epoch, username)
+    const isResumed = resumption !== undefined && parts.endedSessions.isBefore(key, epoch, resumption)
+    if (!isByOthers && !isResumed) return this.#exporter.end(session, node)
+    // A later clean start may be among the changes that have not arrived yet.
+    if (!isByOthers && this.#context.now - this.#superseded.get(session)! < delayMs) return
     // The user may have been deleted while this node was down.
     if (!parts.broker().parts.collections.isCurrent) return
     session.epoch = epochAbove(epoch, this.#context.bestClaim(clientId)?.epoch ?? 0)

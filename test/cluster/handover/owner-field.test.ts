@@ -128,3 +128,25 @@ test.for(cleanStarts)('a clean start ends an unreachable session only for its us
   const texts = options.username === 'eve' ? ['before', 'during'] : []
   expect([back.state, back.texts, other.texts]).toEqual(['connected', texts, []])
 })
+
+test.each([
+  ['ba', 0, ['kept']],
+  ['ba', 1000, ['kept']],
+  ['ab', 1000, []],
+  ['bab', 0, []],
+])('in a partition, a resumes and b starts clean in the order %s, with expiry %i', (order, expirySeconds, texts) => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.persistentSubscriber('a', 's', 'old').disconnect()
+  cluster.partition(['a'], ['b'])
+  for (const node of order) {
+    cluster.run(15_000)
+    if (node === 'a') cluster.persistentSubscriber('a', 's', 't').disconnect()
+    else cluster.client('b', 's', { clean: true, expirySeconds }).disconnect()
+  }
+  cluster.publish(cluster.client('a', 'p'), 't', ['kept'])
+  cluster.heal()
+  cluster.run(20_000)
+  const back = cluster.persistentSubscriber('b', 's', 'other')
+  cluster.run(1000)
+  expect(back.texts).toEqual(texts)
+})
