@@ -295,6 +295,7 @@ export class ClusterNode implements Cluster {
     this.retained = new RetainedReplication({
       ...this.#shared,
       retained: broker.retained,
+      sessions: broker.sessions,
       rows: this.#storedTables.node,
       durability: (topic) => broker.publishing.router.durabilityOf(topic),
       members: () => this.nodes.all(),

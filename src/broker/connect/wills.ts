@@ -22,6 +22,7 @@ type WillParts = Pick<
   | 'topics'
   | 'audit'
   | 'sessions'
+  | 'retained'
   | 'store'
   | 'wheel'
   | 'cluster'

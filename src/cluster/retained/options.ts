@@ -1,6 +1,7 @@
 import type { Host } from '../../host.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import type { RetainedStore } from '../../retain/retained.ts'
+import type { Sessions } from '../../sessions/sessions.ts'
 import type { Durability, Store } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
@@ -9,6 +10,7 @@ export interface RetainedOptions extends Host {
   readonly self: NodeId
   readonly peers: Peers
   readonly retained: RetainedStore
+  readonly sessions?: Pick<Sessions, 'get'>
   readonly store: Store
   /** `ClusterTables.node` */
   readonly rows: Table<number>

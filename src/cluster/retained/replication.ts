@@ -1,6 +1,7 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { Stamp } from '../../message/stamp.ts'
+import { publisherOf } from '../../store/records/records.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { BucketAgreements } from './agreements.ts'
@@ -101,7 +102,7 @@ export class RetainedReplication implements ClusterModule {
     const { topic, stamp } = message
     if (isOfNode(topic.name)) return message.origin === undefined
     if (message.origin === undefined) message.stamp = this.stampFor(message)
-    else if (stamp === undefined || !this.#isNewer(topic.name, stamp)) return false
+    else if (stamp === undefined || !this.#isNewer(topic.name, stamp) || this.#overrulesWill(message)) return false
     // Shares the string of the node's name, which would otherwise be kept for each stamp.
     else if (stamp.node === message.origin) message.stamp = { ...stamp, node: message.origin }
     this.#durability.note(this.#options.store.next, this.#options.durability(topic))
@@ -219,7 +220,7 @@ export class RetainedReplication implements ClusterModule {
   #apply(message: Message, stamp: Stamp): boolean {
     const { retained, store, clock, durability, log } = this.#options
     const { topic } = message
-    if (!this.#isNewer(topic.name, stamp)) return true
+    if (!this.#isNewer(topic.name, stamp) || this.#overrulesWill(message)) return true
     const durabilityClass = durability(topic)
     if (store.full && durabilityClass !== 'memory') {
       this.counts.diskFull++
@@ -239,6 +240,32 @@ export class RetainedReplication implements ClusterModule {
     if (durabilityClass !== 'memory')
       this.#durability.note(store.message(message, true, 0, 0, durabilityClass), durabilityClass)
     return true
+  }
+
+  /**
+   * A node that was frozen or cut off publishes the will of a client that has connected here since. What the client has retained here then
+   * gets a later stamp, so it remains on all nodes. If the connection here is dead too, its equal will follows.
+   */
+  #overrulesWill(message: Message): boolean {
+    const { self, sessions, retained, clock } = this.#options
+    const { name } = message.topic
+    const session = sessions?.get(publisherOf(message) ?? '')
+    if (!session?.online || !session.will?.retain || session.will.topic !== name) return false
+    const { payload } = session.will
+    const kept = Buffer.compare(payload, message.payload()) === 0 ? retained.get(name) : undefined
+    if (kept?.stamp?.node !== self || publisherOf(kept) !== session.clientId) return false
+    if (Buffer.compare(payload, kept.payload()) === 0) return false
+    // The record of the will may be open.
+    clock.endOfTurn(this.#restamp.bind(this, name, message.stamp!))
+    return true
+  }
+
+  #restamp(name: string, above: Stamp): void {
+    const { retained } = this.#options
+    const kept = retained.admits(name, above) ? retained.get(name) : undefined
+    if (kept === undefined) return
+    kept.stamp = this.#clock.next(above)
+    if (this.#apply(kept, kept.stamp)) this.replicate(kept, () => false)
   }
 
   #isNewer(name: string, stamp: Stamp): boolean {
