@@ -120,3 +120,14 @@ test('the open messages of a group do not count for a creator that has left', ()
   broker.fill(1)
   expect(broker.destination.context.openMessages.largest()?.owner).toBe('[null,"ann"]')
 })
+
+test('the subscriptions of a closed connection count until their tasks have run', () => {
+  const broker = DestinationBroker.stream()
+  const { sessions } = broker.broker.parts
+  const before = sessions.sessionQuota.used
+  broker.consumer('reader')
+  sessions.get('reader')!.connection!.fail(new Error('lost'))
+  expect(sessions.sessionQuota.used).toBe(before + 6500)
+  broker.runTurns()
+  expect(sessions.sessionQuota.used).toBe(before)
+})

@@ -138,10 +138,9 @@ export class ConsumePort {
     if (own.feeds.size > 0) peer.session?.countFeeds?.(-own.feeds.size)
     const feeds = [...own.feeds.values(), ...own.cancelled.keys()]
     own.cancelled.clear()
-    for (const feed of feeds) {
-      this.#uncount(feed)
-      feed.close(hasCrashed)
-    }
+    for (const feed of feeds) feed.close(hasCrashed)
+    // Otherwise a client that reconnects could add tasks faster than they run.
+    this.#destinations.tasks.create(() => feeds.forEach((feed) => this.#uncount(feed)))()
   }
 
   #uncount({ request }: Feed): void {
