@@ -11,7 +11,7 @@ import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Durability, type Lsn, whyFull } from '../store/port.ts'
+import { type Durability, type Lsn, takesDeletions, whyFull } from '../store/port.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import type { PeerSession } from '../clients/peer.ts'
@@ -417,7 +417,10 @@ export class MessageRouter {
     const why = this.#clustered && isPublished ? cluster.forwarding.refusal(message, durability, match) : undefined
     if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
     const needsDisk = store.full && durability !== 'memory'
-    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) return whyFull(store)
+    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) {
+      const deletes = message.retain && message.payloadLength === 0 && retained.get(message.topic.name) !== undefined
+      if (!deletes || !takesDeletions(store)) return whyFull(store)
+    }
     const { deliveries, groups } = match
     const refusedBy = ({ subscriber, qos }: Match<LocalSubscriber>['deliveries'][number]): string | undefined => {
       const copyQos = Math.min(message.qos, qos)

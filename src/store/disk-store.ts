@@ -300,6 +300,7 @@ export class DiskStore implements Store {
     this.#recipients.trailer(this.#writer, retained, qos2Publisher, packetId)
     this.#openMessage = 0
     if (retained) this.dirtySessions.dirtyTopics.add(message.topic.name)
+    if (retained && message.payloadLength === 0) this.maintenance.hasDeletions = true
     if (qos2Publisher !== 0) this.#queueChanged(qos2Publisher)
     return this.#messageRows.length === 0 ? this.#endRecord(durability) : this.#endRecordWithRows(durability)
   }

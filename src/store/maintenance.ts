@@ -25,6 +25,8 @@ const aliveMs = 10_000
 const lastCheckpointMs = 4000
 /** Pause after a checkpoint that had no room on the disk. */
 const retryMs = 5000
+/** On a full disk, the index is rewritten this often even without deletions, because its content also expires. */
+const shrinkMs = 300_000
 /** A smaller last segment is not replaced by a new one to free its space. */
 const minRolledBytes = 64 * 1024
 
@@ -52,7 +54,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly bytesPerSecond: number
   readonly frameBytes: number
   source: StateSource = noState
-  readonly #options: DiskStoreOptions
+  /** Retained messages were deleted since the last attempt to shrink the index. */
+  hasDeletions = false
+  readonly #options: DiskStoreOptions & StoreSizes
   readonly #events: MaintenanceEvents
   readonly #time: StoreTime
   readonly #checkpointBytes: number
@@ -68,6 +72,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   #checkpointAt: Lsn
   /** Checkpoints that only free space wait until this time. */
   #reclaimAtMs = 0
+  #shrunkMs = -Infinity
   #idleSinceMs: number
   /** `log.next` at `#idleSinceMs`. */
   #idleNext: Lsn
@@ -278,10 +283,18 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       if (segment === last ? rolls : segment.neededRecords === 0) unneededBytes += segment.end - segment.first
     // So much is normal between two checkpoints, if the disk has room for it.
     const normalBytes = Math.min(this.#checkpointBytes + 2 * this.segmentBytes, this.space.freeBytes / 2)
-    if (unneededBytes <= (this.space.isLow ? 0 : normalBytes))
+    const shrinks =
+      this.space.isLow &&
+      unneededBytes === 0 &&
+      this.index.bytes > this.#options.reserveBytes / 4 &&
+      this.clock.now() - this.#shrunkMs > (this.hasDeletions ? retryMs : shrinkMs)
+    if (shrinks) {
+      this.hasDeletions = false
+      this.#shrunkMs = this.clock.now()
+    } else if (unneededBytes <= (this.space.isLow ? 0 : normalBytes))
       return this.#compaction.startIfWorthwhile(this.#replayFrom, this.space.isLow)
     if (rolls) this.log.roll()
-    this.#checkpoint.start()
+    this.#checkpoint.start(shrinks)
   }
 
   #checkSpace(): void {

@@ -177,11 +177,16 @@ export function whyFull({ replica }: Pick<Store, 'replica'>): string {
 }
 
 /**
- * Steps that help to empty a full disk do not wait for their records. They do wait for an unreachable replica, because
- * another node may be serving the same sessions from it.
+ * On a full disk, a step need not wait for a record whose loss is harmless: it may never be written. The step does wait for an
+ * unreachable replica, because another node may be serving the same sessions from it.
  */
 export function skipsWaiting({ full, replica }: Pick<Store, 'full' | 'replica'>): boolean {
   return full && replica?.refuses !== true
+}
+
+/** Deletions of retained messages may use the reserve, or a disk that these have filled would stay full. */
+export function takesDeletions({ stalled, replica }: Pick<Store, 'stalled' | 'replica'>): boolean {
+  return !stalled && replica?.refuses !== true
 }
 
 /** A session with a higher epoch exists. */

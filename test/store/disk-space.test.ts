@@ -73,3 +73,28 @@ test.each([
   expect([segmentBytes / mebibyte, reserveBytes / mebibyte]).toEqual([segment, reserve])
   expect(sizesOf({ disk, segmentBytes: 5, reserveBytes: 7 })).toMatchObject({ segmentBytes: 5, reserveBytes: 7 })
 })
+
+test('checkpoints and rewrites of the index that find no room lose nothing', () => {
+  for (let seed = 0; seed < 15; seed++) {
+    const simulation = new StoreSimulation(seed, {
+      segmentBytes: 4096,
+      checkpointBytes: 4096,
+      cacheBytes: 4096,
+      reserveBytes: 20_000,
+    })
+    for (let round = 0; round < 12; round++) {
+      const { disk, random } = simulation
+      disk.capacity = 0
+      disk.capacity = random.below(20_000) - disk.freeBytes()
+      for (let step = 0; step < 20; step++) {
+        simulation.act()
+        simulation.run(random.pick([0, 1, 2000]))
+      }
+      disk.capacity = Infinity
+      simulation.run(1100)
+      if (random.chance(0.3)) simulation.crash('crash')
+    }
+    simulation.crash('crash')
+    expect(simulation.store.losses).toEqual([])
+  }
+})

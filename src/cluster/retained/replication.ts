@@ -2,6 +2,7 @@ import type { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { publisherOf } from '../../store/records/records.ts'
+import { takesDeletions } from '../../store/port.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { BucketAgreements } from './agreements.ts'
@@ -222,7 +223,8 @@ export class RetainedReplication implements ClusterModule {
     const { topic } = message
     if (!this.#isNewer(topic.name, stamp) || this.#overrulesWill(message)) return true
     const durabilityClass = durability(topic)
-    if (store.full && durabilityClass !== 'memory') {
+    const mayDelete = store.full && message.payloadLength === 0 && takesDeletions(store)
+    if (store.full && durabilityClass !== 'memory' && !(mayDelete && retained.get(topic.name))) {
       this.counts.diskFull++
       return false
     }

@@ -51,13 +51,9 @@ export class Checkpoint {
   /** Encodes one item in each step. Undefined: no checkpoint is running. */
   #work: Generator<void, void, void> | undefined = undefined
   #replayFrom: Lsn = 0
-  /** Not encoded yet. */
-  #sessionsLeft: TrackedSession[] = []
-  #topicsLeft = new Set<string>()
-  /** Encoded in the current frame, and not written yet. */
+  // What is dirty again if the checkpoint is refused.
   #sessions: TrackedSession[] = []
-  #topics: string[] = []
-  /** The keys that were dirty at the start. */
+  #topics = new Set<string>()
   readonly #rows = new Map<StoredTable, StoredTable['dirty']>()
   /** Lsn of the mark that the last frame waits for; 0: it does not wait. */
   #mark: Lsn = 0
@@ -70,19 +66,19 @@ export class Checkpoint {
     return this.#work !== undefined
   }
 
-  /** Does nothing if a checkpoint is running. */
-  start(): void {
+  /** Does nothing if a checkpoint is running. @param rewrites see `IndexWriter.begin` */
+  start(rewrites = false): void {
     if (this.running) return
     const { dirtySessions, tables, log, index } = this.#context
     this.#context.checkpointStarted()
     this.#replayFrom = log.next
-    this.#sessionsLeft = dirtySessions.dirty
-    this.#topicsLeft = dirtySessions.dirtyTopics
+    this.#sessions = dirtySessions.dirty
+    this.#topics = dirtySessions.dirtyTopics
     dirtySessions.dirty = []
     dirtySessions.dirtyTopics = new Set()
     for (const table of tables.byNumber.values()) this.#rows.set(table, table.takeDirty())
     try {
-      this.#work = index.begin() ? this.#encodeAll() : this.#encodeChanges()
+      this.#work = index.begin(rewrites) ? this.#encodeAll() : this.#encodeChanges()
     } catch (error) {
       return this.#refused(error as DiskError)
     }
@@ -135,25 +131,20 @@ export class Checkpoint {
   }
 
   #frameWritten(): void {
-    // The queue of the last session may continue in the next frame.
-    this.#sessions = this.#sessions.slice(-1)
-    this.#topics = []
     this.#frame.clear()
     this.#encodeInTurns()
   }
 
-  /** Earlier frames stay in the index, and become valid with the next checkpoint. */
+  /** The index has discarded all frames of this checkpoint. */
   #refused(error: DiskError): void {
     const { dirtySessions } = this.#context
-    for (const tracked of this.#sessions) {
+    dirtySessions.dirty = [...new Set([...this.#sessions, ...dirtySessions.dirty])]
+    for (const tracked of dirtySessions.dirty) {
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
-      dirtySessions.markDirty(tracked)
+      tracked.dirty = true
     }
-    // These still have `dirty` set.
-    for (const tracked of this.#sessionsLeft) dirtySessions.dirty.push(tracked)
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
-    for (const topic of this.#topicsLeft) dirtySessions.dirtyTopics.add(topic)
     for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.dirty.set(key, true)
     this.#reset()
     this.#context.checkpointRefused(error)
@@ -161,10 +152,8 @@ export class Checkpoint {
 
   #reset(): void {
     this.#work = undefined
-    this.#sessionsLeft = []
-    this.#topicsLeft = new Set()
     this.#sessions = []
-    this.#topics = []
+    this.#topics = new Set()
     this.#rows.clear()
     // A large message may have enlarged its buffer.
     this.#frame = new FrameWriter()
@@ -172,24 +161,15 @@ export class Checkpoint {
 
   /** Encodes the changes since the last checkpoint. */
   *#encodeChanges(): Generator<void, void, void> {
-    // `#sessionsLeft` must contain those that are not encoded yet.
-    for (let tracked = this.#sessionsLeft.pop(); tracked; tracked = this.#sessionsLeft.pop()) {
-      this.#sessions.push(tracked)
-      yield* this.#encodeSession(tracked)
-    }
-    for (const topic of this.#topicsLeft) {
-      this.#topicsLeft.delete(topic)
-      this.#topics.push(topic)
+    for (let at = this.#sessions.length - 1; at >= 0; at--) yield* this.#encodeSession(this.#sessions[at]!)
+    for (const topic of this.#topics) {
       this.#encodeRetained(topic)
       yield
     }
     for (const [table, dirty] of this.#rows) yield* this.#encodeRows(table, dirty.keys())
   }
 
-  /**
-   * Encodes the whole state, for new files. If it fails, the next checkpoint does the same, so no changes need to be
-   * remembered.
-   */
+  /** Encodes the whole state, for new files. */
   *#encodeAll(): Generator<void, void, void> {
     const { dirtySessions, source } = this.#context
     for (const tracked of dirtySessions.byNumber.values()) {

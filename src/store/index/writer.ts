@@ -21,10 +21,12 @@ export interface IndexWriterOptions {
   failed(error: DiskError): void
 }
 
-/** @param refusal the disk is full: the frame was not written, and the checkpoint has failed */
+/** @param refusal the disk is full: the checkpoint has failed, and its frames are discarded */
 type IndexWriteDone = (refusal: DiskError | undefined) => void
 type WriteCallback = (error: DiskError | undefined) => void
 type WriteStep = (next: IndexWriteDone) => void
+
+const noRoom: DiskError = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' })
 
 /**
  * Writes checkpoints to both files of a generation. Each frame is synced in both before the next one is written.
@@ -41,6 +43,10 @@ export class IndexWriter {
   #end: IndexEnd = { generation: 0, position: 0, basePosition: 0 }
   /** The generation has a complete checkpoint, and the next one may be appended. */
   #isAppendable: boolean
+  /** The end of the last complete checkpoint, where the index continues after a refusal. */
+  #complete: IndexEnd | undefined
+  /** Files were created or removed. An abandoned generation that came back after a crash could hide later checkpoints. */
+  #hasNewNames = false
   #files: DiskFile[] = []
   /** Frames are being written. */
   #isBusy = false
@@ -49,20 +55,27 @@ export class IndexWriter {
   constructor(options: IndexWriterOptions) {
     this.#options = options
     this.#isAppendable = options.end !== undefined
+    this.#complete = options.end
     if (options.end) this.#end = options.end
+  }
+
+  get bytes(): number {
+    return this.#end.position * copies.length
   }
 
   /**
    * Begins a checkpoint. Blocks while it opens files.
+   * @param rewrites tries a new generation, which fits on a full disk if most of the state was deleted
    * @returns true: the checkpoint must contain the whole state, not only the changes
    * @throws DiskError
    */
-  begin(): boolean {
-    if (this.#isAppendable && !this.#isOutgrown()) {
+  begin(rewrites = false): boolean {
+    if (this.#isAppendable && !rewrites && !this.#isOutgrown()) {
       if (this.#files.length === 0) this.#reopen()
       return false
     }
     this.#isAppendable = false
+    this.#hasNewNames = true
     this.#closeFiles()
     this.#options.disk.makeFolder(indexFolder)
     this.#end = { generation: (generationsIn(this.#options.disk)[0] ?? 0) + 1, position: 0, basePosition: 0 }
@@ -77,13 +90,26 @@ export class IndexWriter {
 
   /** Writes a frame. Its records begin at `frameHead`, and must not change until `done` is called. */
   append(frame: RecordWriter, done: IndexWriteDone): void {
-    this.#run(this.#frame(frame, FrameKind.changes), done)
+    const checkRoom: WriteStep = (next) => (this.#hasRoomFor(frame.at) ? next(undefined) : this.#discard(noRoom, next))
+    this.#run([checkRoom, ...this.#frame(frame, FrameKind.changes)], done)
+  }
+
+  /** A checkpoint that does not fit must leave the last bytes to the log. */
+  #hasRoomFor(bytes: number): boolean {
+    try {
+      const freeBytes = this.#options.disk.freeBytes()
+      // A privileged process can write even if nothing is free.
+      return freeBytes <= 0 || freeBytes > bytes * (copies.length + 0.5)
+    } catch {
+      return true
+    }
   }
 
   /** Writes the last frame of a checkpoint. */
   finish(frame: RecordWriter, done: IndexWriteDone): void {
     const steps = this.#frame(frame, FrameKind.checkpoint)
-    if (!this.#isAppendable) steps.push(this.#syncNames, this.#replaceOthers)
+    if (this.#hasNewNames) steps.push(this.#syncNames)
+    if (!this.#isAppendable) steps.push(this.#replaceOthers)
     this.#run([...steps, this.#confirm], done)
   }
 
@@ -101,7 +127,10 @@ export class IndexWriter {
   #frame({ buffer, at: length }: RecordWriter, kind: number): WriteStep[] {
     sealFrame(buffer, length, kind, this.#end.position, this.#options.key)
     return [
-      (next) => this.#write(buffer.subarray(0, length), next),
+      (next) =>
+        this.#write(buffer.subarray(0, length), (refusal) =>
+          refusal ? this.#discard(refusal, next) : next(undefined),
+        ),
       (next) => this.#each((file, done) => file.sync(done), this.#orFail(next)),
       (next) => {
         this.#end = { ...this.#end, position: this.#end.position + length }
@@ -111,6 +140,7 @@ export class IndexWriter {
   }
 
   readonly #syncNames: WriteStep = (next) => {
+    this.#hasNewNames = false
     const root = this.#orFail(next)
     this.#options.disk.syncFolder(
       indexFolder,
@@ -129,6 +159,7 @@ export class IndexWriter {
 
   /** An empty frame behind a checkpoint proves that the checkpoint was synced. The next checkpoint overwrites it. */
   readonly #confirm: WriteStep = (next) => {
+    this.#complete = this.#end
     const frame = Buffer.alloc(frameHead)
     sealFrame(frame, frameHead, FrameKind.changes, this.#end.position, this.#options.key)
     // If there is no space for it, the checkpoint after the next start writes new files.
@@ -139,8 +170,6 @@ export class IndexWriter {
     const { position } = this.#end
     const answered = (error: DiskError | undefined) => {
       if (error && !isDiskFull(error)) return this.#fail(error)
-      // The incomplete new files may have taken the last free space.
-      if (error && !this.#isAppendable) this.#abandon()
       next(error)
     }
     this.#each((file, done) => file.write([bytes], position, done), answered)
@@ -216,16 +245,36 @@ export class IndexWriter {
     for (const file of this.#files.splice(0)) file.close()
   }
 
-  #abandon(): void {
+  /** Gives back the space of an incomplete checkpoint. */
+  #discard(refusal: DiskError, next: IndexWriteDone): void {
+    if (!this.#isAppendable) {
+      this.#abandon()
+      return next(refusal)
+    }
+    this.#end = this.#complete!
     this.#closeFiles()
-    this.#remove((generation) => generation === this.#end.generation)
+    try {
+      this.#reopen()
+    } catch (error) {
+      return next(error as DiskError)
+    }
+    this.#confirm(() => next(refusal))
   }
 
-  #remove(isOld: (generation: number) => boolean): void {
+  #abandon(): void {
+    this.#closeFiles()
+    if (!this.#remove((generation) => generation === this.#end.generation)) this.#complete = undefined
+    this.#isAppendable = this.#complete !== undefined
+    this.#end = this.#complete ?? this.#end
+  }
+
+  #remove(isOld: (generation: number) => boolean): boolean {
     try {
       removeGenerations(this.#options.disk, isOld)
+      return true
     } catch (error) {
       this.#options.log.warn({ fault: String(error) }, 'old files of the index could not be removed')
+      return false
     }
   }
 }
