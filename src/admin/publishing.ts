@@ -3,9 +3,10 @@ import { type Accepted, type AcceptOptions, publication, type RefusedMessage } f
 import type { Broker } from '../broker/broker.ts'
 import type { Message } from '../message/message.ts'
 import { Reason, MqttError } from '../message/reason.ts'
-import { type Lsn, type Store, whyFull } from '../store/port.ts'
+import { type Lsn, type Store, takesDeletions, whyFull } from '../store/port.ts'
 import { requestMessage, requestTopic } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from './problem.ts'
+import { untilStored } from './full-disk.ts'
 
 /** Publishes in order, without the permissions and rates of clients. Resolves when they are on disk. */
 export function publishAll(broker: Broker, messages: readonly unknown[], options: AcceptOptions): Promise<Accepted> {
@@ -34,7 +35,7 @@ export function publishMessage(broker: Broker, message: Message): Lsn {
 /** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
 export function clearRetained(broker: Broker, name: string): Lsn {
   const { store, topics } = broker.parts
-  if (store.full) throw storeFull(store)
+  if (!takesDeletions(store)) throw storeFull(store)
   return broker.clearRetained(topics.named(name))
 }
 
@@ -93,13 +94,17 @@ export async function acceptAll<T>(
     }
     if (slices.isOver()) await slices.next()
   }
-  await untilDurable(broker.parts.store, last)
+  await untilDurable(broker.parts, last)
   return { accepted, expired, refused, ...(stopped && { stopped }) }
 }
 
 /** `whenDurable` of the store or the `AckGate` as a promise. @param lsn 0: nothing was written */
-export function untilDurable(log: Pick<Store, 'whenDurable'>, lsn: Lsn): Promise<void> {
-  return new Promise((resolve) => log.whenDurable(lsn, resolve))
+export function untilDurable(
+  parts: Broker['parts'],
+  lsn: Lsn,
+  log: Pick<Store, 'whenDurable'> = parts.store,
+): Promise<void> {
+  return untilStored(parts, (done) => log.whenDurable(lsn, done))
 }
 
 /** The text of a problem; any other error is a bug, and thrown again. */

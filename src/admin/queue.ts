@@ -20,6 +20,7 @@ import { AdminProblem, checkedBy, malformed, parseField } from './problem.ts'
 import { acceptAll, storeFull } from './publishing.ts'
 import type { SessionAdmin } from './sessions.ts'
 import { pageBytes, textBytes } from './pages.ts'
+import { refuseStalled } from './full-disk.ts'
 
 interface Queued {
   readonly position: number
@@ -63,6 +64,7 @@ export class QueueAdmin {
    */
   async purge(name: SessionName, search: QueueSearch, { inflight, dryRun }: PurgeOptions): Promise<Purged> {
     const session = this.#sessions.find(name)
+    if (!dryRun && session.persistent) refuseStalled(this.#broker.parts.store)
     const counts = { purged: 0, inflight: 0 }
     const next = await this.#each(session, search, ({ position, state, entry }) => {
       // While the client is connected, its receive maximum counts them.

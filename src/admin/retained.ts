@@ -68,7 +68,7 @@ export class RetainedAdmin {
     if (message === undefined) throw new AdminProblem(400, 'expired', 'expiresAt: this time is over')
     const lsn = publishMessage(this.#broker, message)
     const item = this.get(topic, tenant, false)
-    await untilDurable(this.#broker.parts.store, lsn)
+    await untilDurable(this.#broker.parts, lsn)
     return item
   }
 
@@ -76,7 +76,7 @@ export class RetainedAdmin {
   async remove(topic: string, tenant: string | undefined): Promise<RetainedItem> {
     const stored = this.#find(topic, tenant)
     const item = this.#show(stored, false)
-    await untilDurable(this.#broker.parts.store, clearRetained(this.#broker, stored.name))
+    await untilDurable(this.#broker.parts, clearRetained(this.#broker, stored.name))
     return item
   }
 
@@ -97,7 +97,7 @@ export class RetainedAdmin {
       lsn = Math.max(lsn, clearRetained(this.#broker, stored.name))
       return ++deleted < limit
     })
-    await untilDurable(this.#broker.parts.store, lsn)
+    await untilDurable(this.#broker.parts, lsn)
     return { deleted, ...(deleted === limit && { next: cursorOf(last) }) }
   }
 

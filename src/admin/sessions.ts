@@ -27,6 +27,7 @@ import { columns } from './session-columns.ts'
 import { sessionConditions, sessionTest } from './session-filter.ts'
 import { SessionIndex, type SessionQuery } from './session-index.ts'
 import { showPage } from './pages.ts'
+import { refuseStalled } from './full-disk.ts'
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
@@ -118,7 +119,7 @@ export class SessionAdmin {
   async remove(name: SessionName, will: boolean): Promise<SessionSummary> {
     const session = this.find(name)
     const summary = this.#summary(session)
-    await untilDurable(this.#broker.parts.gate, this.#end(session, will))
+    await untilDurable(this.#broker.parts, this.#end(session, will), this.#broker.parts.gate)
     return summary
   }
 
@@ -133,7 +134,7 @@ export class SessionAdmin {
     const removed = await this.#each(filter, (session) => {
       if (!dryRun) last = Math.max(last, this.#end(session, will))
     })
-    await untilDurable(this.#broker.parts.gate, last)
+    await untilDurable(this.#broker.parts, last, this.#broker.parts.gate)
     return removed
   }
 
@@ -159,7 +160,8 @@ export class SessionAdmin {
   }
 
   #end(session: Session, will: boolean): Lsn {
-    const { sessions } = this.#broker.parts
+    const { sessions, store } = this.#broker.parts
+    if (session.persistent) refuseStalled(store)
     if (!will) session.will = undefined
     if (session.online) disconnect(session, { reason: 'the session was removed' })
     // One that is not persistent has ended with its connection.

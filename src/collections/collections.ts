@@ -74,11 +74,6 @@ export class Collections {
     if (this.copier) this.copier.whenApplied(done)
     else done()
   }
-
-  /** As `whenConfirmed`. */
-  confirmed(): Promise<void> {
-    return new Promise((resolve) => this.whenConfirmed(resolve))
-  }
 }
 
 type CollectionListener<T> = (key: string, value: T | undefined, before: T | undefined) => void

@@ -23,6 +23,7 @@ import { whyFull } from '../store/port.ts'
 import { BucketMap } from '../util/bucket-map.ts'
 import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
+import { untilStored } from '../admin/full-disk.ts'
 
 /** Of a list of a user or rule, as JSON. */
 const maxListChars = 65_536
@@ -146,14 +147,14 @@ export class NodeStoredAccess implements StoredAccess {
     const [userRows, ruleRows] = [rowsOf(this.users, users), rowsOf(this.rules, rules)]
     await this.#check(changes, slices)
     const { store, memory, accounts } = this.#node.broker.parts
-    if ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value))
+    if (store.stalled || ((store.full || memory.refusesNew) && [...users, ...rules].some(([, value]) => value)))
       throw new AccessChangeError('full', store.full ? whyFull(store) : 'the memory limit is reached')
     await write(this.users, users, userRows, slices, (name) =>
       isInFile(this.#config.auth, name) ? accounts.moveToFile(name) : this.users.delete(name),
     )
     await write(this.rules, rules, ruleRows, slices, (id) => this.rules.retire(id, changes.successors?.get(id)))
     this.#apply()
-    await this.#collections.confirmed()
+    await untilStored(this.#node.broker.parts, (done) => this.#collections.whenConfirmed(done))
   }
 
   async preview(changes: AccessChanges): Promise<AccessEffects> {

@@ -12,6 +12,7 @@ import { selectPage } from '../pages.ts'
 import { AdminProblem, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf } from './stats.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class DestinationAdmin<Kind extends Destination = Destination> {
@@ -116,6 +117,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async change<Result>(name: string, apply: (destination: Kind) => Result): Promise<Result> {
     this.#refuseMoving(name)
     const hosted = this.#hosted(name)
+    refuseStalled(this.broker.parts.store)
     const result = apply(hosted.destination as Kind)
     hosted.checkFull()
     await this.#effective(hosted)
@@ -123,7 +125,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #effective(hosted: HostedDestination | undefined): Promise<void> {
-    return new Promise((resolve) => this.broker.destinations.whenEffective(hosted, resolve))
+    return untilStored(this.broker.parts, (done) => this.broker.destinations.whenEffective(hosted, done))
   }
 
   #hosted(name: string): HostedDestination {

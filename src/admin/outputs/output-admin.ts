@@ -16,6 +16,7 @@ import { untilDurable } from '../publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 import { MqttError } from '../../message/reason.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
 
 /** A preview ends when messages of this size were read. */
 const previewBytes = 512 * 1024
@@ -97,7 +98,7 @@ export class OutputAdmin {
     message.sender = senderNote(name, bridgeClientId(name), '')
     const result = publishing.submit('bridge', message)
     if (result instanceof MqttError) throw new AdminProblem(409, 'full', result.message)
-    await untilDurable(parts.store, parts.store.sync())
+    await untilDurable(parts, parts.store.sync())
   }
 
   /** Any node that has the output in its configuration can answer. */
@@ -165,8 +166,9 @@ export class OutputAdmin {
     const stream = destinations.hosted.get(this.#outputs.addressOf(name))
     if (stream?.isLeaving)
       throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node: try again afterwards`)
+    refuseStalled(this.#broker.parts.store)
     apply()
-    if (stream) await new Promise<void>((resolve) => destinations.whenEffective(stream, resolve))
+    if (stream) await untilStored(this.#broker.parts, (done) => destinations.whenEffective(stream, done))
   }
 
   #hosted(name: string): HostedOutput {

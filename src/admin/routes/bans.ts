@@ -8,6 +8,7 @@ import { mergePages, selectPage, pageSteps, shortKey } from '../pages.ts'
 import { AdminProblem, malformed } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 import { inSlices } from '../../util/steps.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
 
 const maxBans = 100_000
 const note =
@@ -41,7 +42,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       bans.add(ban)
       const item = itemOf(ban)
       host.log.info({ ban: banTargetText(ban), why: reason, until: item.expiresAt }, 'a ban was added')
-      await collections.confirmed()
+      await untilStored(parts, (done) => collections.whenConfirmed(done))
       return { ...item, note: target.address === undefined ? note : addressNote }
     },
     delete: async ({ body: { exact, ...target } }) => {
@@ -51,9 +52,10 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
         (ban) => given.every((field) => ban[field] === target[field]) && isActiveBan(ban, wallMs),
       )
       if (found.length === 0) throw new AdminProblem(404, 'no-such-ban', `there is no ban of ${banTargetText(target)}`)
+      refuseStalled(store)
       for (const ban of found) stored.delete(banKey(ban))
       host.log.info({ ban: banTargetText(target), count: found.length }, 'bans were removed')
-      await collections.confirmed()
+      await untilStored(parts, (done) => collections.whenConfirmed(done))
       return { removed: found.length }
     },
     loops: ({ query }) => {

@@ -85,7 +85,7 @@ export class DeadLetterAdmin {
       bytes = 0
     }
     await Promise.all(batch)
-    if (replay.result.messages > 0) await untilDurable(store, store.sync())
+    if (replay.result.messages > 0) await untilDurable(this.#broker.parts, store.sync())
     return replay.result
   }
 
@@ -133,7 +133,7 @@ export class LetterReplay {
       if (error instanceof AdminProblem && error.status !== 400) this.#unavailable.add(key)
       problem = (error as Error).message
       // It replaces an earlier problem, because the operator must know that another replay can repeat messages.
-      if (error instanceof AdminProblem && error.code === 'no-answer')
+      if (error instanceof AdminProblem && ['no-answer', 'not-stored'].includes(error.code))
         this.result.problem = `messages for ${to.name} may have been sent, so another replay can repeat them: ${problem}`
     }
     if (problem === undefined) this.result.messages++

@@ -3,6 +3,7 @@ import type { Affected } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { untilDurable } from '../publishing.ts'
+import { refuseStalled } from '../full-disk.ts'
 
 /** Tests a message by its number. */
 export type StoredSelector = (id: number) => boolean
@@ -27,13 +28,15 @@ export async function* selected(
 
 /** Resolves when the removals are on disk. */
 export async function removeSelected(
-  { parts: { clock, store } }: Broker,
+  { parts }: Broker,
   stored: StoredMessages,
   selects: StoredSelector,
   dryRun: boolean,
 ): Promise<Affected> {
+  const { clock, store } = parts
+  if (!dryRun) refuseStalled(store)
   let messages = 0
   for await (const id of selected(stored, selects, clock)) if (dryRun || stored.remove(id)) messages++
-  if (!dryRun && messages > 0) await untilDurable(store, store.sync())
+  if (!dryRun && messages > 0) await untilDurable(parts, store.sync())
   return { messages }
 }

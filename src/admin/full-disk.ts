@@ -1,0 +1,25 @@
+import type { Clock } from '../host.ts'
+import { type Store, whyFull } from '../store/port.ts'
+import { AdminProblem } from './problem.ts'
+
+const checkMs = 200
+
+/** For changes that may use the reserve of the disk. @throws AdminProblem when nothing can be written */
+export function refuseStalled(store: Store): void {
+  if (store.stalled) throw new AdminProblem(409, 'full', whyFull(store))
+}
+
+/** Waits until `wait` calls back. @throws AdminProblem when the disk has no room for the change that was made */
+export function untilStored(
+  { store, clock }: { store: Store; clock: Clock },
+  wait: (done: () => void) => void,
+): Promise<void> {
+  let stop: () => void
+  return new Promise<void>((resolve, reject) => {
+    stop = clock.every(checkMs, () => {
+      const why = 'the disk is full: the change applies, but is lost if the broker stops before there is space'
+      if (store.stalled) reject(new AdminProblem(503, 'not-stored', why))
+    })
+    wait(resolve)
+  }).finally(() => stop())
+}
