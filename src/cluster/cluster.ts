@@ -19,7 +19,7 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Channels } from './channels.ts'
-import { Drain, type DrainProgress } from './drain.ts'
+import { Drain, type DrainProgress, unwrittenChanges } from './drain.ts'
 import { branchKey, branchValue } from './failover/last-branch.ts'
 import { Leases } from './failover/leases.ts'
 import { convertClusterState } from './format-4.ts'
@@ -231,7 +231,7 @@ export class ClusterNode implements Cluster {
     this.#drain = new Drain(
       {
         sessions: this.broker.sessions,
-        drainables: [...this.#drainables, this.retained.drain()],
+        drainables: [...this.#drainables, this.retained.drain(), unwrittenChanges(this.#options.store)],
         now: () => this.#options.host.clock.now(),
         targets: () => nodes.drainTargets(),
         addressOf: (node) => nodes.clientAddress(node),
@@ -404,6 +404,7 @@ export class ClusterNode implements Cluster {
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
       deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
       fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
+      exportedAt: () => this.handover.exportedAt,
       subscriptions: this.#remoteSubscriptions,
     })
   }

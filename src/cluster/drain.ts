@@ -1,5 +1,6 @@
 import type { Drainable } from '../cluster-port/cluster-port.ts'
 import type { Session } from '../sessions/session.ts'
+import type { Store } from '../store/port.ts'
 import type { NodeId } from './transport/peers.ts'
 
 /** The queue for another node. */
@@ -48,6 +49,15 @@ const reconnectMs = 3000
 const stallMs = 15_000
 /** Sessions that are checked in a tick. */
 const sessionsPerTick = 2000
+
+/** A node that left without writing them would have its old state again at the next start. */
+export function unwrittenChanges(store: Pick<Store, 'stalled'>): Drainable {
+  return {
+    left: () => (store.stalled ? 1 : 0),
+    handOver: () => {},
+    describe: () => ['changes that cannot be written, because the disk is full'],
+  }
+}
 
 /**
  * Hands everything on this node over to other nodes, in these steps:

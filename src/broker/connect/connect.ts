@@ -8,7 +8,7 @@ import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '..
 import { MqttError, Reason, reasonName } from '../../message/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../message/retained-end.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
+import { Entry, isAlive, type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
 import type { Client } from '../../clients/client.ts'
 import { holdUntilAnswered, holdWhileConnected } from '../../clients/peer.ts'
 import type { SessionDecision } from '../../cluster-port/cluster-port.ts'
@@ -127,7 +127,8 @@ export class ConnectHandshake {
       return client.close(Reason.sessionTakenOver, 'another client connected with this client id')
     const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
     const isNew = packet.clean || !sessions.get(sessionId)
-    if (store.full && isNew && (expirySeconds > 0 || packet.will))
+    const mustRecord = store.full && needsRecord(sessions.get(sessionId), packet, expirySeconds)
+    if ((store.stalled && mustRecord) || (store.full && isNew && (expirySeconds > 0 || packet.will)))
       return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', whyFull(store)))
     const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
     if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
@@ -139,8 +140,7 @@ export class ConnectHandshake {
     if (epoch === 0) session.epoch++
     else if (!present) session.epoch = epoch
     const recorded = Math.max(this.#assign(session, client, packet, present), presence.opened(client))
-    // On a full disk a resumed session does not wait for its record, but a new one waits until the end of the old one is on disk.
-    const lsn = skipsWaiting(store) && ended === 0 ? 0 : Math.max(recorded, ended)
+    const lsn = skipsWaiting(store) && !mustRecord && ended === 0 ? 0 : Math.max(recorded, ended)
     const properties =
       client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
     const wait = presence.barrier(present || !session.persistent ? undefined : cluster.sessionBarrier())
@@ -263,4 +263,18 @@ class TakeoverLoops {
       'two clients use the same client id and disconnect each other: give one of them another id',
     )
   }
+}
+
+/**
+ * Must the record of this connection survive a restart? It must if it changes the session, and for QoS 2: the record says that messages
+ * may have been sent, and follows those of PUBREC, without which no PUBREL may be repeated.
+ */
+function needsRecord(session: Session | undefined, { clean, will }: ConnectPacket, expirySeconds: number): boolean {
+  if (session === undefined) return false
+  if (will || session.will || expirySeconds !== session.expirySeconds) return true
+  if (!session.persistent || clean) return session.persistent
+  const { outbox } = session
+  for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++)
+    if (isAlive(outbox.entryOf(seq)) && (outbox.entryOf(seq) & Entry.qos2) !== 0) return true
+  return false
 }

@@ -27,7 +27,7 @@ import { type Unserved, UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
-export interface ForwardingParts {
+export interface ForwardingParts extends Pick<NodeQueueContext, 'fenceLsn' | 'exportedAt'> {
   readonly peers: Peers
   readonly clock: Clock
   readonly store: Store
@@ -38,8 +38,6 @@ export interface ForwardingParts {
   readonly isLinkedToAll: () => boolean
   /** Are removed subscriptions of the node still in use? See `MissedMoves`. */
   readonly keepsRemoved: (node: NodeId) => boolean
-  /** The lsn of the last record that must be durable before a fence is answered. */
-  readonly fenceLsn: () => Lsn
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
@@ -63,6 +61,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
+  readonly exportedAt: NodeQueueContext['exportedAt']
+  readonly fenceLsn: () => Lsn
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly entryPages = new QueueEntryPages()
@@ -77,7 +77,6 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   #broker!: BrokerSide
   #ownFull!: LocalFullSubscriptions
   readonly #clock: Clock
-  readonly #fenceLsn: () => Lsn
   readonly #subscriptions: RemoteSubscriptions<NodeQueue>
   readonly #delayedUnsubscribes: DelayedUnsubscribes
   readonly #unserved: UnservedMessages
@@ -120,7 +119,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       () => void this.unserved++,
     )
     this.#clock = clock
-    this.#fenceLsn = parts.fenceLsn
+    this.fenceLsn = parts.fenceLsn
+    this.exportedAt = parts.exportedAt
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
@@ -241,7 +241,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const id = this.#nextFence++
     this.#fences.set(id, { node, then })
     writer.varint(id)
-    writer.u8(extent === 'sent' ? 1 : 0)
+    writer.u8(extent === 'withdrawn' ? 0 : 1)
+    if (extent === 'move') writer.u8(1)
     this.peers.end()
   }
 
@@ -250,10 +251,6 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   /** The serial of the last message that was published here. */
   get serial(): number {
     return this.#serial
-  }
-
-  get fenceLsn(): Lsn {
-    return this.#fenceLsn()
   }
 
   /** Gives a message its serial, which with the node's name is unique in the cluster and over restarts. */
@@ -501,10 +498,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
         return this.#onUnserved(from, reader.varint(), reader.varint(), reader.text())
       case FrameType.fullSubscriptions:
         return this.#subscriptions.full.read(this.queueTo(from), reader)
+      case FrameType.stalled:
+        return this.queueTo(from).setStalled(reader.u8() === 1)
       case FrameType.fence: {
         const id = reader.varint()
         const isOfSent = reader.u8() === 1
-        return isOfSent ? this.queueTo(from).fence(id) : this.#delayedUnsubscribes.fence(from, id)
+        return isOfSent ? this.queueTo(from).fence(id, reader.left > 0) : this.#delayedUnsubscribes.fence(from, id)
       }
       case FrameType.fenced:
         return this.#onFenced(from, reader.varint(), reader.varint())
@@ -554,7 +553,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   #tick(): void {
-    for (const queue of this.#queues.values()) queue.updateReachable()
+    for (const queue of this.#queues.values()) queue.tick()
     this.#delayedUnsubscribes.tick()
     this.#unserved.tick()
     this.#ownFull.tick()

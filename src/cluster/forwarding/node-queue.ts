@@ -21,7 +21,9 @@ export interface NodeQueueContext extends OutboxContext {
   /** The serial of the last message that was published here. */
   readonly serial: number
   /** The lsn of the last record that must be durable before a fence is answered. */
-  readonly fenceLsn: Lsn
+  readonly fenceLsn: () => Lsn
+  /** See `SessionExporter.exportedAt`. */
+  readonly exportedAt: () => Lsn
   readonly settings: HandoffLimits & { readonly handoffAfterMs: number }
   now(): number
   soon(run: () => void): void
@@ -34,6 +36,8 @@ interface PendingFence {
   readonly id: number
   readonly serial: number
   readonly fenceLsn: Lsn
+  /** Replaces `fenceLsn` while the store is stalled, which must not block moves between other nodes. */
+  readonly stalledLsn: Lsn
   readonly ends: readonly (readonly [stream: OutgoingStream, next: number])[]
 }
 
@@ -45,7 +49,7 @@ const slowBytes = 4 * 1024 * 1024
  * All messages for one other node.
  *
  *   reachable ──┬─ live      QoS 1 is in memory until the node has stored it; publishers wait for its acknowledgement
- *               └─ storing   the node still receives messages that were stored here
+ *               └─ storing   the node still receives messages that were stored here, or cannot write to its disk
  *   unreachable ── storing   all messages are stored here; publishers wait for that only
  *
  * There is one stream for each start of this node. Those of earlier starts are sent first and end when they are empty.
@@ -59,6 +63,8 @@ export class NodeQueue implements StreamLink {
   reachable = false
   /** New messages are stored here, and sent from the store. */
   storing = true
+  /** The node has reported `Store.stalled`. It still delivers messages, but acknowledges none that it must store. */
+  isStalled = false
   /** The node was evicted: it gets nothing. */
   isEvicted = false
   /** Nothing is sent from the streams. See `RestartedNodes`. */
@@ -75,6 +81,8 @@ export class NodeQueue implements StreamLink {
   readonly #context: NodeQueueContext
   readonly #shares: HandoffShares
   #isDead = false
+  /** `Store.stalled` of this node, as the other one knows it. */
+  #reportedStall = false
   #unlinkedMs = -Infinity
   /** Undefined without a link. */
   #frames: PublishWriter | undefined = undefined
@@ -225,7 +233,7 @@ export class NodeQueue implements StreamLink {
     if (!this.linked) return
     const nowMs = this.#context.now()
     const isDrained = this.streams.every((stream) => stream.pump(nowMs))
-    if (isDrained && this.reachable) this.storing = false
+    if (isDrained && this.reachable && !this.isStalled) this.storing = false
     this.#update()
   }
 
@@ -244,10 +252,10 @@ export class NodeQueue implements StreamLink {
 
   linkUp(): void {
     this.#frames = new PublishWriter(this.#context.peers.self)
-    this.#isDead = this.isEvicted = false
+    this.#isDead = this.isEvicted = this.isStalled = this.#reportedStall = false
     this.#announceStreams()
     for (const stream of this.streams) stream.resume()
-    this.updateReachable()
+    this.#updateReachable()
     this.pump()
   }
 
@@ -270,24 +278,47 @@ export class NodeQueue implements StreamLink {
     // The node repeats its fences on the next link.
     this.#fences.length = 0
     this.#unlinkedMs = this.#context.now()
-    this.updateReachable()
+    this.#updateReachable()
   }
 
   /** The membership has declared the node alive or dead. */
   setAlive(isAlive: boolean): void {
     this.#isDead = !isAlive
-    this.updateReachable()
+    this.#updateReachable()
     this.pump()
   }
 
-  /** Must also be called periodically, as it depends on the time. */
-  updateReachable(): void {
+  setStalled(isStalled: boolean): void {
+    this.isStalled = isStalled
+    if (isStalled) this.#beginStoring()
+    else this.pump()
+  }
+
+  #reportStall(): void {
+    const { peers, store } = this.#context
+    const writer = this.linked ? peers.begin(this.node, FrameType.stalled) : undefined
+    if (writer === undefined) return
+    this.#reportedStall = store.stalled
+    writer.u8(store.stalled ? 1 : 0)
+    peers.end()
+  }
+
+  tick(): void {
+    this.#updateReachable()
+    // No acknowledgement comes that would send the waiting messages.
+    if (this.isStalled) this.pump()
+  }
+
+  #updateReachable(): void {
     const { handoffAfterMs } = this.#context.settings
     const isLinked = this.linked || this.#context.now() - this.#unlinkedMs < handoffAfterMs
     const reachable = !this.#isDead && !this.isEvicted && isLinked
     if (reachable === this.reachable) return
     this.reachable = reachable
-    if (reachable) return
+    if (!reachable) this.#beginStoring()
+  }
+
+  #beginStoring(): void {
     this.storing = true
     this.#update()
     this.#persistQueued(0)
@@ -308,18 +339,21 @@ export class NodeQueue implements StreamLink {
   /**
    * Answers the node when all messages that are queued now are acknowledged. It also relies on this node's copy of its table, so that
    * must be durable before.
+   * @param isForMove see `FenceExtent`
    */
-  fence(id: number): void {
-    const { serial, fenceLsn } = this.#context
+  fence(id: number, isForMove = false): void {
+    const { serial } = this.#context
+    const fenceLsn = this.#context.fenceLsn()
+    const stalledLsn = isForMove ? this.#context.exportedAt() : fenceLsn
     const ends = this.streams.map((stream) => [stream, stream.outbox.next] as const)
-    this.#fences.push({ id, serial, fenceLsn, ends })
+    this.#fences.push({ id, serial, fenceLsn, stalledLsn, ends })
     this.#update()
   }
 
   /** The node was evicted: drops all messages, and new ones until it has a link again. */
   evict(): void {
     this.isEvicted = true
-    this.reachable = false
+    this.reachable = this.isStalled = false
     this.storing = true
     for (const stream of this.streams) stream.dropAll()
     this.#update()
@@ -362,14 +396,19 @@ export class NodeQueue implements StreamLink {
       this.#ending.add(ended)
       store.whenDurable(store.ended(ended.number), () => this.#ending.delete(ended))
     }
-    while (this.#fences.length > 0 && this.#isReached(this.#fences[0]!)) this.#answer(this.#fences.shift()!)
+    if (store.stalled !== this.#reportedStall) this.#reportStall()
+    for (let at = 0; at < this.#fences.length;) {
+      if (this.#isReached(this.#fences[at]!)) this.#answer(this.#fences.splice(at, 1)[0]!)
+      else if (store.stalled) at++
+      else break
+    }
     if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()
   }
 
-  #isReached({ fenceLsn, ends }: PendingFence): boolean {
+  #isReached({ fenceLsn, stalledLsn, ends }: PendingFence): boolean {
     const { store } = this.#context
-    // A full disk stores no changes, but must not block handovers between other nodes.
-    const isStored = fenceLsn < store.durable || fenceLsn === 0 || skipsWaiting(store)
+    const lsn = store.stalled && skipsWaiting(store) ? stalledLsn : fenceLsn
+    const isStored = lsn < store.durable || lsn === 0
     return isStored && ends.every(([{ outbox }, next]) => outbox.head >= next)
   }
 
@@ -386,11 +425,12 @@ export class NodeQueue implements StreamLink {
     for (const publisher of this.#slowed.splice(0)) publisher.release()
   }
 
-  /** Stores the messages that are in memory, some in each turn, until the node is reachable again. */
+  /** Stores the messages that are in memory, some in each turn, until the node can store them again. */
   #persistQueued(from: number): void {
-    if (this.reachable) return
-    const next = this.#current().persistQueued(from, (message, options, wasSent) =>
-      this.#context.keepsForNode(this, message, options, wasSent),
+    if (this.reachable && !this.isStalled) return
+    const next = this.#current().persistQueued(
+      from,
+      (message, options, wasSent) => this.reachable || this.#context.keepsForNode(this, message, options, wasSent),
     )
     if (next < Infinity) this.#context.soon(() => this.#persistQueued(next))
   }

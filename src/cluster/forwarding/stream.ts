@@ -3,7 +3,7 @@ import type { Message } from '../../message/message.ts'
 import type { QoS } from '../../message/topic.ts'
 import { Outbox, PushResult } from '../../sessions/outbox.ts'
 import type { OutboxSender, OutboxContext, DeliveryOptions } from '../../sessions/outbox-context.ts'
-import { Entry, type Lsn, type QueueView, type RecoveredSession, skipsWaiting } from '../../store/port.ts'
+import { Entry, type Lsn, type QueueView, type RecoveredSession } from '../../store/port.ts'
 import { InternalSession } from '../../sessions/stored/stored-sessions.ts'
 import { InFlightBytes } from './in-flight-bytes.ts'
 import {
@@ -400,7 +400,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
 
   #awaitsStore(): boolean {
     const { store } = this.#context
-    if (this.#awaitedLsn === 0 || this.#awaitedLsn < store.durable || skipsWaiting(store)) return false
+    if (this.#awaitedLsn === 0 || this.#awaitedLsn < store.durable) return false
     const lsn = this.outbox.unsentLsn
     return lsn >= store.durable && lsn <= this.#awaitedLsn
   }

@@ -33,7 +33,7 @@ export interface HandoverParts extends Pick<
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
   readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own' | 'replica'>
-  readonly forwarding: Pick<Forwarding, 'fence' | 'lastReceived' | 'serial'>
+  readonly forwarding: Pick<Forwarding, 'fence' | 'nodes' | 'lastReceived' | 'serial'>
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
   readonly broker: () => BrokerSide
@@ -262,6 +262,11 @@ export class HandoverContext {
         all &&= fenced
         if (--left === 0) then(all)
       })
+  }
+
+  /** Nodes that cannot write. After a restart, they would not know the subscriptions that they confirm now. */
+  stalledNodes(): NodeId[] {
+    return [...this.parts.forwarding.nodes()].flatMap(({ node, isStalled }) => (isStalled ? node : []))
   }
 
   /** The session's subscriptions are left out of this node's table. Messages that other nodes send all the same are delivered. */

@@ -1,7 +1,7 @@
 import { assert } from '../../message/reason.ts'
 import { excludeEachOther } from '../../authorization/accounts.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Lsn, skipsWaiting } from '../../store/port.ts'
+import type { Lsn } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'
 import { mergedEpoch, resumedEpoch } from './epochs.ts'
 import { NoteTable, SessionNotes } from './session-notes.ts'
@@ -173,6 +173,7 @@ export class SessionExporter {
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
     // One of the two users was deleted. Its node is about to learn that, and ends its session or connection.
     if (excludeEachOther(known.account, owner?.account)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (this.#cannotRecord(known)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const current = this.#bySession.get(known)
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -182,8 +183,13 @@ export class SessionExporter {
     if (session) return this.#export(session, from, id)
     // After a crash, a session whose end is not durable would be merged into the new one.
     const { store } = this.#context.parts
-    const lsn = known.persistent && !skipsWaiting(store) ? store.sync() : 0
+    const lsn = known.persistent ? store.sync() : 0
     store.whenDurable(lsn, () => this.#context.send(from, FrameType.complete, id))
+  }
+
+  /** A session whose departure is not written would be here again after a restart. */
+  #cannotRecord({ persistent }: Session): boolean {
+    return persistent && this.#context.parts.store.stalled
   }
 
   #export(session: Session, to: NodeId, id: number): void {
@@ -245,10 +251,10 @@ export class SessionExporter {
   fence(exported: ExportedSession, uninformed: readonly NodeId[]): void {
     exported.state.advance('fence')
     const unreachable = this.#context.unreachable()
-    this.#context.fenceAll('sent', (fenced) => {
+    this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return
-      if (fenced) exported.fenced(unreachable, uninformed)
-      else this.cancel(exported)
+      if (!fenced || this.#cannotRecord(exported.session)) return this.cancel(exported)
+      exported.fenced(unreachable, [...new Set([...uninformed, ...this.#context.stalledNodes()])])
     })
   }
 
@@ -285,9 +291,7 @@ export class SessionExporter {
       lsn = sessions.handOver(session, result.completedTo)
     }
     if (exported === undefined || exported.isOffer) return
-    parts.store.whenDurable(skipsWaiting(parts.store) ? 0 : lsn, () =>
-      this.#context.send(exported.to, FrameType.released, exported.id),
-    )
+    parts.store.whenDurable(lsn, () => this.#context.send(exported.to, FrameType.released, exported.id))
   }
 
   /**

@@ -173,6 +173,7 @@ export class SessionImporter {
     pending.queueBytes = snapshot.queueBytes
     if (snapshot.queueBytes > 0 && !this.#hasDiskSpace()) return this.#refuseForSpace(pending)
     const { store, broker, topics } = this.#context.parts
+    if (store.stalled && snapshot.expirySeconds > 0) return this.#refuseForSpace(pending)
     if (snapshot.queueBytes === 0)
       pending.unannounced = { queueNext: snapshot.queueNext, spareBytes: store.spareBytes ?? Infinity }
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
@@ -254,7 +255,7 @@ export class SessionImporter {
     if (!this.#context.isLive(pending.from)) return this.fail(pending)
     // After the fence, no message of the queue comes directly as well, except from nodes that cannot be reached now.
     const unfenced = this.#context.unreachable()
-    this.#context.fenceAll('sent', (fenced) => {
+    this.#context.fenceAll('move', (fenced) => {
       if (pending.state.is('ended')) return
       if (!fenced || pending.imported!.overflowed) this.fail(pending)
       else this.#adopt(pending, pending.imported!, unreachable, unfenced)
@@ -355,7 +356,9 @@ export class SessionImporter {
 
   /** Nodes that may not know the new subscriptions, and so send messages to the old owner. */
   #uninformedNodes({ informedNodes }: PendingImport): NodeId[] {
-    return [...this.#context.parts.nodes.all()].filter((node) => !informedNodes.includes(node))
+    const { nodes } = this.#context.parts
+    const stalled = this.#context.stalledNodes()
+    return [...nodes.all()].filter((node) => !informedNodes.includes(node) || stalled.includes(node))
   }
 
   onRefused(pending: PendingImport, reason: number): void {

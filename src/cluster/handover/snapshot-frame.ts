@@ -35,9 +35,10 @@ export type FenceListener = (fenced: boolean, serial: number) => void
 
 /**
  * Which messages a fence waits for: `sent`, all that the node had sent when it was asked; `withdrawn`, also those that it goes on
- * sending for a while because it applies a removed subscription late (`DelayedUnsubscribes`).
+ * sending for a while because it applies a removed subscription late (`DelayedUnsubscribes`). `move` is like `sent`, but a node with a
+ * stalled store answers without having stored the subscriptions, so the old owner of the session must relay its messages.
  */
-export type FenceExtent = 'sent' | 'withdrawn'
+export type FenceExtent = 'sent' | 'withdrawn' | 'move'
 
 /** A session without its queue, as the exporting node sends it first. */
 export interface SessionSnapshot

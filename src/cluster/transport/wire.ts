@@ -35,6 +35,7 @@ export const FrameType = {
   fence: 0x35,
   fenced: 0x36,
   fullSubscriptions: 0x37,
+  stalled: 0x38,
   // retained messages
   retained: 0x40,
   retainedDigest: 0x41,

@@ -1,6 +1,6 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import { skipsWaiting } from '../../store/port.ts'
+import { whyFull } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { type Directory, noteAnnouncement } from '../remote/directory.ts'
@@ -198,10 +198,11 @@ export class StreamVotes {
       if (this.#claims.get(address)?.get(from) !== claim) why ??= 'the claim has not arrived'
       if (rival !== undefined) why ??= `node ${rival} may be creating it`
     }
+    if (store.stalled) why ??= whyFull(store)
     const range = this.ranges.of(address)
     if (range) this.#sendRanges(from, [[address, range]])
     const send = (): void => void this.#send(from, { type: 'vote', address, round, why })
-    if (why !== undefined || skipsWaiting(store)) send()
+    if (why !== undefined) send()
     else store.whenDurable(store.sync(), send)
   }
 

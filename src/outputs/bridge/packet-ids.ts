@@ -1,4 +1,3 @@
-import { skipsWaiting } from '../../store/port.ts'
 import type { SinkContext } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import type { OutgoingMessage } from './batch.ts'
@@ -60,7 +59,7 @@ export class RemotePacketIds {
     this.#state = state
     this.#memory = memory
     this.#isFree = memory.isFree
-    this.#whenStored = (then) => (skipsWaiting(store) ? then() : store.whenDurable(store.sync(), then))
+    this.#whenStored = (then) => store.whenDurable(store.sync(), then)
     const before = state.get<RemoteSession>(BridgeKey.session)
     this.#session = store.atomically(() =>
       resumeSession(accepted, state, `${progress.stream}/${progress.generation}`, urls),

@@ -1,0 +1,164 @@
+import { expect, test } from 'vitest'
+import { variants } from '../outputs/bridge/reconnects.ts'
+import { both, SimulatedPair } from '../outputs/bridge/simulated-pair.ts'
+import { TestCluster } from './support/test-cluster.ts'
+
+const persistent = { clean: false, expirySeconds: 10_000 }
+const texts = ['0', '1', '2', '3', '4', '5']
+
+/** Another program takes the last byte, and a write fails. */
+function fill(cluster: TestCluster, node: string): void {
+  const { disk, broker, process } = cluster.machine(node)
+  cluster.run(500)
+  disk.capacity = 0
+  process.enter(() => broker.parts.store.sync())
+  cluster.until(() => broker.parts.store.stalled)
+}
+
+function restartWithSpace(cluster: TestCluster, node: string): void {
+  cluster.crash(node, 'power')
+  cluster.machine(node).disk.capacity = Infinity
+  cluster.restart(node)
+  cluster.run(5000)
+}
+
+/** What the client gets in one connection. */
+function visit(cluster: TestCluster, node: string, id: string): string[] {
+  const client = cluster.dial(node, id, persistent)
+  cluster.run(15_000)
+  client.disconnect()
+  return client.texts
+}
+
+test.each([true, false])('a bridge sends QoS 2 once from a full disk; restart: %s', (restarts) => {
+  const pair = new SimulatedPair({ ...both(2), in: [], ...variants['plain MQTT 3.1.1'] })
+  const { world } = pair
+  const remote = world.persistentSubscriber('there', 'app', 't/#')
+  world.run(3000)
+  pair.cut()
+  for (const text of texts) pair.publish('here', 't/a', text, 2, { retain: false })
+  fill(world, 'here')
+  pair.reconnect(100_000)
+  world.machine('here').disk.capacity = Infinity
+  if (restarts) pair.restart('here', 'power')
+  pair.reconnect()
+  expect(remote.texts).toEqual(texts)
+})
+
+test.each(['a', 'b'])('a session on a full disk gets QoS 2 once if its client connects to %s', (node) => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  cluster.publish(cluster.client('a', 'p'), 't', texts, 2)
+  fill(cluster, 'a')
+  const before = [...visit(cluster, node, 's'), ...visit(cluster, node, 's')]
+  restartWithSpace(cluster, 'a')
+  expect([...before, ...visit(cluster, node, 's')]).toEqual(texts)
+})
+
+test('a shared subscription gets QoS 2 once if a member tries to leave a full disk', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  const slow = cluster.client('a', 'h1', { ...persistent, acks: false, receiveMaximum: 1 })
+  cluster.subscribe(slow, '$share/g/t')
+  cluster.publish(cluster.client('a', 'p'), 't', texts, 2)
+  const other = cluster.persistentSubscriber('a', 'h2', '$share/g/t')
+  fill(cluster, 'a')
+  slow.drop()
+  const before = visit(cluster, 'b', 'h1')
+  restartWithSpace(cluster, 'a')
+  const after = [...visit(cluster, 'b', 'h1'), ...visit(cluster, 'a', 'h2')]
+  expect([...other.texts, ...before, ...after].sort()).toEqual(texts)
+})
+
+test.each([
+  ['a', persistent, 0],
+  ['a', { ...persistent, expirySeconds: 20_000 }, 0x97],
+  ['a', { ...persistent, will: { topic: 'w', payload: '' } }, 0x97],
+  ['a', { clean: true }, 0x97],
+  ['b', { clean: true }, 0x88],
+])('CONNACK confirms no change of a session that is not written: %s %j', (node, options, reason) => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  cluster.publish(cluster.client('a', 'p'), 't', texts)
+  fill(cluster, 'a')
+  const client = cluster.dial(node, 's', options)
+  cluster.run(15_000)
+  expect([client.reason, client.texts]).toEqual([reason, reason === 0 ? texts : []])
+})
+
+test.each([true, false])('a session moves between other nodes, and misses nothing; restart: %s', (restarts) => {
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  fill(cluster, 'c')
+  for (const node of ['b', 'a']) cluster.client(node, 's', persistent).disconnect()
+  const moved = cluster.client('b', 's', persistent)
+  cluster.publish(cluster.client('c', 'early'), 't', ['early'])
+  cluster.run(15_000)
+  cluster.partition(['c'], ['a', 'b'])
+  if (restarts) restartWithSpace(cluster, 'c')
+  cluster.machine('c').disk.capacity = Infinity
+  cluster.run(15_000)
+  cluster.publish(cluster.client('c', 'p'), 't', texts, 2)
+  cluster.heal()
+  cluster.run(30_000)
+  expect(moved.texts).toEqual(['early', ...texts])
+})
+
+test.each([
+  [1, true],
+  [1, false],
+  [2, true],
+  [2, false],
+] as const)('QoS %d for a node with a full disk is stored by the sender; restart: %s', (qos, restarts) => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.persistentSubscriber('b', 's', 't').disconnect()
+  const live = cluster.client('b', 'live')
+  cluster.subscribe(live, 't')
+  cluster.run(500)
+  cluster.machine('b').disk.capacity = 0
+  cluster.publish(cluster.client('a', 'p'), 't', texts, qos)
+  cluster.run(500)
+  expect(live.texts).toEqual(texts)
+  if (restarts) for (const node of ['a', 'b']) restartWithSpace(cluster, node)
+  cluster.machine('b').disk.capacity = Infinity
+  cluster.run(5000)
+  expect(visit(cluster, 'b', 's')).toEqual(texts)
+  expect(cluster.node('a').forwarding.queueTo('b').storing).toBe(false)
+})
+
+test.each([0, 1])('the drain of a node with a full disk and %d sessions fails', (remaining) => {
+  const cluster = new TestCluster(['a', 'b'])
+  if (remaining > 0) cluster.persistentSubscriber('a', 's', 't').disconnect()
+  fill(cluster, 'a')
+  const reports: object[] = []
+  cluster.node('a').drain(100, (report) => reports.push(report))
+  cluster.run(16_000)
+  expect(reports).toMatchObject([{ done: false, remaining, unmoved: [expect.stringContaining('the disk is full')] }])
+})
+
+test.each([100_000, 900_000, 5_000_000])(
+  'deletions free a disk full of retained messages: checkpoints of %d',
+  (checkpointBytes) => {
+    const keeps = { reserveBytes: 400_000, segmentBytes: 100_000, checkpointBytes, cacheBytes: 65_536 }
+    const cluster = new TestCluster(['a', 'b'], { keeps })
+    const machines = [...cluster.machines.values()]
+    for (const { disk } of machines) disk.capacity = 3_000_000
+    const client = cluster.client('a', 'p')
+    const retain = (topic: number, text: string): boolean => {
+      const id = client.publish(`t/${topic}`, text, 1, { retain: true })
+      cluster.until(() => client.hasAck(id))
+      return client.acked.at(-1)!.reason < 0x80
+    }
+    let count = 0
+    for (let round = 0; round < 3; round++) {
+      while (retain(count, 'x'.repeat(20_000))) count++
+      cluster.run(7000)
+    }
+    while (count > 1) expect(retain(--count, '')).toBe(true)
+    cluster.run(15_000)
+    expect(machines.map(({ store }) => store.full)).toEqual([false, false])
+    cluster.crash('b')
+    restartWithSpace(cluster, 'a')
+    expect([...cluster.machine('a').broker.parts.retained.all()].map(({ topic }) => topic.name)).toContain('t/0')
+    expect(cluster.machine('a').broker.parts.retained.get('t/1')).toBeUndefined()
+  },
+)
