@@ -72,6 +72,8 @@ export interface DeadLetterContext extends StoredContext {
 export const defaultDeadLetterPolicy: DeadLetterPolicy = { filters: ['#'], messages: 100_000, seconds: 30 * 86_400 }
 
 const minBytesPerTurn = 2 ** 24
+/** A smaller message that is in memory becomes a letter also in a full turn. */
+const smallBytes = 1024
 
 const deadLetterLevel = '$dlq'
 const names = {
@@ -145,6 +147,7 @@ export class DeadLetters extends StoredMessages {
   /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
   lost(loss: string, key: string, message: Message | undefined): boolean {
     if (message === undefined || !keptReasons.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
+    if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     const letter = this.#letter(loss, clientIdOf(key), message, undefined)
     letter.sender = letterSender(owner, message)
@@ -159,7 +162,7 @@ export class DeadLetters extends StoredMessages {
     return true
   }
 
-  /** A queue on disk can be larger than the memory, and the letters of a turn are in memory several times until they are written. */
+  /** A queue on disk, or the copies of one message, can exceed the memory, where letters are until they are written. */
   #isTurnFull(): boolean {
     const bytes = this.#unpublishedBytes
     if (bytes < minBytesPerTurn) return false

@@ -155,6 +155,11 @@ export class Message {
     return this
   }
 
+  /** Declares that `source` never changes and contains little else, so that `keep` need not copy it. */
+  markKept(): void {
+    this.#isOwnCopy = true
+  }
+
   /** Remaining lifetime in whole seconds, at least 0 [MQTT-3.3.2-6]; -1: never expires. */
   expirySecondsLeft(nowMs: number): number {
     if (this.expiresAtMs === Infinity) return -1

@@ -142,6 +142,11 @@ export class Output {
     return this.unsentBytes + this.#used + this.#runEnd - this.#runStart
   }
 
+  /** The value of `writes` when the socket has taken all that is not in the current page. */
+  get lastWrite(): number {
+    return this.writes + (this.#open?.lengths.length ?? 0)
+  }
+
   /** The client reads too slowly: QoS 1 and 2 messages are queued, QoS 0 messages are dropped. */
   get congested(): boolean {
     return this.holdsAtLeast(this.#limitBytes)
@@ -176,6 +181,7 @@ export class Output {
     this.traffic.messagesOut++
     const { source, frameStart, frameEnd } = message
     const large = this.#isDirect(frameEnd - frameStart)
+    if (large && message.packetIdOffset >= directWriteBytes) return this.#forwardLongTopic(message, packetId)
     // Of a large packet, only the part before the payload is copied, as it changes.
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
     const at = this.#reserve(copied - frameStart)
@@ -186,6 +192,13 @@ export class Output {
     page[at + message.packetIdOffset] = packetId >> 8
     page[at + message.packetIdOffset + 1] = packetId & 0xff
     if (large) this.#writeDirect(source, copied, frameEnd)
+  }
+
+  #forwardLongTopic({ source, frameStart, frameEnd, packetIdOffset }: Message, packetId: number): void {
+    this.#append(Uint8Array.of(source[frameStart]! & 0xf7), 0, 1)
+    this.#append(source, frameStart + 1, frameStart + packetIdOffset)
+    this.#append(Uint8Array.of(packetId >> 8, packetId & 0xff), 0, 2)
+    this.#append(source, frameStart + packetIdOffset + 2, frameEnd)
   }
 
   /**
@@ -210,13 +223,21 @@ export class Output {
     const payloadLength = message.payloadEnd - message.payloadStart
     const whole = 2 + topicLength + (packetId ? 2 : 0) + (properties < 0 ? 0 : varintLength(properties) + properties)
     const isPayloadDirect = this.#isDirect(payloadLength)
-    let at = this.#reserve(1 + varintLength(whole + payloadLength) + whole + (isPayloadDirect ? 0 : payloadLength))
-    const page = this.#page!
+    const headBytes = 1 + varintLength(whole + payloadLength)
+    // A long topic and long properties are shared like a payload, with pages only for the fields between them.
+    const isSplit = whole >= directWriteBytes && this.#isDirect(whole)
+    let at = this.#reserve(headBytes + (isSplit ? 2 : whole + (isPayloadDirect ? 0 : payloadLength)))
+    let page = this.#page!
     page[at++] = header
     at = writeVarint(page, at, whole + payloadLength)
     page[at++] = topicLength >> 8
     page[at++] = topicLength & 0xff
-    if (topicLength > 0) {
+    if (isSplit) {
+      this.#append(topic, 0, topicLength)
+      const fieldBytes = whole - 2 - topicLength - (properties < 0 ? 0 : (message.properties?.length ?? 0))
+      if (fieldBytes > 0) at = this.#reserve(fieldBytes)
+      page = this.#page!
+    } else if (topicLength > 0) {
       copyInto(page, at, topic, 0, topicLength)
       at += topicLength
     }
@@ -233,12 +254,13 @@ export class Output {
           page[at++] = 0x0b
           at = writeVarint(page, at, id)
         }
-      if (message.properties) {
+      if (isSplit && message.properties) this.#append(message.properties, 0, message.properties.length)
+      else if (message.properties) {
         page.set(message.properties, at)
         at += message.properties.length
       }
     }
-    if (isPayloadDirect) this.#writeDirect(message.source, message.payloadStart, message.payloadEnd)
+    if (isPayloadDirect || isSplit) this.#append(message.source, message.payloadStart, message.payloadEnd)
     else copyInto(page, at, message.source, message.payloadStart, message.payloadEnd)
   }
 
@@ -367,8 +389,12 @@ export class Output {
     const end = this.#runEnd
     this.#runSource = undefined
     this.#runStart = this.#runEnd = 0
+    this.#append(source, start, end)
+  }
+
+  #append(source: Uint8Array, start: number, end: number): void {
     if (this.#isDirect(end - start)) this.#writeDirect(source, start, end)
-    else {
+    else if (end > start) {
       const at = this.#reserve(end - start)
       copyInto(this.#page!, at, source, start, end)
     }

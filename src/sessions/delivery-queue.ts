@@ -160,6 +160,11 @@ export abstract class DeliveryQueue extends Ring {
     return this.hasUnsent ? this.lsnOf(this.head + this.cursor) : 0
   }
 
+  /** The size of the next message to send, which must exist. */
+  get nextBytes(): number {
+    return this.entry(this.cursor) >>> bytesShift
+  }
+
   /** Messages sent and not acknowledged on this connection. */
   get unacked(): number {
     return this.unackedCount

@@ -6,6 +6,7 @@ import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'
 import type { QueueLimit } from './queue-limits.ts'
 import { packetIdOf, packetIdCount } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
+import { largeMessageBytes } from './message-room.ts'
 
 /**
  * Result of `push`, unless it is the sequence number (0 or above) of a message to be stored. `kept`: sent or queued
@@ -233,6 +234,8 @@ export class Outbox extends DeliveryQueue {
         this.waitsForStore = true
         break
       }
+      const isLarge = lsn !== 0 && entry >>> Entry.bytesShift >= largeMessageBytes
+      if (isLarge && this.owner.admitsLarge?.() === false) break
       const copy = lsn === 0 ? undefined : store.read(lsn, this.owner.number, this.head + offset)
       if (lsn !== 0 && copy === undefined) {
         missing = lsn
@@ -262,6 +265,7 @@ export class Outbox extends DeliveryQueue {
         this.lose('too-large', slot, offset, message)
         continue
       }
+      if (isLarge) this.owner.sentLarge?.(message)
       this.entries[slot] = (entry & ~stateBits) | sent
       this.unackedCount++
       if (!this.keepUntilAcked && !(entry & sharedBit)) this.releaseMessage(slot)

@@ -4,7 +4,7 @@ import type { Message } from '../message/message.ts'
 import type { Output } from '../mqtt/output.ts'
 import { parseFilter, topicMatches } from '../message/topic.ts'
 import { type Delivery, MergedDelivery, unpackGrant } from '../routing/delivery.ts'
-import type { Lsn } from '../store/port.ts'
+import { isBacklogged, type Lsn } from '../store/port.ts'
 import type { RetainedSource, SessionContext } from './session-context.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
@@ -216,6 +216,8 @@ export class RetainedFeeds {
       // In the queue, the message could be overtaken by a newer one of its topic with QoS 0.
       const { outbox } = session
       if (!feed.isDurable && feed.delivery.qos > 0 && outbox && outbox.unacked >= outbox.window) return
+      // Each session gets a record of its own, which is in memory until it is written.
+      if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.pumpWhenDurable(session)
       // Messages that are not sent (too large, expired, the client's own) take time as well.
       if (++steps > stepsPerTurn) return this.#continueLater()
       const next = feed.messages.next()

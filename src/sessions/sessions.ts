@@ -27,6 +27,7 @@ import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
 import { TenantShares } from './tenant-shares.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
+import { MessageRoom } from './message-room.ts'
 
 export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' | 'store' | 'limits' | 'effects'> {
   readonly clock: Clock
@@ -69,6 +70,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   queueChanged: SessionContext['queueChanged'] = () => {}
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
+  readonly messageRoom: MessageRoom
   readonly fullQueues: SessionContext['fullQueues']
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
@@ -114,6 +116,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.seconds = Math.floor(clock.now() / 1000)
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.wheel = wheel
+    this.messageRoom = new MessageRoom(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
     this.backpressure = new Backpressure(wheel, this.now)
     this.fullQueues = options.fullQueues ?? { dropsAll: false }
     this.effects = effects
@@ -351,6 +354,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   attach(session: Session, connection: Connection<Session>): void {
     if (++this.online > this.mostOnline) this.mostOnline = this.online
+    session.closeRoomAccount()
     session.connection = connection
     this.#charge(session, this.#ownerByName(session))
     this.changed(session)
@@ -413,6 +417,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The session's connection is closed. `withWill`: false after a DISCONNECT that discards the will. */
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
+    session.closeRoomAccount()
     if (!withWill) session.will = undefined
     this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())

@@ -321,3 +321,8 @@ export interface Store {
   /** Writes and syncs all records, and closes the files. */
   close(): Promise<void>
 }
+
+/** Whether work that copies messages into the log should wait for the disk. A full disk or a slow replica alone is no reason. */
+export function isBacklogged(store: Store): boolean {
+  return store.behind && store.next - store.written > 2 ** 20 && !store.full
+}

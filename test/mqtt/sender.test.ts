@@ -208,3 +208,37 @@ test('a reason string has no forbidden character and a limited length [MQTT-1.5.
   line.connection.sender.ack(0x40, 1, 0x87, 'a\0b\uffff'.padEnd(70_000, 'c'))
   expect(received(line)).toMatchObject([{ packet: { properties: { reasonString: 'a b '.padEnd(1000, 'c') } } }])
 })
+
+test.for([
+  [60_000, 0],
+  [1, 60_000],
+  [60_000, 60_000],
+] as const)('a topic of %i and properties of %i bytes are sent without a copy', ([topicBytes, propertyBytes]) => {
+  const setup = new TestContext({ packetBytes: 200_000 })
+  const topic = 't'.repeat(topicBytes)
+  const properties = { contentType: 'c'.repeat(propertyBytes) }
+  for (const payload of [0, 1, 20_000].map((bytes) => 'p'.repeat(bytes))) {
+    const publisher = setup.open(5)
+    publisher.feed(
+      encode({ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: true, retain: false, properties }, 5),
+    )
+    for (const [version, qos, ids] of [
+      [4, 0],
+      [4, 1],
+      [5, 0],
+      [5, 1],
+      [5, 1, [7]],
+    ] as const) {
+      const line = setup.open(version)
+      line.connection.sender.send(publisher.messages[0]!, qos, false, false, qos * 300, ids)
+      expect(setup.turn.pages.lentBytes).toBeLessThan(2000)
+      const packets = received(line).map(({ packet }) => ({
+        ...packet,
+        payload: String((packet as IPublishPacket).payload),
+      }))
+      expect(packets).toMatchObject([
+        { topic, payload, qos, dup: false, ...(qos && { messageId: 300 }), ...(version === 5 && { properties }) },
+      ])
+    }
+  }
+})

@@ -15,6 +15,7 @@ import type { ConsumePort } from './consume-port.ts'
 import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from './peer-feeds.ts'
 import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { largeMessageBytes } from '../../sessions/message-room.ts'
 
 export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate' | 'warnings'>
 
@@ -22,6 +23,8 @@ export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate'
 export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   /** SUBACK was sent. */
   isStarted = false
+  /** A large message has found no room, and none was sent since. */
+  #needsRoom = false
   selects: ((message: Message) => boolean) | undefined = undefined
   /** Gives the message as the client gets it, or undefined if it must not get it. */
   adapt: ((message: Message) => Message | undefined) | undefined = undefined
@@ -35,7 +38,13 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   ) {}
 
   get ready(): boolean {
-    return this.isStarted && this.feeds.canSend(this)
+    return this.isStarted && this.feeds.canSend(this) && (!this.#needsRoom || this.admitsLarge())
+  }
+
+  admitsLarge(): boolean {
+    const hasRoom = this.feeds.admitsLarge()
+    this.#needsRoom ||= !hasRoom
+    return hasRoom
   }
 
   get takesRuns(): boolean {
@@ -47,6 +56,7 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   }
 
   send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
+    this.#needsRoom = false
     return this.feeds.send(message, this, ticket, link)
   }
 
@@ -95,6 +105,13 @@ export class ClientFeeds {
     return hasRoom && !this.#client.sender.congested && !this.#isClosing
   }
 
+  admitsLarge(): boolean {
+    return this.#session.admitsLarge(() => {
+      this.#session.pump()
+      this.wake()
+    })
+  }
+
   send(stored: Message, target: ClientTarget, ticket: Ticket, link: FeedLink): ConsumerResult {
     const { sender } = this.#client
     const { qos, subscriptionIds } = target
@@ -104,6 +121,7 @@ export class ClientFeeds {
     if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, qos, subscriptionIds)) return 'too-large'
     if (qos === 0) {
       sender.send(message, 0, false, false, 0, subscriptionIds)
+      if (message.bytes >= largeMessageBytes) session.sentLarge(message)
       if (target.competes) this.#countUnacknowledged(link)
       return 'settled'
     }
@@ -114,6 +132,7 @@ export class ClientFeeds {
     outbox.keepUntilAcked = false
     outbox.sendNow(message, qos, false, target, false, sender)
     outbox.keepUntilAcked = session.persistent
+    if (message.bytes >= largeMessageBytes) session.sentLarge(message)
     return 'in-outbox'
   }
 

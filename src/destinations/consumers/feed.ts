@@ -13,7 +13,7 @@ import { noSuchDestination } from '../address.ts'
 import type { Destinations } from '../destinations.ts'
 
 /** Where the messages of a feed go. */
-export interface FeedTarget extends Pick<Consumer, 'ready' | 'takesRuns' | 'takeRun'> {
+export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'takesRuns' | 'takeRun'> {
   /** As `Consumer.take`. Without a result, it calls `link.settle` later. */
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
   /** See `Attachment.setBehind`. */
@@ -204,6 +204,10 @@ export class FeedLink implements Consumer {
     const outcome = this.target.take(message, ticket, this)
     if (outcome === undefined) this.#unsettled++
     return outcome
+  }
+
+  admitsLarge(): boolean {
+    return this.target.admitsLarge?.() !== false
   }
 
   get takesRuns(): boolean {

@@ -85,6 +85,12 @@ export class CheckedTarget implements FeedTarget {
     return result === 'settled' ? Outcome.acknowledged : undefined
   }
 
+  admitsLarge(): boolean {
+    if (this.consumer.admitsLarge?.() !== false) return true
+    this.feeds.isAwaited = true
+    return false
+  }
+
   get takesRuns(): boolean {
     return this.consumer.takesRuns === true && !this.competes && !this.consumer.selects && !this.#hasRefusedRun
   }

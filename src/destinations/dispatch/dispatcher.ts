@@ -11,6 +11,8 @@ import type { Lane, OpenMessage } from './lane.ts'
 import { Member } from './member.ts'
 import { Members } from './members.ts'
 import type { LogEntry } from '../log/tail.ts'
+import { isBacklogged, type Store } from '../../store/port.ts'
+import { largeMessageBytes } from '../../sessions/message-room.ts'
 
 /** Why a message is removed without an acknowledgement. */
 export type DiscardReason = 'expired' | 'too-many-attempts' | 'not-allowed' | 'too-large'
@@ -75,6 +77,7 @@ export class Dispatcher {
   redelivered = 0
   readonly #policy: DispatchPolicy
   readonly #clock: LogContext['clock']
+  readonly #store: Store
   readonly #keyQueues = new KeyQueues()
   /** Messages without a key queue whose delay is over. */
   readonly #due = new Set<OpenMessage>()
@@ -95,10 +98,11 @@ export class Dispatcher {
   constructor(
     readonly lanes: Lane[],
     policy: DispatchPolicy,
-    { clock, tasks, openMessages }: DispatchContext,
+    { clock, queues, tasks, openMessages }: DispatchContext,
   ) {
     this.#policy = policy
     this.#clock = clock
+    this.#store = queues.store
     this.#quota = openMessages
     this.wake = tasks.create(() => this.#run())
   }
@@ -181,6 +185,7 @@ export class Dispatcher {
     for (const member of this.attached) this.#check(member, nowMs, redelivery)
     if (this.attached.size === 0 && this.#share !== undefined) for (const lane of this.lanes) this.#rewind(lane)
     this.save()
+    if (this.#exhausted.size > 0) this.wake()
     if (nowMs < this.#nextDueMs) return
     this.#nextDueMs = Infinity
     for (const open of this.select(({ member, dueMs }) => member === undefined && dueMs !== 0))
@@ -202,6 +207,8 @@ export class Dispatcher {
 
   #discardExhausted(): boolean {
     for (const open of this.#exhausted.keys()) {
+      // Each group writes a dead letter of its own. The next tick continues.
+      if (open.bytes >= largeMessageBytes && isBacklogged(this.#store)) return false
       const entry = this.#read(open)
       if (!open.isOpen) continue
       if (entry === undefined) return false
@@ -255,7 +262,10 @@ export class Dispatcher {
       const entry = member && log.read(lane.cursor)
       if (entry === undefined) return false
       const { message } = entry
-      const open = lane.open(sizeOf(message))
+      const bytes = sizeOf(message)
+      // A member without room is no longer ready, so another one is picked.
+      if (!member!.hasRoomFor(bytes)) continue
+      const open = lane.open(bytes)
       this.#open++
       this.#share?.add(1)
       if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')

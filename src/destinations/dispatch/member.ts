@@ -3,6 +3,7 @@ import type { AttachRequest, Consumer } from '../consumer.ts'
 import { hashOf } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import { PrefetchWindow } from './prefetch.ts'
+import { largeMessageBytes } from '../../sessions/message-room.ts'
 
 /**
  * A consumer, as its dispatcher knows it. Only its oldest message has a deadline, because the others may wait behind it.
@@ -52,8 +53,12 @@ export class Member {
   }
 
   /** It can get this message now. */
-  accepts({ isSuspect, refusers }: OpenMessage): boolean {
-    return !(isSuspect && this.inFlight > 0) && refusers?.has(this) !== true && this.ready
+  accepts({ isSuspect, refusers, bytes }: OpenMessage): boolean {
+    return !(isSuspect && this.inFlight > 0) && refusers?.has(this) !== true && this.ready && this.hasRoomFor(bytes)
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return bytes < largeMessageBytes || this.consumer.admitsLarge?.() !== false
   }
 
   /** Its messages in flight, the oldest first. */

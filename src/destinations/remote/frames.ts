@@ -22,6 +22,8 @@ export const Frame = {
   behind: 6,
   /** To all nodes, for no attachment. It is a change u8 · (row text · mark varint)… of `KnownReaders` */
   readers: 7,
+  /** tag of a large message that no longer waits at the consumer's node varint. Older releases only settle it */
+  taken: 8,
   // To the consumer.
   /** first offset varint · [identity of the stream, or empty text · [warning text]] */
   attached: 16,

@@ -5,6 +5,8 @@ import { type Attachment, type AttachRequest, type Consumer, type Detached, Outc
 import type { RecordReader } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import { type Attach, Frame, frameSender, type SendFrame } from './frames.ts'
+import { largeMessageBytes, MessageRoom, RoomAccount } from '../../sessions/message-room.ts'
+import { anonymous } from '../../store/quotas.ts'
 
 /** A consumer gets no further message while it has so many bytes that are not settled. */
 const consumerBytes = 4 * 1024 * 1024
@@ -13,6 +15,8 @@ const clientBytes = 16 * 1024 * 1024
 /** When all consumers of a node together have more, each gets one message at a time, and `reducedClientBytes` applies. */
 const nodeBytes = 32 * 1024 * 1024
 const reducedClientBytes = 256 * 1024
+/** Divided among the owners that hold messages. `nodeBytes` does not apply to one that is below its part. */
+const reservedBytes = 8 * 1024 * 1024
 /** The objects of a delivery. */
 const deliveryBytes = 256
 
@@ -22,7 +26,11 @@ class ConsumersOfNode {
   readonly clients = new Map<string, ConsumersOfClient>()
   /** Clients with a consumer that has found no room. */
   readonly waiting = new Set<ConsumersOfClient>()
+  readonly bytesByOwner = new Map<string, number>()
   bytes = 0
+
+  /** @param room for large messages that are on the link, or wait at the node for their client */
+  constructor(readonly room: MessageRoom) {}
 }
 
 class ConsumersOfClient {
@@ -30,10 +38,18 @@ class ConsumersOfClient {
   turns = 0
   #bytes = 0
 
-  constructor(readonly node: ConsumersOfNode) {}
+  constructor(
+    readonly node: ConsumersOfNode,
+    readonly owner: string,
+  ) {}
+
+  get isReduced(): boolean {
+    const { bytes, bytesByOwner } = this.node
+    return bytes >= nodeBytes && (bytesByOwner.get(this.owner) ?? 0) >= reservedBytes / bytesByOwner.size
+  }
 
   get isFull(): boolean {
-    return this.#bytes >= (this.node.bytes < nodeBytes ? clientBytes : reducedClientBytes)
+    return this.#bytes >= (this.isReduced ? reducedClientBytes : clientBytes)
   }
 
   count(bytes: number): void {
@@ -41,6 +57,9 @@ class ConsumersOfClient {
     const wasNodeFull = node.bytes >= nodeBytes
     this.#bytes += bytes
     node.bytes += bytes
+    const owned = (node.bytesByOwner.get(this.owner) ?? 0) + bytes
+    if (owned === 0) node.bytesByOwner.delete(this.owner)
+    else node.bytesByOwner.set(this.owner, owned)
     if (wasNodeFull && node.bytes < nodeBytes) for (const client of node.waiting) client.#wake()
     else if (node.waiting.size > 0) this.#wake()
   }
@@ -57,11 +76,13 @@ export class RemoteConsumers {
   readonly #channel: Channel
   readonly #attach: Attach
   readonly #now: () => number
+  readonly #roomBytes: () => number
 
-  constructor(channel: Channel, attach: Attach, now: () => number) {
+  constructor(channel: Channel, attach: Attach, now: () => number, roomBytes: () => number) {
     this.#channel = channel
     this.#attach = attach
     this.#now = now
+    this.#roomBytes = roomBytes
   }
 
   frame(from: string, type: number, id: number, reader: RecordReader): void {
@@ -69,6 +90,7 @@ export class RemoteConsumers {
     const consumers = this.#nodes.get(from)?.byId
     const consumer = consumers?.get(id)
     if (type === Frame.settle) consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1)
+    else if (type === Frame.taken) consumer?.account?.reached(reader.varint())
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
     else if (type === Frame.extend) consumer?.attachment?.extend(reader.varint())
     else if (type === Frame.behind) consumer?.attachment?.setBehind(reader.u8() === 1)
@@ -81,8 +103,8 @@ export class RemoteConsumers {
   }
 
   #add(from: string, id: number, request: AttachRequest): void {
-    const node = this.#nodes.get(from) ?? new ConsumersOfNode()
-    const client = node.clients.get(request.client) ?? new ConsumersOfClient(node)
+    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageRoom(this.#roomBytes))
+    const client = node.clients.get(request.client) ?? new ConsumersOfClient(node, request.owner ?? anonymous)
     const send = frameSender(this.#channel, from, id)
     // After a restart of the other node, the number may belong to another attachment.
     const sendOnLink: SendFrame = (type, fields) => this.#nodes.get(from) === node && send(type, fields)
@@ -101,6 +123,9 @@ class RemoteConsumer implements Consumer {
   attachment: Attachment | undefined = undefined
   /** Of the consumers of a client, that with the lowest gets free room first. */
   lastTurn = 0
+  account: RoomAccount | undefined = undefined
+  /** A large message has found no room, and none was sent since. */
+  #needsRoom = false
   readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly bytes: number }>()
   #tag = 0
   #bytes = 0
@@ -115,10 +140,17 @@ class RemoteConsumer implements Consumer {
 
   get ready(): boolean {
     const { size } = this.#unsettled
-    const { node, isFull } = this.client
+    const { node, isFull, isReduced } = this.client
     if (isFull) node.waiting.add(this.client)
-    const hasRoom = size < this.request.prefetch && this.#bytes < consumerBytes && node.bytes < nodeBytes
-    return this.#isAttached && !isFull && (size === 0 || hasRoom)
+    const hasRoom = size < this.request.prefetch && this.#bytes < consumerBytes && !isReduced
+    return this.#isAttached && !isFull && (size === 0 || hasRoom) && (!this.#needsRoom || this.admitsLarge())
+  }
+
+  admitsLarge(): boolean {
+    this.account ??= new RoomAccount(this.client.node.room, this.client.owner, () => this.attachment?.wake())
+    const hasRoom = this.account.admits()
+    this.#needsRoom ||= !hasRoom
+    return hasRoom
   }
 
   attached(result: number | MqttError, streamId?: string, warning?: string): void {
@@ -141,6 +173,8 @@ class RemoteConsumer implements Consumer {
     const bytes = message.bytes + deliveryBytes
     this.#unsettled.set(tag, { ticket, bytes })
     this.#count(bytes)
+    this.#needsRoom = false
+    if (message.bytes >= largeMessageBytes) this.account?.holdCopy(bytes, tag)
     this.lastTurn = ++this.client.turns
     this.send(Frame.deliver, (writer) => {
       writer.varint(tag)
@@ -158,6 +192,7 @@ class RemoteConsumer implements Consumer {
     if (delivery === undefined) return
     this.#unsettled.delete(tag)
     this.#count(-delivery.bytes)
+    this.account?.reached(tag)
     this.attachment!.settle(
       delivery.ticket,
       outcome,
@@ -173,6 +208,7 @@ class RemoteConsumer implements Consumer {
     all.delete(this)
     if (all.size === 0) node.clients.delete(this.request.client)
     this.#count(-this.#bytes)
+    this.account?.close()
     this.attachment?.close(hasCrashed)
   }
 

@@ -6,6 +6,7 @@ import type { DestinationContext } from '../destination.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import { type Attached, Frame, frameSender, type SendFrame } from './frames.ts'
+import { largeMessageBytes } from '../../sessions/message-room.ts'
 
 interface RemoteTicket extends Ticket {
   readonly tag: number
@@ -80,7 +81,8 @@ class RemoteAttachment implements Attachment {
     { tasks }: DestinationContext,
   ) {
     this.wake = tasks.create(() => {
-      while (this.#waiting.length > 0 && this.#isReady()) this.#passToConsumer(...this.#waiting.shift()!)
+      while (this.#waiting.length > 0 && this.#isReady(this.#waiting[0]![1]))
+        this.#passToConsumer(...this.#waiting.shift()!)
     })
   }
 
@@ -122,7 +124,7 @@ class RemoteAttachment implements Attachment {
 
   deliver(ticket: RemoteTicket, message: Message): void {
     if (this.#isClosed) return
-    if (this.#waiting.length === 0 && this.#isReady()) this.#passToConsumer(ticket, message)
+    if (this.#waiting.length === 0 && this.#isReady(message)) this.#passToConsumer(ticket, message)
     else this.#waiting.push([ticket, message.keep()])
   }
 
@@ -141,14 +143,16 @@ class RemoteAttachment implements Attachment {
     for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
   }
 
-  #isReady(): boolean {
-    return this.#isCancelled || this.options.consumer.ready
+  #isReady({ bytes }: Message): boolean {
+    const { consumer } = this.options
+    return this.#isCancelled || (consumer.ready && (bytes < largeMessageBytes || consumer.admitsLarge?.() !== false))
   }
 
   #passToConsumer(ticket: RemoteTicket, message: Message): void {
     this.#takenTag = ticket.tag
     const outcome = this.#isCancelled ? Outcome.returned : this.options.consumer.take(message, ticket)
     if (outcome !== undefined) this.settle(ticket, outcome)
+    else if (message.bytes >= largeMessageBytes) this.options.send(Frame.taken, (writer) => writer.varint(ticket.tag))
   }
 }
 

@@ -137,6 +137,7 @@ export class MessagePacker {
     const { buffer, at, end } = reader
     const qos = (flags & Flags.qos) as QoS
     const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher)
+    if (!isString) message.markKept()
     message.stamp = stamp
     if (owner !== anonymous) message.owner = owner
     message.persistent = (flags & Flags.persistent) !== 0

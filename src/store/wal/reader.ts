@@ -10,6 +10,8 @@ import type { Segment, Segments } from './segments.ts'
 
 /** Bytes that a read takes from the start of a frame. */
 const aheadBytes = 256 * 1024
+/** Each read has a buffer outside of the cache. */
+const maxReads = 16
 const retryMs = 100
 
 type RecordWaiter = readonly [lsn: Lsn, then: (found: boolean) => void]
@@ -33,6 +35,7 @@ export class WalReader {
   readonly #options: WalReaderOptions
   readonly #cache: WalReadCache
   readonly #reads: RecordRead[] = []
+  readonly #waiting = new Set<RecordWaiter>()
   readonly #listeners: DamageListener[] = []
   #idle: (() => void) | undefined
 
@@ -64,6 +67,7 @@ export class WalReader {
       pending.waiters.push([lsn, then])
       return
     }
+    if (this.#reads.length >= maxReads) return void this.#waiting.add([lsn, then])
     const read = new RecordRead(segment, lsn, this.#cache, this.#options.key)
     read.waiters.push([lsn, then])
     this.#reads.push(read)
@@ -150,6 +154,12 @@ export class WalReader {
     this.#reads.splice(this.#reads.indexOf(read), 1)
     const found = this.#cache.find(lsn)
     if (!found) this.#examine(segment)
+    // Before the callbacks, whose next reads would otherwise always come first.
+    for (const waiter of this.#waiting) {
+      if (this.#reads.length >= maxReads) break
+      this.#waiting.delete(waiter)
+      this.fetch(...waiter)
+    }
     for (const [wanted, then] of waiters) {
       if (this.#cache.find(wanted)) then(true)
       // It was behind the end of this read, or an earlier callback has caused its removal from the cache.

@@ -1,9 +1,10 @@
 // @run slow
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { segmentHead } from '../../../src/store/wal/frame-format.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { TestLog, filler, segmentBytes, type TestRecord, told, EventQueue } from './log-folder.ts'
+import { BufferPool } from '../../../src/store/wal/buffer-pool.ts'
 
 const some = Buffer.from('something')
 
@@ -322,6 +323,19 @@ describe('reading a log', () => {
       expect(told(again.found(record.lsn))).toBe(told(record))
     }
     expect(again.log.read(records.at(-1)!.lsn)).toBe(false)
+  })
+
+  test('runs a limited number of reads at once, and completes all', () => {
+    const testLog = new TestLog(undefined, { cacheBytes: 0 })
+    const records = Array.from({ length: 300 }, (_, n) => testLog.append(Buffer.alloc(9000, n)))
+    testLog.turns.run()
+    const take = vi.spyOn(BufferPool.prototype, 'take')
+    let found = 0
+    for (const { lsn } of records.toReversed()) testLog.log.reader.fetch(lsn, (is) => (found += Number(is)))
+    const buffers = take.mock.calls.length
+    take.mockRestore()
+    testLog.turns.run()
+    expect([buffers, found]).toEqual([16, 300])
   })
 
   test('without file descriptors, a read waits, and one that cannot wait stops the log', () => {

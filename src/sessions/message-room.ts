@@ -1,0 +1,119 @@
+import type { Message } from '../message/message.ts'
+
+/** Smaller messages never wait for a `MessageRoom`. */
+export const largeMessageBytes = 16 * 1024
+
+/** Memory that one or more recipients need. It counts for the owner of the first. */
+interface HeldBuffer {
+  readonly owner: string
+  readonly bytes: number
+  holders: number
+}
+
+/**
+ * Limits the memory of large messages on their way from the disk to clients. An owner may use as much as is free, so one
+ * whose clients do not read leaves half of it to the others. The last message can exceed that.
+ */
+export class MessageRoom {
+  bytes = 0
+  readonly limitBytes: () => number
+  readonly #owned = new Map<string, number>()
+  /** By owner, in the order of arrival. */
+  readonly #waiting = new Map<string, Set<RoomAccount>>()
+  readonly #buffers = new WeakMap<Uint8Array, HeldBuffer>()
+
+  constructor(limitBytes: () => number) {
+    this.limitBytes = limitBytes
+  }
+
+  /** After false, the account is told when there is room. */
+  admits(account: RoomAccount): boolean {
+    const { owner } = account
+    if (this.#hasRoom(owner)) return true
+    this.#waiting.set(owner, (this.#waiting.get(owner) ?? new Set<RoomAccount>()).add(account))
+    return false
+  }
+
+  stopWaiting(account: RoomAccount): void {
+    const accounts = this.#waiting.get(account.owner)
+    if (accounts?.delete(account) && accounts.size === 0) this.#waiting.delete(account.owner)
+  }
+
+  /** @param source counts once, however many hold it */
+  take(owner: string, bytes: number, source?: Uint8Array): HeldBuffer {
+    let buffer = source && this.#buffers.get(source)
+    if (buffer === undefined || buffer.holders === 0) {
+      buffer = { owner, bytes, holders: 0 }
+      if (source) this.#buffers.set(source, buffer)
+      this.#count(owner, bytes)
+    }
+    buffer.holders++
+    return buffer
+  }
+
+  /** Call `wake` afterwards. */
+  release(buffer: HeldBuffer): void {
+    if (--buffer.holders === 0) this.#count(buffer.owner, -buffer.bytes)
+  }
+
+  /** Not during a delivery, because those that wait send at once. */
+  wake(): void {
+    for (const [owner, accounts] of this.#waiting) {
+      if (this.bytes >= this.limitBytes()) return
+      for (const account of accounts) {
+        if (!this.#hasRoom(owner)) break
+        this.stopWaiting(account)
+        account.onRoom()
+      }
+    }
+  }
+
+  #hasRoom(owner: string): boolean {
+    return (this.#owned.get(owner) ?? 0) < this.limitBytes() - this.bytes
+  }
+
+  #count(owner: string, bytes: number): void {
+    const owned = (this.#owned.get(owner) ?? 0) + bytes
+    this.bytes += bytes
+    if (owned === 0) this.#owned.delete(owner)
+    else this.#owned.set(owner, owned)
+  }
+}
+
+/** What one recipient holds in a `MessageRoom`. It takes its messages in order, and a position says how far it is. */
+export class RoomAccount {
+  readonly #held: { readonly buffer: HeldBuffer; readonly position: number }[] = []
+
+  constructor(
+    readonly room: MessageRoom,
+    readonly owner: string,
+    public onRoom: () => void,
+  ) {}
+
+  admits(): boolean {
+    return this.room.admits(this)
+  }
+
+  /** Counts a copy of its own until `position` is reached. */
+  holdCopy(bytes: number, position: number): void {
+    this.#held.push({ buffer: this.room.take(this.owner, bytes), position })
+  }
+
+  /** Counts a message whose payload other recipients may share. */
+  hold({ bytes, payloadLength, source }: Message, position: number): void {
+    if (payloadLength < largeMessageBytes) return this.holdCopy(bytes, position)
+    if (bytes - payloadLength >= largeMessageBytes) this.holdCopy(bytes - payloadLength, position)
+    this.#held.push({ buffer: this.room.take(this.owner, source.length, source), position })
+  }
+
+  reached(position: number): void {
+    if (this.#held.length === 0 || this.#held[0]!.position > position) return
+    while (this.#held.length > 0 && this.#held[0]!.position <= position) this.room.release(this.#held.shift()!.buffer)
+    this.room.wake()
+  }
+
+  close(): void {
+    this.room.stopWaiting(this)
+    this.reached(Infinity)
+  }
+}
