@@ -162,3 +162,25 @@ test.each([100_000, 900_000, 5_000_000])(
     expect(cluster.machine('a').broker.parts.retained.get('t/1')).toBeUndefined()
   },
 )
+
+test.each(['b', 'c'])('messages that b has returned to a full disk reach the member on %s after a crash', (node) => {
+  // They must be read from the disk, so the acknowledgement comes before they are sent again.
+  const long = texts.map((text) => text.padEnd(100_000))
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  cluster.persistentSubscriber('b', 'h', '$share/g/t').disconnect()
+  cluster.partition(['a'], ['b', 'c'])
+  cluster.run(15_000)
+  cluster.publish(cluster.client('a', 'p'), 't', long, 2)
+  cluster.client('c', 'h', persistent).disconnect()
+  fill(cluster, 'a')
+  cluster.heal()
+  cluster.run(15_000)
+  cluster.crash('a', 'power')
+  cluster.run(10_000)
+  const member = cluster.client(node, 'h', persistent)
+  // The table of a new start has no trace of the member.
+  if (node === 'b') restartWithSpace(cluster, 'c')
+  restartWithSpace(cluster, 'a')
+  cluster.run(15_000)
+  expect(member.texts.map((text) => text.trim())).toEqual(texts)
+})

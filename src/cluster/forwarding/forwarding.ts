@@ -543,7 +543,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       this.broker.backlog.keepReturned(name, message)
       return true
     }
-    return this.#reroute(message, options.durabilityCode, name, [...options.tried, to.node], wait)
+    if (this.#reroute(message, options.durabilityCode, name, [...options.tried, to.node], wait)) return true
+    // A repeated answer may be old, and the node may have a member again.
+    return seq < stream.resumedTo && this.#reroute(message, options.durabilityCode, name, options.tried, wait)
   }
 
   #onStoreProgress(): void {

@@ -87,6 +87,11 @@ class IncomingStream {
     if (!known.includes(group)) this.#tables.unserved.set(rowKey(this.key, seq), [...known, group])
   }
 
+  /** The received messages that have `unservedGroups`, in order. */
+  returned(): number[] {
+    return [...this.#unserved].filter((seq) => seq <= this.received).sort((a, b) => a - b)
+  }
+
   unservedGroups(seq: number): readonly string[] {
     return this.#unserved.has(seq) ? this.#tables.unserved.get(rowKey(this.key, seq))! : noGroups
   }
@@ -178,7 +183,10 @@ export class ForwardReceiver {
       this.#listed.push(stream)
     }
     this.#endUnlisted()
-    // Acknowledgements on the last link may be lost.
+    // Answers on the last link may be lost. An acknowledgement alone would remove returned messages that were not sent again yet.
+    for (const [index, stream] of this.#listed.entries())
+      for (const seq of stream.returned())
+        for (const group of stream.unservedGroups(seq)) this.#sendUnserved(index, seq, group)
     this.#acknowledgeSoon()
   }
 

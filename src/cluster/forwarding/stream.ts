@@ -112,6 +112,8 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
    * forget them. Invariant: resendFrom <= outbox.head.
    */
   resendFrom = 0
+  /** Messages before this one may have been sent on an earlier link. */
+  resumedTo = 0
   /** Sent on this link and not acknowledged. */
   readonly #inFlight = new InFlightBytes()
   readonly #link: StreamLink
@@ -219,6 +221,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   resume(): void {
     this.#inFlight.clear()
     this.#lastSent = -1
+    this.resumedTo = this.outbox.next
     this.outbox.resume(packetIdCount, this)
   }
 
