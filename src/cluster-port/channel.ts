@@ -62,7 +62,7 @@ export interface Channel {
 }
 
 export interface ChannelListener {
-  /** The reader is valid during the call. @throws CorruptRecordError: the link is closed */
+  /** The reader is valid during the call, and its bytes never change. @throws CorruptRecordError: the link is closed */
   frame(from: string, reader: RecordReader): void
   linked?(node: string): void
   unlinked?(node: string): void

@@ -40,6 +40,8 @@ const criticalShare = 0.95
 const unfinishedShare = 0.125
 /** Garbage collection stops the process, so it may take only this share of the time. */
 const collectingShare = 0.05
+/** V8 lets about this much of unused buffers pile up. They are collected earlier if that would reach the first step. */
+const uncollectedBytes = 64 * 2 ** 20
 /** A held publisher may send one packet in so many ticks. */
 const ticksPerPacket = 10
 /** After so long without a step, the steps are logged again. */
@@ -75,6 +77,7 @@ export class MemoryGuard {
   #loggedStep = 0
   #quietSinceMs = -Infinity
   #collectAtMs = -Infinity
+  #garbageBytes = 0
 
   constructor(limitBytes: number, parts: MemoryParts) {
     this.#limitBytes = limitBytes
@@ -118,6 +121,15 @@ export class MemoryGuard {
   slow(client: Peer): void {
     client.hold()
     this.#slowed.push(client)
+  }
+
+  /** Large messages were sent. Their buffers can fill a small limit between two ticks. */
+  countGarbage(bytes: number): void {
+    const { gauge } = this.#parts
+    this.#garbageBytes += bytes
+    if (gauge === undefined || this.#garbageBytes < this.#limitBytes / 8) return
+    this.#garbageBytes = 0
+    if (gauge.read().residentBytes + uncollectedBytes >= stepShares[1] * this.#limitBytes) gauge.collect()
   }
 
   tick(): void {

@@ -16,6 +16,8 @@ interface HeldBuffer {
  */
 export class MessageRoom {
   bytes = 0
+  /** Told of each buffer that has lost its last holder. */
+  onReleased: ((bytes: number) => void) | undefined = undefined
   readonly limitBytes: () => number
   readonly #owned = new Map<string, number>()
   /** By owner, in the order of arrival. */
@@ -53,7 +55,9 @@ export class MessageRoom {
 
   /** Call `wake` afterwards. */
   release(buffer: HeldBuffer): void {
-    if (--buffer.holders === 0) this.#count(buffer.owner, -buffer.bytes)
+    if (--buffer.holders > 0) return
+    this.#count(buffer.owner, -buffer.bytes)
+    this.onReleased?.(buffer.bytes)
   }
 
   /** Not during a delivery, because those that wait send at once. */

@@ -123,3 +123,14 @@ test('remote readers that do not acknowledge leave another user its prefetch', (
   cluster.consume('b', queue, { username: 'kim', acks: false, with: { 'consumer-prefetch': '5' } })
   expect(cluster.destination(queue).dispatchers[0]!.inFlight).toBe(5)
 })
+
+test('the buffers of sent messages are collected only near the memory limit', () => {
+  const use = { residentBytes: 2 ** 26, usefulBytes: 0, heapShare: 0 }
+  const gauge = { read: () => use, collect: vi.fn<() => void>() }
+  const { messageRoom } = new InProcessBroker({ memory: { limitBytes: 2 ** 28, gauge } }).broker.sessions
+  for (const collections of [0, 2]) {
+    for (const _ of numbers(0, 64)) messageRoom.release(messageRoom.take('a', 2 ** 20))
+    expect(gauge.collect).toHaveBeenCalledTimes(collections)
+    use.residentBytes *= 2
+  }
+})

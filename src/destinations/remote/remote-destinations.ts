@@ -55,7 +55,7 @@ export class RemoteDestinations {
   #read({ buffer, at, end }: RecordReader): Message {
     const { topics, clock } = this.#context
     const body = this.#reader.overBody(buffer, at, end)
-    return body.message(topics, body.expiryStoreMs === Infinity ? 0 : -clock.now())
+    return body.message(topics, body.expiryStoreMs === Infinity ? 0 : -clock.now(), true)
   }
 }
 

@@ -292,13 +292,16 @@ export class MessageReader {
   /**
    * The message for a recipient. A small payload is a view. A large one is copied, because the socket uses it without a
    * copy.
+   * @param isImmutable the buffer never changes, so a payload that fills most of it needs no copy
    */
-  message(topics: TopicTable, offsetMs: number): Message {
+  message(topics: TopicTable, offsetMs: number, isImmutable = false): Message {
     const message = this.#message(topics, offsetMs, undefined)
     if (this.#originAt >= 0) this.#readOrigin(message)
     if (this.#senderEnd > this.#ownerEnd)
       message.sender = this.#reader.buffer.toString('utf8', this.#ownerEnd + 1, this.#senderEnd)
-    return message.payloadLength < directWriteBytes ? message : message.keep()
+    if (message.payloadLength < directWriteBytes) return message
+    if (isImmutable && message.payloadLength > 0.9 * message.source.buffer.byteLength) message.markKept()
+    return message.keep()
   }
 
   /** The stamp of a retained message. @throws CorruptRecordError */
