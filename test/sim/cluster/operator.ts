@@ -1,3 +1,5 @@
+import { vi } from 'vitest'
+import { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import { clusterControl } from '../../../src/admin/cluster-control.ts'
 import type { ClusterControl } from '../../../src/admin/control.ts'
 import { AdminProblem } from '../../../src/admin/problem.ts'
@@ -131,7 +133,7 @@ export class Operator {
       return lsn
     }
     const evict = forwarding.evict.bind(forwarding)
-    forwarding.evict = (other) => {
+    forwarding.evict = (other, unknown) => {
       // Messages for a node that has left by itself may not be discarded, so they do not count as allowed losses.
       const isEvicted = cluster.membership.state(other) !== 'left'
       const held = isEvicted ? losses.givesUp(forwarding.findQueue(other), store) : 0
@@ -141,8 +143,15 @@ export class Operator {
         losses.forgets(node, other, this.#simulation.time.seq)
         for (const client of clients) client.forgets(node, other)
       }
-      const given = evict(other)
-      const evictions = this.#evictions.get(control)! + (isEvicted ? held : given.messages)
+      // A message for a shared subscription goes to another member, here or on a third node, and must not count as discarded.
+      const local = vi.spyOn(broker.publishing.router, 'deliverToGroup')
+      const remote = vi.spyOn(NodeQueue.prototype, 'push')
+      const given = evict(other, unknown)
+      const delivered = local.mock.calls.filter((_, at) => local.mock.results[at]!.value !== undefined)
+      const saved = new Set([...delivered, ...remote.mock.calls].map(([message]) => message)).size
+      local.mockRestore()
+      remote.mockRestore()
+      const evictions = this.#evictions.get(control)! + (isEvicted ? held - saved : given.messages)
       this.#evictions.set(control, evictions)
       const { evicted } = control.status()
       if (evicted !== evictions)
