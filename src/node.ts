@@ -16,6 +16,7 @@ import type { MetricSources } from './admin/metrics/scrape.ts'
 import type { LogLevels } from './admin/log-levels.ts'
 import type { AccessInUse } from './admin/routes/access.ts'
 import { adminRoutes } from './admin/routes/index.ts'
+import type { Deletions } from './api/configuration.ts'
 import type { LogComponent } from './api/log-level.ts'
 import type { Refusals } from './api/stats.ts'
 import { Broker } from './broker/broker.ts'
@@ -488,6 +489,10 @@ export class RunningNode {
     }
     const access = { methodsOf, listeners: this.#clientListeners.nextRules(next), judge, policySet, tenants }
     return inSlices(reloadEffects(this.broker.parts, access), this.#host.clock)
+  }
+
+  deletionsOf(next: Config): Promise<Deletions | undefined> {
+    return inSlices(this.#fileUsers.deletionsOf(next), this.#host.clock)
   }
 
   /** Refuses new clients, disconnects all (v5: 0x8B) and stops when they are gone, or after `graceMs`. */

@@ -21,12 +21,20 @@ const changeSchema = z.object({
 /** A setting that differs between two configurations. */
 export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 
+const deletionsSchema = z.object({
+  users: int,
+  names: z.array(z.string()).describe('The names of some of them.'),
+  sessions: int.describe('Their sessions on this node, which end.'),
+})
+export type Deletions = Readonly<z.output<typeof deletionsSchema>>
+
 const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),
   restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
   disconnected: int.describe('Connected clients that must log in again.'),
   clients: z.array(z.string()).describe('The client ids of some of them.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
+  deleted: deletionsSchema.optional().describe('Users that the files no longer have.'),
 })
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>

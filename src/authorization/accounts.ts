@@ -81,7 +81,12 @@ export class Accounts {
   /** The user has logged in by a file, and the files of this node no longer have it. */
   isMissing(user: string | undefined, account: string | undefined): user is string {
     if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
-    return this.wasInFiles(user) && this.#afterMove(user, account).startsWith(inFile)
+    return this.wasInFiles(user) && this.isOfFile(user, account)
+  }
+
+  /** Whether the account ends when the user is removed from the files. */
+  isOfFile(user: string, account: string | undefined): boolean {
+    return account === undefined ? !this.hasExternalUsers : this.#afterMove(user, account).startsWith(inFile)
   }
 
   /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */

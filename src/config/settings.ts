@@ -111,7 +111,9 @@ function* leavesOf(
   const isMap = typeof value === 'object' && value !== null
   const isPlainList = Array.isArray(value) && value.every((one) => typeof one !== 'object')
   const key = path.join('.')
-  if (!isMap || isPlainList)
+  // An entry without settings, such as a tenant, still has an effect.
+  const isEmptyEntry = isMap && path.length > 1 && Object.keys(value).length === 0
+  if (!isMap || isPlainList || isEmptyEntry)
     return yield { key: key === 'replica' ? 'replica.url' : key, value, source: sourceOf(path) }
   for (const [name, inner] of Object.entries(value)) yield* leavesOf(inner, [...path, name], sourceOf)
 }

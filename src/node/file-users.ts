@@ -1,6 +1,7 @@
 import type { Hooks } from '../access/hooks.ts'
 import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../util/steps.ts'
 import type { FileUser } from '../access/login/users-file.ts'
+import type { Deletions } from '../api/configuration.ts'
 import type { AuthConfig } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import { ConfigError } from '../config/problem.ts'
@@ -24,10 +25,12 @@ type Role = 'single' | 'member' | 'stand-in'
 type UserFile = ReadonlyMap<string, Partial<FileUser>>
 
 const mark = '\0'
+const maxListedUsers = 20
 
 /** Ends the accounts of the users that a reload or start finds in no file any more. */
 export class FileUsers {
   readonly #accounts: Accounts
+  readonly #sessions: BrokerServices['sessions']
   readonly #clock: SliceClock
   readonly #hasHooks: boolean
   readonly #role: Role
@@ -39,7 +42,7 @@ export class FileUsers {
   #state: 'new' | 'started' | 'stopped' = 'new'
 
   constructor(
-    { accounts, store }: Pick<BrokerServices, 'accounts' | 'store'>,
+    { accounts, store, sessions }: Pick<BrokerServices, 'accounts' | 'store' | 'sessions'>,
     clock: SliceClock,
     hooks: Hooks,
     role: Role,
@@ -47,6 +50,7 @@ export class FileUsers {
     this.#role = role
     this.#hasHooks = hooks.authenticate !== undefined || hooks.exchange !== undefined
     this.#accounts = accounts
+    this.#sessions = sessions
     this.#clock = clock
     this.#known = store.table('file-users', textCodec)
     accounts.isInFiles = (user) => (this.#files.length === 0 ? undefined : has(this.#files, user))
@@ -84,6 +88,27 @@ export class FileUsers {
     const areEmpty = (this.#accounts.areFilesEmpty = this.#files.every(({ size }) => size === 0))
     this.#beforeEmpty = areEmpty && this.#files.length > 0 ? before : undefined
     if (this.#state === 'started') void inSlices(this.#compare(areEmpty ? [] : before, wereEmpty), this.#clock)
+  }
+
+  /** The users that a reload of this configuration would delete, and how many sessions they have on this node. */
+  *deletionsOf(config: Config): Steps<Deletions | undefined> {
+    const [before, after] = [this.#beforeEmpty ?? this.#files, filesOf(config)]
+    if (after.every(({ size }) => size === 0)) return undefined
+    const users = new Set<string>()
+    let [steps, sessions] = [0, 0]
+    for (const file of [this.#known, ...before])
+      for (const user of file.keys()) {
+        const secrets = this.#beforeEmpty && (this.#known.get(user)?.split(' ') ?? secretsOf(before, user))
+        const remains = secrets ? overlap(secrets, secretsOf(after, user)) : has(after, user)
+        if (!remains && !user.startsWith(mark)) users.add(user)
+        if (++steps % itemsPerStep === 0) yield
+      }
+    if (users.size === 0) return undefined
+    for (const { username = '', account } of this.#sessions.values()) {
+      if (users.has(username) && this.#accounts.isOfFile(username, account)) sessions++
+      if (++steps % itemsPerStep === 0) yield
+    }
+    return { users: users.size, names: [...users].slice(0, maxListedUsers), sessions }
   }
 
   /** Call it when the start has succeeded, and the node has the deletions of the other nodes. */

@@ -1,7 +1,7 @@
 import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/problem.ts'
-import type { AppliedChanges, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
+import type { AppliedChanges, Deletions, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
 import { descriptionOf } from '../config/keys.ts'
@@ -30,6 +30,7 @@ interface ReloadedNode {
   reload(config: Config): Promise<void>
   redefine(config: Config): void
   effectsOf(config: Config): Promise<ReloadEffects>
+  deletionsOf(config: Config): Promise<Deletions | undefined>
 }
 
 /** Reads the configuration of a running node again, one reload at a time. */
@@ -112,7 +113,9 @@ export class Reloads implements ConfigurationControl {
     try {
       const next = await this.#read()
       const report = await reportOf(next)
+      const deleted = await this.#node.deletionsOf(next)
       await this.#node.reload(next)
+      if (deleted) log.warn(deleted, 'users that the files no longer have are deleted, and their sessions end')
       const settings = this.#source.restartKeys(this.#first, next)
       if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
       this.#audit?.write({
@@ -158,6 +161,7 @@ export class Reloads implements ConfigurationControl {
       disconnected,
       clients: [...clients],
       subscriptions,
+      deleted: await this.#node.deletionsOf(next),
     }
   }
 }

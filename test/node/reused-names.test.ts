@@ -202,3 +202,19 @@ test.each([false, true])('a member deletes the user of a moved session only if i
   await connect(0, as('ann', 'x'))
   await expect.poll(() => node.broker.sessions.get('panel')?.username).toBe(had ? undefined : 'lamp')
 })
+
+test.each([
+  [false, ann, true],
+  [false, '', false],
+  [false, ann + passwordLine('lamp', 'y'), false],
+  [true, ann + passwordLine('lamp', 'y'), true],
+  [true, ann + passwordLine('lamp', 'x'), false],
+])('the deletions of a reload are known before it (%#)', async (wasEmpty, users, isDeleted) => {
+  const site = await startWithLamp()
+  if (wasEmpty) await reload(site, '')
+  files.write('passwd', users)
+  const expected = isDeleted ? { users: 1, names: ['lamp'], sessions: 1 } : undefined
+  expect(await site.node.deletionsOf(files.config(config))).toEqual(expected)
+  await site.reload()
+  await expect.poll(() => hasAll(site)).toBe(!isDeleted)
+})

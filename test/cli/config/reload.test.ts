@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { ReloadReport } from '../../../src/api/configuration.ts'
+import { passwordLine } from '../../node/kit.ts'
 import { started } from '../started.ts'
 
 describe('config reload', () => {
@@ -80,4 +81,13 @@ test('config diff compares a file with the running node', async () => {
   const { code, out } = await run('config', 'diff', file)
   expect(code).toBe(1)
   expect(out).toContain('overflow\treject\tdrop-newest\tat a reload')
+})
+
+test('config reload reports a tenant without settings, and deleted users', async () => {
+  const { run, write, file } = await started('logLevel: info')
+  writeFileSync(join(file, '../passwd'), passwordLine('dev', 'x'))
+  write('tenants: { north: {} }\nauth: { mosquitto: { password_file: passwd } }')
+  expect((await run('config', 'reload')).out).toContain('tenants.north\t-\t{}')
+  writeFileSync(join(file, '../passwd'), passwordLine('deb', 'x'))
+  expect((await run('config', 'reload')).err).toContain('has deleted 1 user, with 0 sessions on this node\n  dev\n')
 })

@@ -71,7 +71,7 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
     throw new CliError(Exit.config, error.message)
   })
   if (flags.json) return printJson(io, report)
-  const { changes, restart, disconnected, clients, subscriptions } = report
+  const { changes, restart, disconnected, clients, subscriptions, deleted } = report
   const rows = [
     ...changes.map((change) => ({ ...change, restart: false })),
     ...restart.map((change) => ({ ...change, restart: true })),
@@ -79,10 +79,18 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
+  if (deleted) {
+    const what = `${plural(deleted.users, 'user')}, with ${plural(deleted.sessions, 'session')} on this node`
+    note(io, `the reload ${dryRun ? 'would delete' : 'has deleted'} ${what}`)
+    note(io, someOf(deleted.names, deleted.users))
+  }
   note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${plural(disconnected, 'client')}`)
-  if (clients.length > 0)
-    note(io, `  ${clients.map(escapeControls).join(', ')}${clients.length < disconnected ? ' and others' : ''}`)
+  if (clients.length > 0) note(io, someOf(clients, disconnected))
   const are = subscriptions === 1 ? 'is' : 'are'
   note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
   if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')
+}
+
+function someOf(names: readonly string[], total: number): string {
+  return `  ${names.map(escapeControls).join(', ')}${names.length < total ? ' and others' : ''}`
 }
