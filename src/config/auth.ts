@@ -240,7 +240,7 @@ class SecretReader {
 
   acl(name: string): Steps<Policy | undefined> {
     const source = besideFile(this.#file.source, name)
-    return this.#lines(['mosquitto', 'acl_file'], name, false, (pieces, faults) => readAcl(source, pieces, faults))
+    return this.#lines(['mosquitto', 'acl_file'], name, false, (...read) => readAcl(source, ...read))
   }
 
   /** @param parse returns keys, or the faults */

@@ -28,3 +28,12 @@ export function tenantWarnings({ auth, listenerAuth, tenants }: Config): Problem
     one?.users ? unknownTenants(one.users.file, one.users.users, tenants) : [],
   )
 }
+
+/** Queues and streams whose tenant is not configured, with their keys. */
+export function destinationWarnings({ destinations, tenants }: Config): [string[], string][] {
+  return [...(destinations?.keys() ?? [])].flatMap((address): [string[], string][] => {
+    const [kind, name = ''] = address.slice(1).split('/')
+    const fault = tenantFault(tenants, name.split('@')[1])
+    return fault === undefined ? [] : [[[`${kind}s`, name], fault]]
+  })
+}

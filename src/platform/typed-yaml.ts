@@ -10,6 +10,7 @@ export interface YamlFault {
 }
 
 export const commentFault = '# begins a comment here: put the value in quotes, like "#" or "a/#"'
+const starFault = '* begins an alias here: put it in quotes, like "*"'
 
 /** Mistakes in typing. They also explain the syntax errors of the document, if it has any. */
 export function typingFaults(document: Document, text: string): YamlFault[] {
@@ -70,6 +71,8 @@ function causeOf(errorOffset: number, text: string): YamlFault[] {
   for (const line of lines.slice(-20).reverse()) {
     offset -= line.length + 1
     if (/^ *#/.test(line)) continue
+    if (/(^|[[{,:-]) *\*\s*([:,\]}]|$)/.test(line.replace(/'.*?'|".*?"| #.*/g, '')))
+      return [{ offset, message: starFault }]
     const message = /[[,:] *# *[\],}]/.test(line) ? commentFault : characterFault(line.split(' # ', 1)[0]!)
     if (message !== undefined) return [{ offset, message }]
   }

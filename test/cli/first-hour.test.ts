@@ -8,6 +8,7 @@ import { program } from '../../src/cli/program.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { main, Program } from '../support/program.ts'
 import { godwit } from './godwit.ts'
+import { started } from './started.ts'
 
 const env = { GODWIT_DURABILITY: '' }
 const using = 'using ./godwit.yaml\n'
@@ -250,4 +251,33 @@ test('the command that cluster init prints keeps the configuration', async () =>
   await initialized()
   expect((await run('cluster init one')).err).toContain('--data ./a --config ./godwit.yaml\n')
   expect((await run('cluster init two', { GODWIT_CONFIG: 'other.yaml' })).err).toContain('--config other.yaml\n')
+})
+
+test.each([
+  [undefined, '', 'no configuration file was read'],
+  ['queues: { jobs@nort: { filter: a } }', '', 'queues.jobs@nort: tenant "nort" is not'],
+  ['streams: { jobs@nort: { filter: a } }', '', 'streams.jobs@nort: tenant "nort" is not'],
+  ['tenants:\n  *: { connections: 5 }', '', 'put it in quotes'],
+  ['auth: { mosquitto: { acl_file: log } }', 'topic deny\u00a0a\n', 'log:1:1: there is a no-break space'],
+  ['auth: { mosquitto: { acl_file: log } }', 'topic deny\ta\n', 'log:1:1: a tab'],
+  ['data: .\nmosquittoDb: log', '', 'mosquitto.db is not imported'],
+])('the check explains %j', async (yaml, other, message) => {
+  enter(temporaryFolder())
+  if (yaml) writeFileSync('godwit.yaml', yaml)
+  // With this name, the folder also counts as a store.
+  writeFileSync('log', other)
+  expect((await run('config check')).err).toContain(message)
+})
+
+test('retained ls and export do not hide tenants', async () => {
+  const node = await started('tenants: { north: {} }')
+  await node.run('retained', 'set', 'weather', 'cold', '--tenant', 'north')
+  for (const name of ['ls', 'export']) expect((await node.run('retained', name)).err).toContain('1 message of tenants')
+  expect((await node.run('retained', 'ls', '$tenant/#')).out).toContain('\n$tenant/north/weather\t')
+  expect((await node.run('retained', 'ls', '--tenant', 'north')).out).toContain('\nweather\t')
+})
+
+test('the warning names --data as the reason to leave out a file with log-ins', async () => {
+  await initialized()
+  expect((await run('config check --listen tcp://127.0.0.1:0 --data d')).err).toContain('because --data is given')
 })

@@ -199,11 +199,11 @@ describe('startup errors', () => {
   test('a port in use', async () => {
     const port = await listen(createServer())
     const url = `tcp://127.0.0.1:${port}`
-    const { code, out, err } = await godwit(['start', '--listen', url])
+    const { code, out, err } = await godwit(['start', '--listen', url, '--data', 'my data', '--admin', 'off'])
     expect([code, out]).toEqual([1, ''])
     expect(err).toBe(
       `error: cannot listen on ${url}: another program has this port. Stop it, or choose another port: ` +
-        `godwit start --listen tcp://127.0.0.1:${port + 1}\n`,
+        `godwit start --listen tcp://127.0.0.1:${port + 1} --data 'my data' --admin off\n`,
     )
   })
 

@@ -1,4 +1,5 @@
 import { parseFilter } from '../../message/topic.ts'
+import { specialSpace, specialSpaceFault } from '../../platform/typed-text.ts'
 import type { LineError } from '../login/mosquitto-passwords.ts'
 import { patternOf } from './placeholders.ts'
 import { Act, type Policy, RuleStage, type Statement } from './rules.ts'
@@ -41,7 +42,12 @@ export function readAclFile(source: string, text: string, problems: LineError[])
 }
 
 /** As `readAclFile`, in steps. */
-export function* readAcl(source: string, pieces: readonly string[], problems: LineError[]): Steps<Policy | undefined> {
+export function* readAcl(
+  source: string,
+  pieces: readonly string[],
+  problems: LineError[],
+  warnings: LineError[] = [],
+): Steps<Policy | undefined> {
   const topics = new TopicLines(source)
   const patterns: Statement[] = []
   let user = ''
@@ -51,6 +57,10 @@ export function* readAcl(source: string, pieces: readonly string[], problems: Li
     if (++at % itemsPerStep === 0) yield
     const line = trimmed(whole)
     if (line === '' || line.startsWith('#')) continue
+    // Only a warning, because Mosquitto accepts the line.
+    if (specialSpace.test(line)) warnings.push({ line: at, message: specialSpaceFault })
+    else if (/^\s*\w+ +\w*\t/.test(line))
+      warnings.push({ line: at, message: 'a tab does not separate words: type a space instead' })
     try {
       const [keyword, rest] = firstWord(line)
       if (keyword === 'user') user = userOf(rest)

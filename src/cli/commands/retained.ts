@@ -61,13 +61,24 @@ function searchOf(filter: string, flags: SearchFlags): RetainedSearch {
 function listCommand(io: Io): Command {
   const command = adminCommand('ls', 'list retained messages by topic, without their payloads')
   return listFlags(searchFlags(command.argument('[filter]', 'topic filter', topicFilter, '#'))).action(
-    (filter: string, flags: ListFlags & SearchFlags) =>
-      showList(api.retained.list, searchOf(filter, flags), columns, flags, io),
+    async (filter: string, flags: ListFlags & SearchFlags) => {
+      const topics: Column<RetainedItem> = shortened('TOPIC', ({ topic, tenant }) =>
+        tenant === flags.tenant ? topic : `$tenant/${tenant}/${topic}`,
+      )
+      await showList(api.retained.list, searchOf(filter, flags), [topics, ...columns], flags, io)
+      await noteTenants(filter, flags, io)
+    },
   )
 }
 
+/** `#` seems to select everything, but matches no topic of a tenant. */
+async function noteTenants(filter: string, flags: SearchFlags, io: Io): Promise<void> {
+  if (filter !== '#' || flags.tenant !== undefined) return
+  const { total } = await callAdmin(flags, io, api.retained.list, { ...searchOf('$tenant/#', flags), limit: 1 })
+  if (total) note(io, `not included: ${plural(total, 'message')} of tenants; use --tenant or the filter '$tenant/#'`)
+}
+
 const columns: readonly Column<RetainedItem>[] = [
-  shortened('TOPIC', ({ topic }) => topic),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
   'qos',
   numbers('AGE', ({ ageSeconds }) => ageSeconds, ageText),
@@ -176,6 +187,7 @@ function exportCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const query = { ...searchOf(filter, flags), limit: 1000, payload: true }
       await exportMessages(flags.output, io, (cursor?: string) => client.call(api.retained.list, { ...query, cursor }))
+      await noteTenants(filter, flags, io)
     })
 }
 

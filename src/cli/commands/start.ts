@@ -7,6 +7,7 @@ import type { Flags } from '../../config/overrides.ts'
 import { problemText } from '../../config/problem.ts'
 import type { Log } from '../../host.ts'
 import type { RunningNode } from '../../node.ts'
+import { skippedImport } from '../../node/mosquitto-db/skipped.ts'
 import type { ConfigurationSource } from '../../node/reloads.ts'
 import { tuneForClients } from '../../platform/broker-runtime.ts'
 import { lazyModule } from '../../platform/descriptors.ts'
@@ -15,8 +16,9 @@ import { availableMemory } from '../../platform/memory.ts'
 import { growYoungGeneration, useCompilers } from '../../platform/process.ts'
 import { notifyServiceManager } from '../../platform/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
-import { CliError, Exit, type Io, type Signal } from '../support/io.ts'
+import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
 import { isSameFile, readTextFile, readTextPieces } from '../support/read-file.ts'
+import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
 import { startScreen } from './start/screen.ts'
 import { escapeControls } from '../support/terminal.ts'
@@ -42,15 +44,16 @@ SIGTERM or SIGINT disconnects the clients and stops the broker; a second signal 
 configuration again.`
 
 async function start(flags: StartFlags, io: Io): Promise<void> {
+  const startWith: StartWith = (changed) => startLine(io.invocation, { ...flags, ...changed })
   // The start may have read the files before they changed, so a SIGHUP during it causes a reload after it.
   let isReloadDue = false
   const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
-  const { node, config, log } = await openNode(flags, io).finally(offEarlyReload)
+  const { node, config, log } = await openNode(flags, io, startWith).finally(offEarlyReload)
   const stopTuning = tuneForClients((config.outputs?.length ?? 0) > 0)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
-  io.stdout.write(startScreen(node, config, io))
+  io.stdout.write(startScreen(node, config, io, startWith))
   await notifyServiceManager(io.env.NOTIFY_SOCKET, 'READY=1', log)
 
   await Promise.race([stopped.first, node.failed, node.left])
@@ -70,6 +73,7 @@ const loadPart = lazyModule(() => import('../../config/part.ts'))
 async function openNode(
   { importDamaged, ...flags }: StartFlags,
   io: Io,
+  startWith: StartWith,
 ): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
   const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { openLog }, { startNode }] =
@@ -86,6 +90,8 @@ async function openNode(
   const config = loadConfig(sources)
   // Before the start, which may fail, and not in the log, which may be a file.
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
+  const skipped = config.logTo && skippedImport(config)
+  if (skipped) note(io, `warning: ${skipped.message}; ${escapeControls(skipped.advice)}`)
   continueAs(config.user)
   const destinations = await openLog(config.logTo ?? ['stderr'], io)
   const log = createLog(config.logLevel, destinations)
@@ -118,7 +124,7 @@ async function openNode(
   }
   const node = await startNode(config, log, { importsDamaged: importDamaged, restored, configuration, logLevels })
     .catch((error: unknown) => {
-      throw startFault(error, config, io.invocation)
+      throw startFault(error, config, startWith)
     })
     .finally(() => useCompilers(true))
   return { node, config, log }

@@ -45,5 +45,11 @@ async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env
   }
   const { variables } = await import('../../config/overrides.ts')
   const options = configFlags(new Command()).options.map(({ long }) => long!)
-  return anyOf(...options, ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'))(flags, env)
+  // With --listen, it is the other data directory that leaves out a file with log-ins.
+  return anyOf(
+    '--data',
+    'GODWIT_DATA',
+    ...options,
+    ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'),
+  )(flags, env)
 }

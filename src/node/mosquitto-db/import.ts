@@ -3,10 +3,11 @@ import type { Host } from '../../host.ts'
 import { TopicTable } from '../../message/topic.ts'
 import { DataFolderError } from '../../platform/files/data-folder.ts'
 import { isSystemError } from '../../platform/files/file-system.ts'
-import { type FileBytes, fileVersion, ImportFolder, openFileBytes } from '../../platform/files/import-files.ts'
+import { type FileBytes, ImportFolder, openFileBytes } from '../../platform/files/import-files.ts'
 import { type DiskStore, openDiskStore } from '../../store/disk-store.ts'
 import { isClockSet } from '../../store/store-time.ts'
 import { MosquittoFile, UnknownFormatError } from './format.ts'
+import { skippedImport } from './skipped.ts'
 import { MosquittoTransfer, remarks } from './transfer.ts'
 
 export interface ImportOptions {
@@ -27,7 +28,9 @@ class ImportRefusal extends Error {}
 export async function importMosquittoDb(file: string, options: ImportOptions): Promise<(() => void) | undefined> {
   const { config, host } = options
   const folder = new ImportFolder(config.data)
-  if (folder.hasStore) return void warnIfNewer(file, folder, options)
+  const skipped = skippedImport(config)
+  if (skipped) host.log.warn({ file, data: config.data, advice: skipped.advice }, skipped.message)
+  if (folder.hasStore) return undefined
   let bytes: FileBytes | undefined
   try {
     folder.clear()
@@ -37,25 +40,15 @@ export async function importMosquittoDb(file: string, options: ImportOptions): P
   } catch (error) {
     if (!(error instanceof ImportRefusal || error instanceof UnknownFormatError || isSystemError(error))) throw error
     folder.clear()
-    const message = `${file} cannot be imported: ${error.message}. To start without its content, rename the file`
+    const isDenied = (error as NodeJS.ErrnoException).code === 'EACCES'
+    const advice = isDenied ? 'Run godwit as the user of Mosquitto' : 'To start without its content, rename the file'
+    const message = `${file} cannot be imported: ${error.message}. ${advice}`
     throw new DataFolderError('unusable', message, error)
   } finally {
     bytes?.close()
   }
   // A replica may have restored the store, and other nodes may know it.
   return config.replica || config.cluster ? undefined : () => folder.clear()
-}
-
-function warnIfNewer(file: string, folder: ImportFolder, { config, host }: ImportOptions): void {
-  const version = fileVersion(file)
-  const imported = folder.importedVersion()
-  if (version === undefined || version === imported) return
-  host.log.warn(
-    { file, data: config.data, advice: 'to replace all data of godwit by the file, remove the data directory' },
-    imported === undefined
-      ? 'mosquitto.db is not imported, because the data directory was already in use'
-      : 'mosquitto.db has changed since it was imported, and is not imported again',
-  )
 }
 
 async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, options: ImportOptions): Promise<void> {

@@ -10,6 +10,7 @@ import { outputWarnings } from '../../../config/outputs.ts'
 import type { Flags } from '../../../config/overrides.ts'
 import { ruleWarnings } from '../../../config/permissions.ts'
 import { ConfigError, firstProblems, type Problem, problemText } from '../../../config/problem.ts'
+import { skippedImport } from '../../../node/mosquitto-db/skipped.ts'
 import { readToken } from '../../../platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../../platform/identity/cluster-directory.ts'
 import { TlsContexts } from '../../../platform/tls/contexts.ts'
@@ -20,7 +21,7 @@ import { readTextFile, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { loadAsStart } from './load.ts'
 import { valueAt } from '../../../config/readings.ts'
-import { tenantWarnings } from '../../../config/user-tenants.ts'
+import { destinationWarnings, tenantWarnings } from '../../../config/user-tenants.ts'
 
 /** Enough for all options of a mosquitto.conf. */
 const maxWarnings = 100
@@ -44,6 +45,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   }
   for (const line of firstProblems(warnings, maxWarnings)) note(io, `warning: ${escapeControls(line)}`)
   if (problems.length > 0) throw new ConfigError(problems)
+  if (name === undefined) note(io, 'warning: no configuration file was read; name one with godwit config check FILE')
   note(io, `${name ?? 'the configuration of flags and variables'} is valid`)
 }
 
@@ -67,8 +69,14 @@ export async function checkNamedFiles(config: Config): Promise<Findings> {
   const placeOf = (path: readonly PropertyKey[]): ProblemPlace => {
     return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
   }
-  for (const [path, message] of [...outputWarnings(config), ...filterWarnings(file?.written)])
+  for (const [path, message] of [
+    ...outputWarnings(config),
+    ...destinationWarnings(config),
+    ...filterWarnings(file?.written),
+  ])
     warnings.push({ ...placeOf(path), message })
+  const skipped = skippedImport(config)
+  if (skipped) warnings.push({ source: config.mosquittoDb!, message: `${skipped.message}; ${skipped.advice}` })
   const attempt = async (path: readonly PropertyKey[], read: () => unknown): Promise<void> => {
     try {
       await read()

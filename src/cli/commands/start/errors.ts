@@ -2,11 +2,12 @@ import type { Config } from '../../../config/config.ts'
 import { addressUrl } from '../../../config/listener.ts'
 import { dataFault } from '../../support/errors.ts'
 import { CliError, Exit } from '../../support/io.ts'
-import { escapeControls, shellWord } from '../../support/terminal.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import type { StartWith } from './command-line.ts'
 
 /** Converts an error of `startNode` to a message that says what to do. Other errors are returned unchanged. */
-export function startFault(error: unknown, config: Config, invocation: string): unknown {
-  return dataFault(config.data, error) ?? replicaFault(error, config) ?? listenFault(error, config, invocation)
+export function startFault(error: unknown, config: Config, startWith: StartWith): unknown {
+  return dataFault(config.data, error) ?? replicaFault(error, config) ?? listenFault(error, config, startWith)
 }
 
 /** Not `Exit.data`: a service manager should try again, because the database may return. */
@@ -22,7 +23,7 @@ const listenCauses = new Map([
   ['EAI_AGAIN', 'the name server does not answer'],
 ])
 
-function listenFault(error: unknown, config: Config, invocation: string): unknown {
+function listenFault(error: unknown, config: Config, startWith: StartWith): unknown {
   const { url, code, cause } = error as { url?: string; code?: string; cause?: unknown }
   if (url === undefined) return error
   const known = listenCauses.get(code ?? '')
@@ -32,23 +33,22 @@ function listenFault(error: unknown, config: Config, invocation: string): unknow
       Exit.failure,
       `cannot listen on ${url}: another program has this port; choose another with ${flag} HOST:PORT`,
     )
-  const why = code === 'EADDRINUSE' ? portTaken(url, config, invocation) : (known ?? (cause as Error).message)
+  const why = code === 'EADDRINUSE' ? portTaken(url, config, startWith) : (known ?? (cause as Error).message)
   const isFile = (cause as Error).name === 'TlsFileError'
   return new CliError(isFile ? Exit.data : Exit.failure, `cannot listen on ${url}: ${why}`)
 }
 
-function portTaken(url: string, { listeners, allowPublic, file }: Config, invocation: string): string {
+function portTaken(url: string, { listeners, allowPublic, file }: Config, startWith: StartWith): string {
   if (file?.converted) return 'another program has this port. If it is Mosquitto, stop it first'
   const words = 'another program has this port. Stop it, or choose another port'
   // A new port does not say which listener's certificates and log-ins it gets.
   if (listeners.some(({ tls, authName }) => tls ?? authName)) return words
   const used = new Set(listeners.map(({ port }) => port))
-  const others = listeners.map((listener) => {
+  const listen = listeners.map((listener) => {
     let { port } = listener
     if (listener.url === url) while (used.has(port)) port = (port % 65_535) + 1
     const path = listener.anyPath ? '' : listener.path
-    return ` --listen ${shellWord(addressUrl({ ...listener, port, path }))}`
+    return addressUrl({ ...listener, port, path })
   })
-  const config = file ? ` --config ${shellWord(file.name)}` : ''
-  return `${words}: ${invocation} start${config}${others.join('')}${allowPublic ? ' --allow-public' : ''}`
+  return `${words}: ${startWith({ config: file?.name, listen, allowPublic })}`
 }

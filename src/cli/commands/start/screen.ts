@@ -6,9 +6,10 @@ import type { RunningNode } from '../../../node.ts'
 import { version } from '../../../version.ts'
 import type { Io } from '../../support/io.ts'
 import { shellWord } from '../../support/terminal.ts'
+import type { StartWith } from './command-line.ts'
 
 /** Text after the start of a node: addresses, data directory, and two commands to paste. */
-export function startScreen(node: RunningNode, config: Config, io: Io): string {
+export function startScreen(node: RunningNode, config: Config, io: Io, startWith: StartWith): string {
   const { data, admin, cluster } = node
   const { replica, auth, listenerAuth } = config
   const { invocation } = io
@@ -34,22 +35,30 @@ export function startScreen(node: RunningNode, config: Config, io: Io): string {
     `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
     `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
   ]
-  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(addresses, logIns, node, io))
+  if (addresses.every(({ host }) => isLoopback(host)))
+    lines.push('', ...localOnlyHint(addresses, logIns, node, startWith))
   if (cluster) lines.push('', ...joinHints(cluster, config.file?.name, io))
   return `${lines.join('\n')}\n\n`
 }
 
 /** How to let other machines connect. */
-function localOnlyHint(addresses: readonly ListenAddress[], logIns: boolean, node: RunningNode, io: Io): string[] {
+function localOnlyHint(
+  addresses: readonly ListenAddress[],
+  logIns: boolean,
+  node: RunningNode,
+  startWith: StartWith,
+): string[] {
   if (logIns)
     return [
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
     ]
   const port = addresses.find(({ transport }) => transport === 'tcp')?.port ?? 1883
-  const flags = `--listen tcp://0.0.0.0:${port} --allow-public`
+  const url = `tcp://0.0.0.0:${port}`
   const hint = 'Only this machine can connect. To accept clients of other machines without a log-in:'
-  // In a cluster only the flags: the complete command would start a single node in the same directory.
-  return node.cluster ? [`${hint} ${flags}`] : [hint, `  ${io.invocation} start ${flags}`]
+  // In a cluster only the flags: the complete commands that follow are for other nodes.
+  return node.cluster
+    ? [`${hint} --listen ${url} --allow-public`]
+    : [hint, `  ${startWith({ listen: [url], allowPublic: true })}`]
 }
 
 /** Commands that start further nodes. */

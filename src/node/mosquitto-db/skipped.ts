@@ -1,0 +1,17 @@
+import type { Config } from '../../config/config.ts'
+import { attempt } from '../../platform/attempt.ts'
+import { fileVersion, ImportFolder } from '../../platform/files/import-files.ts'
+
+/** Why a start leaves out what mosquitto.db has now, if it does. */
+export function skippedImport({ mosquittoDb, data }: Config): { message: string; advice: string } | undefined {
+  const folder = new ImportFolder(data)
+  if (mosquittoDb === undefined || !folder.hasStore) return undefined
+  const version = fileVersion(mosquittoDb)
+  const imported = attempt(() => folder.importedVersion())
+  if (version === undefined || version === imported) return undefined
+  const message =
+    imported === undefined
+      ? 'mosquitto.db is not imported, because the data directory was already in use'
+      : 'mosquitto.db has changed since it was imported, and is not imported again'
+  return { message, advice: `to replace all data of godwit by the file, remove ${data}` }
+}
