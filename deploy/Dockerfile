@@ -7,10 +7,10 @@ RUN npm ci && node deploy/stage.mjs /opt/godwit
 FROM node:24-slim
 COPY --from=build /opt/godwit /opt/godwit
 # A new volume gets the owner of the directory on which it is mounted.
-RUN ln -s /opt/godwit/dist/main.js /usr/local/bin/godwit && install -d -o 1883 -g 1883 -m 750 /data /secrets
+RUN ln -s /opt/godwit/dist/main.js /usr/local/bin/godwit && install -d -o 1883 -g 1883 -m 750 /data /backups /secrets
 USER 1883:1883
 ENV GODWIT_DATA=/data
-VOLUME /data
+VOLUME /data /backups
 EXPOSE 1883 8883
 HEALTHCHECK --interval=10s --start-period=5m CMD ["node", "-e", "fetch('http://127.0.0.1:18083/ready').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["godwit"]

@@ -99,7 +99,10 @@ spec:
             - { name: files, mountPath: /secrets, readOnly: true }
             - { name: cluster-directory, mountPath: /cluster-directory }
             - { name: data, mountPath: /data }
+            - { name: backups, mountPath: /backups }
       volumes:
+        - name: backups
+          emptyDir: {}
         - name: config
           configMap: { name: {{ $name }} }
         # 288 is the mode 0440: the broker refuses secrets that all users can read.
