@@ -7,6 +7,8 @@ import type { NodeId } from './transport/peers.ts'
 
 /** After a node was reachable for this number of ticks, it has begun to send the missing changes of its table. */
 const currentTicks = 10
+/** A link that has only been reset is usually up again after this number of ticks. */
+const redialTicks = 5
 
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */
 export class KnownNodes {
@@ -16,6 +18,7 @@ export class KnownNodes {
   readonly #persistedTables: PersistedTables
   readonly #clientAddresses = new Map<NodeId, string>()
   readonly #reachableTicks = new Map<NodeId, number>()
+  readonly #redialTicksLeft = new Map<NodeId, number>()
 
   constructor(links: Links, membership: Membership, gossip: Gossip, persistedTables: PersistedTables) {
     this.#links = links
@@ -85,12 +88,23 @@ export class KnownNodes {
     return [...this.all()].every((node) => stored.has(node) || this.hasTable(node))
   }
 
+  /** A live node has lost its link a moment ago. If a session moved now, that node's new messages could overtake its waiting ones. */
+  get isAnyRedialled(): boolean {
+    for (const node of this.#redialTicksLeft.keys())
+      if (this.#links.version(node) === 0 && this.#membership.state(node) === 'alive') return true
+    return false
+  }
+
   tick(): void {
+    for (const [node, left] of this.#redialTicksLeft)
+      if (left > 1) this.#redialTicksLeft.set(node, left - 1)
+      else this.#redialTicksLeft.delete(node)
     for (const node of this.reachable()) this.#reachableTicks.set(node, (this.#reachableTicks.get(node) ?? 0) + 1)
   }
 
   unlinked(node: NodeId): void {
     this.#reachableTicks.delete(node)
+    this.#redialTicksLeft.set(node, redialTicks)
   }
 
   /** The value of a key in each table: from gossip, or from the store for a node that was not reached since our start. */

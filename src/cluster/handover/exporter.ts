@@ -249,6 +249,7 @@ export class SessionExporter {
    * @param uninformed nodes that may not do so yet
    */
   fence(exported: ExportedSession, uninformed: readonly NodeId[]): void {
+    if (!exported.isOffer && this.#context.parts.nodes.isAnyRedialled) return this.cancel(exported)
     exported.state.advance('fence')
     const unreachable = this.#context.unreachable()
     this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) => {

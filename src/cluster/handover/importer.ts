@@ -206,6 +206,7 @@ export class SessionImporter {
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */
   #informNodes(pending: PendingImport): void {
     const { peers, nodes, gossip, forwarding } = this.#context.parts
+    if (nodes.isAnyRedialled) return this.fail(pending)
     const { directSince } = pending
     directSince.set(peers.self, forwarding.serial)
     const live = (pending.informedNodes = [...nodes.reachable()])
