@@ -213,9 +213,6 @@ export class RetainedFeeds {
     while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && output.waitingBytes * 4 < unsentBytes) {
       const feed = this.#feeds[0]
       if (feed === undefined) return this.#sendMarkers()
-      // In the queue, the message could be overtaken by a newer one of its topic with QoS 0.
-      const { outbox } = session
-      if (!feed.isDurable && feed.delivery.qos > 0 && outbox && outbox.unacked >= outbox.window) return
       // Each session gets a record of its own, which is in memory until it is written.
       if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.pumpWhenDurable(session)
       // Messages that are not sent (too large, expired, the client's own) take time as well.

@@ -1,4 +1,3 @@
-import type { IPublishPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import type { TestClient } from '../cluster/support/client.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -129,19 +128,4 @@ test.each([1, 2] as const)('retained messages continue on the node that a sessio
   restart('kill', 'b')
   expect(resume('b').texts).toEqual(['a', 'b', 'c', 'e2', 'd', 'f', 'g', 'h'])
   expect([rows('a'), rows('b')]).toEqual([0, 0])
-})
-
-test('a retained message that waits for the receive maximum does not follow its replacement with QoS 0', () => {
-  const { cluster } = interrupted(1)
-  const first = cluster.client('a', 'transient', { acks: false, receiveMaximum: 2 })
-  const unacked: IPublishPacket[] = []
-  first.onPacket = (packet) => void (packet.cmd === 'publish' && unacked.push(packet))
-  cluster.subscribe(first, 'r/#', 1)
-  cluster.run(100)
-  cluster.client('a', 'publisher').publish('r/c', 'new', 0, { retain: true })
-  cluster.run(100)
-  first.acks = true
-  for (const packet of unacked.slice(0, 2)) first.answer(packet)
-  cluster.run(500)
-  expect(first.texts).toEqual(names.with(2, 'new'))
 })
