@@ -69,7 +69,8 @@ export class OutputBuffers {
     const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
     this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
     this.#destinations.formerFilters.sourceInUse = (address) => this.#sourceInUse(outputOfAddress(address))
-    this.#states.onReplaced = (name) => this.#running.get(name)?.interrupt()
+    this.#states.onReplaced = this.#destinations.outputNodes.onFinishing = (name) =>
+      this.#running.get(name)?.interrupt()
   }
 
   /** Call it before the first client connects, and after each reload. Outputs start with the next tick of the broker. */
@@ -262,7 +263,8 @@ export class OutputBuffers {
   #isTurnOf({ destination, state }: HostedDestination, name: string): boolean {
     const { outputNodes, directory, self } = this.#destinations
     const finisher = outputNodes.finisherOf(name)
-    if (finisher !== undefined) return finisher === self
+    if (finisher !== undefined)
+      return finisher === self && (this.#running.has(name) || !outputNodes.unconfirmed.has(name))
     if (this.#sources.isBoundElsewhere(name, destination.address)) return false
     // An outranked part is retired in a moment. During a move, the other node has only a copy.
     return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self

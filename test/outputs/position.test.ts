@@ -481,6 +481,15 @@ searchSeeds('each message arrives once, whatever is reloaded and restored', [2, 
   expect(story.rows, `${nodes}: ${steps}`).toEqual(story.acknowledged)
 })
 
+test('an output stops on one node before another one checks a former source', () => {
+  const story = new Story('ab', 10)
+  story.tell(
+    'flow:40 stream:s wait dump 2 stream:r 2 wait restore wait 2 boot:a stream:s 2 all wait ' +
+      'flow:40 stream:q wait 2 boot:a filter:t 2 all wait mute 2 to:a wait up 1 wait wait',
+  )
+  expect(story.rows).toEqual(story.acknowledged)
+})
+
 test('the state of a deleted output is removed on all nodes, and that of a bridge stays', () => {
   const story = new Story('ab')
   const { cluster } = story

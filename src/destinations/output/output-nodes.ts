@@ -13,6 +13,10 @@ export const OutputClaim = {
 
 /** Which nodes have which outputs in their configuration. */
 export class OutputNodes {
+  /** Another node is about to send a former source of this output. */
+  onFinishing = (_name: string): void => {}
+  /** The outputs for which other nodes may not know yet that this one is finishing. */
+  readonly unconfirmed = new Set<string>()
   readonly #channel: Channel
   /** By output and node, including this node. */
   readonly #claims = new Map<string, Map<string, number>>()
@@ -23,7 +27,10 @@ export class OutputNodes {
   ) {
     this.#channel = open(ChannelKind.outputs, {
       frame() {},
-      announced: (node, name, claim) => this.#set(node, name, claim),
+      announced: (node, name, claim) => {
+        this.#set(node, name, claim)
+        if (this.finisherOf(name) === node) this.onFinishing(name)
+      },
     })
   }
 
@@ -32,6 +39,9 @@ export class OutputNodes {
     if (claim === (this.#claims.get(name)?.get(self) ?? OutputClaim.none)) return
     this.#channel.announce(name, claim)
     this.#set(self, name, claim)
+    if (claim !== OutputClaim.finishing) return
+    this.unconfirmed.add(name)
+    this.#channel.whenKnown(() => this.unconfirmed.delete(name))
   }
 
   /** The nodes that have the output, reachable or not. */
