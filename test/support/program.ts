@@ -179,13 +179,16 @@ export async function readListeners(program: Program): Promise<{ urls: string[];
   return { urls, port: Number(new URL(urls[0]!).port) }
 }
 
+let lastPort = Math.floor(Math.random() * 1000)
+
 /**
  * A free port, for programs that cannot choose one themselves. It is outside the range from which the system assigns
  * ports, as other tests use those until the program listens.
  */
 export async function freePort(): Promise<number> {
   for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 12_000)
+    // A port is not bound until its program has started, so each worker takes its own ports, in turn.
+    const port = 20_000 + (Number(process.env.VITEST_POOL_ID ?? 0) % 12) * 1000 + (lastPort = (lastPort + 1) % 1000)
     const server = createServer()
     const isFree = await new Promise<boolean>((resolve) =>
       server.once('error', () => resolve(false)).listen(port, '127.0.0.1', () => resolve(true)),
