@@ -14,7 +14,7 @@ const layers = [
   ['destinations'],
   ['publish'],
   ['broker'],
-  ['cluster', 'outputs'],
+  ['cluster', 'outputs', 'kafka'],
   ['api'],
   ['admin', 'config'],
   ['node'],

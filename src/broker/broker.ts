@@ -71,6 +71,8 @@ export class Broker implements BrokerSide {
   readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
+  /** Gives the time to another protocol. */
+  onTick: ((nowMs: number) => void) | undefined = undefined
   readonly #wills: Wills
   readonly #presence: Presence
   readonly #sys: SysTopics
@@ -248,6 +250,7 @@ export class Broker implements BrokerSide {
     this.consuming.tick()
     this.bans.tick(nowMs)
     this.#presence.tick(nowMs)
+    this.onTick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
     const { unmatched } = this.ledger

@@ -15,6 +15,7 @@ export const ChannelKind = {
   keptMessages: 10,
   inventory: 12,
   outputStates: 15,
+  kafkaBrokers: 17,
   settings: 20,
   clocks: 22,
   replicas: 23,

@@ -49,6 +49,10 @@ export class Directory {
     return [...(this.#ranks.get(address)?.values() ?? [])].some((rank) => rank !== Rank.retired)
   }
 
+  addresses(): Iterable<string> {
+    return this.#ranks.keys()
+  }
+
   isRetiredOn(node: string, address: string): boolean {
     return this.#ranks.get(address)?.get(node) === Rank.retired
   }

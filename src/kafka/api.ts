@@ -1,0 +1,54 @@
+import type { Broker } from '../broker/broker.ts'
+import type { KafkaBrokers } from './brokers.ts'
+import type { KafkaConnection } from './connection.ts'
+import type { KafkaTopics } from './topics.ts'
+import type { AnyField, Read, Written } from './wire/fields.ts'
+
+/** One kind of request. Declare it with `satisfies Api`. */
+export interface Api {
+  readonly key: number
+  /** All versions from 0 are advertised, because clients derive features from the old ones. */
+  readonly maxVersion: number
+  readonly flexibleFrom: number
+  readonly request: AnyField
+  readonly response: AnyField
+  /** Later requests begin before this one is answered, unless the connection is held. Answers keep their order. */
+  readonly isPipelined?: boolean
+}
+
+export type RequestOf<A extends Api> = Read<A['request']>
+export type ResponseOf<A extends Api> = Written<A['response']>
+
+/** A request that waits for its answer. */
+export interface Call<A extends Api> {
+  /** It has logged in. */
+  readonly peer: KafkaConnection
+  readonly version: number
+  /** Call it once, now or later. The next request never begins inside it. @param response undefined: nothing is sent */
+  readonly respond: (response: ResponseOf<A> | undefined) => void
+  /** Called if the connection closes before the answer. */
+  onClosed?: () => void
+}
+
+export interface Handler {
+  readonly api: Api
+  readonly handle: (request: never, call: never) => void
+}
+
+/** @param handle what it throws closes the connection */
+export function handler<A extends Api>(api: A, handle: (request: RequestOf<A>, call: Call<A>) => void): Handler {
+  return { api, handle }
+}
+
+export interface KafkaContext {
+  readonly broker: Broker
+  readonly brokers: KafkaBrokers
+  readonly topics: KafkaTopics
+}
+
+/** Handlers with their shared state. It is built before the broker is restored, so it may open channels. */
+export interface KafkaService {
+  readonly handlers: readonly Handler[]
+  tick?(nowMs: number): void
+  closed?(peer: KafkaConnection): void
+}

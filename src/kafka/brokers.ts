@@ -1,0 +1,55 @@
+import { type Channel, ChannelKind, type OpenChannel } from '../cluster-port/channel.ts'
+import { hashOf } from '../util/hash.ts'
+
+export interface KafkaEndpoint {
+  readonly nodeId: number
+  readonly host: string
+  readonly port: number
+}
+
+/**
+ * The nodes as Kafka clients see them. Each announces `LISTENER HOST` with the port as the value.
+ * A client gets the addresses of the listeners that have the same name as its own.
+ */
+export class KafkaBrokers {
+  /** The name of this node; empty without a cluster. */
+  readonly self: string
+  readonly #channel: Channel
+  /** By listener and node. */
+  readonly #endpoints = new Map<string, KafkaEndpoint>()
+
+  constructor(open: OpenChannel) {
+    this.#channel = open(ChannelKind.kafkaBrokers, {
+      frame() {},
+      announced: (node, key, port) => this.#note(node, key, port),
+    })
+    this.self = this.#channel.self
+  }
+
+  advertise(listenerName: string, host: string, port: number): void {
+    this.#channel.announce(`${listenerName} ${host}`, port)
+    this.#note(this.self, `${listenerName} ${host}`, port)
+  }
+
+  /** The reachable nodes with a Kafka listener, including this one. */
+  nodes(): readonly string[] {
+    return [this.self, ...this.#channel.nodes()]
+  }
+
+  /** Undefined: the node has no listener for this client. */
+  endpointOf(node: string, { listenerName }: { readonly listenerName: string }): KafkaEndpoint | undefined {
+    return this.#endpoints.get(`${listenerName} ${node}`)
+  }
+
+  #note(node: string, announced: string, port: number): void {
+    const [listenerName, host = ''] = announced.split(' ')
+    const key = `${listenerName} ${node}`
+    if (port !== 0) this.#endpoints.set(key, { nodeId: brokerIdOf(node), host, port })
+    else if (this.#endpoints.get(key)?.host === host) this.#endpoints.delete(key)
+  }
+}
+
+/** Below 2^30, because the Java client subtracts it from 2^31 - 1 to name its connection to a coordinator. */
+function brokerIdOf(node: string): number {
+  return node === '' ? 1 : hashOf(node) >>> 2
+}

@@ -1,0 +1,219 @@
+import type { BrokerParts } from '../broker/parts.ts'
+import { checkClient, type Peer } from '../clients/peer.ts'
+import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
+import { MqttError, type Reason, reasonName } from '../message/reason.ts'
+import { ClosedByBroker } from '../mqtt/connection.ts'
+import type { ListenerRules } from '../mqtt/listener-rules.ts'
+import { Output } from '../mqtt/output.ts'
+import type { Durability } from '../store/port.ts'
+import { RequestFrames } from './wire/request-frames.ts'
+
+export interface KafkaListener {
+  /** See `KafkaBrokers`. */
+  readonly name: string
+  readonly rules: ListenerRules
+  readonly durability?: Durability | undefined
+}
+
+/** The place of a request in the order of the answers. */
+export interface OpenRequest {
+  readonly bytes: number
+  isPipelined: boolean
+  answer?: readonly Uint8Array[]
+  call?: { onClosed?: () => void }
+}
+
+export interface KafkaConnectionEvents {
+  request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void
+  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void
+  /** The last chance to answer. */
+  failing(peer: KafkaConnection, error: Error): void
+  closed(peer: KafkaConnection, error: Error | undefined): void
+}
+
+/** Above these, the next request waits for an answer. */
+const maxOpen = { requests: 256, bytes: 8 * 1024 * 1024 }
+/** While requests wait, the socket is read up to this, so that its end is noticed. */
+const readAheadBytes = 64 * 1024
+/** A request can hold a message of `limits.packetBytes`, or the default batch of a client, with its headers. */
+const requestBytes = { least: 1024 * 1024, headers: 64 * 1024 }
+
+/** The server's side of one Kafka connection. It begins requests while it has room, and sends the answers in their order. */
+export class KafkaConnection implements Peer, StreamEvents {
+  state: Peer['state'] = 'opened'
+  readonly transport: ByteStream
+  readonly remote: string
+  readonly listener: ListenerRules
+  readonly listenerName: string
+  readonly durability: Durability
+  readonly output: Output
+  readonly version = 5
+  /** Closes an idle connection after 10 minutes, which Kafka's clients expect. */
+  readonly keepAliveSeconds = 400
+  clientId = ''
+  username: Peer['username']
+  authenticationMethod: Peer['authenticationMethod']
+  topicPrefix: Peer['topicPrefix']
+  session: Peer['session']
+  allowance: Peer['allowance']
+  endedWhileHeld: Peer['endedWhileHeld']
+  ended = false
+  heldAcks = 0
+  heldSyncs = 0
+  /** The handler that publishes sets it. */
+  receipt: Peer['receipt'] = () => {}
+  readonly #parts: BrokerParts
+  readonly #events: KafkaConnectionEvents
+  readonly #frames: RequestFrames
+  readonly #open: OpenRequest[] = []
+  #openBytes = 0
+  #holds = 0
+  #isPaused = false
+  #isScheduled = false
+  #lastSeenMs: number
+
+  constructor(stream: ByteStream, listener: KafkaListener, parts: BrokerParts, events: KafkaConnectionEvents) {
+    this.transport = stream
+    this.remote = stream.remote
+    this.listener = listener.rules
+    this.listenerName = listener.name
+    this.durability = listener.durability ?? parts.durabilityPolicy.durability
+    this.output = new Output(stream, parts.turn, parts.limits.unsentBytes)
+    this.output.listener = { drained: () => this.#continueLater() }
+    this.#parts = parts
+    this.#events = events
+    this.#frames = new RequestFrames(parts.turn.input)
+    this.#lastSeenMs = parts.now()
+  }
+
+  get isHeld(): boolean {
+    return this.#holds > 0
+  }
+
+  /** A client that waits for the broker counts as active. */
+  get lastSeenMs(): number {
+    return this.isHeld || this.#open.length > 0 ? this.#parts.now() : this.#lastSeenMs
+  }
+
+  get unreadBytes(): number {
+    return this.#frames.unreadBytes
+  }
+
+  get inputBytes(): number {
+    return this.#frames.memoryBytes
+  }
+
+  get heldBytes(): number {
+    return this.inputBytes + this.#openBytes + this.output.waitingBytes
+  }
+
+  data(chunk: Bytes): void {
+    if (this.state === 'closed') return
+    this.output.traffic.bytesIn += chunk.length
+    this.#frames.add(chunk)
+    this.#continue()
+    const { input } = this.#parts.turn
+    if (input.bytes > input.maxBytes && this.inputBytes >= readAheadBytes) input.makeRoom()
+  }
+
+  /** Requests that have arrived are still handled: a producer with `acks=0` does not wait for them. */
+  closed(): void {
+    this.ended = true
+    this.output.close()
+    this.endedWhileHeld?.()
+    this.#continue()
+  }
+
+  hold(): void {
+    this.#holds++
+  }
+
+  release(): void {
+    if (--this.#holds === 0) this.#continueLater()
+  }
+
+  answer(open: OpenRequest, pieces: readonly Uint8Array[]): void {
+    open.answer = pieces
+    this.#lastSeenMs = this.#parts.now()
+    for (let first = this.#open[0]; first?.answer; first = this.#open[0]) {
+      this.#open.shift()
+      this.#openBytes -= first.bytes
+      if (!this.ended) for (const piece of first.answer) this.output.frame(piece)
+    }
+    this.#continueLater()
+  }
+
+  authenticate(_reason: number, data: Uint8Array | undefined): void {
+    this.#events.challenge(this, data)
+  }
+
+  close(reason: Reason, why?: string): void {
+    this.#finish(new ClosedByBroker(reason, why))
+  }
+
+  fail(error: Error): void {
+    if (this.state === 'closed') return
+    const { log } = this.#parts.host
+    const fields = { client: this.clientId, remote: this.remote, protocol: 'kafka' }
+    if (error instanceof MqttError) log.warn({ ...fields, reason: reasonName(error.reason) }, error.message)
+    else log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
+    this.#events.failing(this, error)
+    this.#finish(error)
+  }
+
+  destroy(): void {
+    this.transport.destroy()
+  }
+
+  get #mustWait(): boolean {
+    if (this.state === 'closed' || this.isHeld || this.#open.at(-1)?.isPipelined === false) return true
+    return this.#isFull || (this.output.congested && !this.ended)
+  }
+
+  get #isFull(): boolean {
+    return this.#open.length >= maxOpen.requests || this.#openBytes >= maxOpen.bytes
+  }
+
+  /** Not at once, because the caller may be in the middle of a change that the next request would see. */
+  #continueLater(): void {
+    if (this.#isScheduled || (this.unreadBytes === 0 && !this.ended)) return
+    this.#isScheduled = true
+    this.#parts.clock.endOfTurn(() => {
+      this.#isScheduled = false
+      this.#continue()
+    })
+  }
+
+  #continue(): void {
+    checkClient(this, () => this.#beginRequests())
+    if (this.ended && !this.isHeld && !this.#isFull) this.#finish(undefined)
+    if (this.ended || this.state === 'closed') return
+    const mustPause = this.#mustWait && this.unreadBytes >= readAheadBytes
+    if (mustPause !== this.#isPaused) this.transport.pause((this.#isPaused = mustPause))
+  }
+
+  #beginRequests(): void {
+    const { limits, pace, now } = this.#parts
+    const sinceMs = now()
+    const maxBytes = Math.max(limits.packetBytes, requestBytes.least) + requestBytes.headers
+    while (!this.#mustWait) {
+      const frame = this.#frames.next(this.state === 'connected' ? maxBytes : limits.packetBytesBeforeConnect)
+      if (frame === undefined) return
+      const open = { bytes: frame.length, isPipelined: false }
+      this.#open.push(open)
+      this.#openBytes += open.bytes
+      this.output.traffic.othersIn++
+      this.#events.request(this, frame, open)
+      if (this.unreadBytes > 0 && !this.#mustWait && pace.mustWait(this, sinceMs)) this.hold()
+    }
+  }
+
+  #finish(error: Error | undefined): void {
+    if (this.state === 'closed') return
+    this.state = 'closed'
+    this.#frames.clear()
+    this.output.end()
+    for (const { answer, call } of this.#open.splice(0)) if (!answer) call?.onClosed?.()
+    this.#events.closed(this, error)
+  }
+}

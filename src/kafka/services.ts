@@ -1,0 +1,12 @@
+import type { KafkaContext, KafkaService } from './api.ts'
+
+/** Everything that a client can ask for after its log-in. */
+export function createServices(context: KafkaContext): readonly KafkaService[] {
+  return [
+    // Topics
+
+    // Records
+
+    // Groups
+  ]
+}

@@ -1,0 +1,77 @@
+import type { Peer } from '../clients/peer.ts'
+import { isDestinationName, shownAddress, topicPrefixOf } from '../destinations/address.ts'
+import type { Destinations } from '../destinations/destinations.ts'
+import { mix } from '../util/hash.ts'
+
+type InTenant = Pick<Peer, 'topicPrefix'>
+
+const streamPrefix = '$stream/'
+
+/** Finds the streams behind the topics of Kafka clients. It checks no permissions. `base` is the address of partition 0. */
+export class KafkaTopics {
+  readonly #destinations: Destinations
+  /** Names by tenant and topic id. */
+  readonly #names = new Map<string | undefined, Map<string, string>>()
+  #version = -1
+
+  constructor(destinations: Destinations) {
+    this.#destinations = destinations
+  }
+
+  /** Undefined: no stream can have this name. */
+  baseOf({ topicPrefix }: InTenant, name: string): string | undefined {
+    if (/[@:]/.test(name) || !isDestinationName(name)) return undefined
+    return streamPrefix + name + (topicPrefix ? `@${topicPrefix.tenant}` : '')
+  }
+
+  /** The addresses of the partitions. Empty: there is no such stream. */
+  partitionsOf(base: string): readonly string[] {
+    return this.#exists(base) ? [base] : []
+  }
+
+  /** Undefined: there is no such topic or partition. */
+  addressOf(peer: InTenant, name: string, partition: number): string | undefined {
+    const base = this.baseOf(peer, name)
+    return base && this.partitionsOf(base)[partition]
+  }
+
+  /** The node that hosts a partition, reachable or not. */
+  leaderOf(address: string): string | undefined {
+    return this.#destinations.directory.nodesOf(address)[0]
+  }
+
+  /** The topics of a client's tenant, by their ids. */
+  namesOf({ topicPrefix }: InTenant): ReadonlyMap<string, string> {
+    if (this.#version !== this.#destinations.directory.version) this.#index()
+    return this.#names.get(topicPrefix?.tenant) ?? new Map()
+  }
+
+  nameOfId(peer: InTenant, id: string): string | undefined {
+    return this.namesOf(peer).get(id)
+  }
+
+  #exists(base: string): boolean {
+    return this.#destinations.configured.has(base) || this.leaderOf(base) !== undefined
+  }
+
+  #index(): void {
+    const { directory } = this.#destinations
+    this.#version = directory.version
+    this.#names.clear()
+    for (const address of directory.addresses()) {
+      if (!address.startsWith(streamPrefix)) continue
+      const tenant = topicPrefixOf(address)?.tenant
+      const name = shownAddress(address).slice(streamPrefix.length)
+      const names = this.#names.get(tenant) ?? new Map<string, string>()
+      this.#names.set(tenant, names.set(topicIdOf(name), name))
+    }
+  }
+}
+
+/** A hash of the name, so that all nodes agree on it. */
+export function topicIdOf(name: string): string {
+  const words = Uint32Array.of(1, 2, 3, 4)
+  for (const byte of Buffer.from(`${name}\0\0`))
+    for (let at = 0; at < 4; at++) words[at] = mix((words[at]! + words[(at + 3) % 4]!) ^ byte)
+  return Array.from(words, (word) => word.toString(16).padStart(8, '0')).join('')
+}
