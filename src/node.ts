@@ -31,6 +31,7 @@ import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import { hostPortText } from './config/host-port.ts'
 import type { DiskError, Host, Log } from './host.ts'
+import type { KafkaServer } from './kafka/server.ts'
 import { TopicTable } from './message/topic.ts'
 import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
 import type { OpenCluster, StandIn } from './node/cluster.ts'
@@ -118,6 +119,8 @@ interface NodeParts extends OpenStore {
   readonly collections: Collections
   readonly tracing: OpenTracing | undefined
   readonly outputs: readonly LoadedOutput[]
+  /** Loaded only for a Kafka listener. */
+  readonly kafka: { readonly KafkaServer: typeof KafkaServer } | undefined
 }
 
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
@@ -131,6 +134,7 @@ async function openParts(
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
   const outputs = await loadOutputs(config.outputs)
+  const kafka = config.listeners.some(({ isKafka }) => isKafka) ? await import('./kafka/server.ts') : undefined
   const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn, importsDamaged)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
@@ -164,6 +168,7 @@ async function openParts(
       collections,
       tracing,
       outputs,
+      kafka,
     }
     return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (error) {
@@ -266,11 +271,12 @@ export class RunningNode {
     this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
+    const kafka = parts.kafka && new parts.kafka.KafkaServer(broker)
     broker.restore(parts.recovered)
     const { remoteKeys } = parts.access
     remoteKeys.onRemoved = () =>
       broker.reviewLogIns((one) => (one.source !== 'jwt' || remoteKeys.has(one.signedWith) ? one : undefined))()
-    this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
+    this.#clientListeners = new ClientListeners({ broker, kafka, host: listenerHost, pending, config })
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
     this.configuration =

@@ -1,4 +1,4 @@
-import { addressUrl, isLoopback, type ListenAddress } from './listener.ts'
+import { addressUrl, isLoopback, type ListenAddress, schemeOf } from './listener.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 import { isSecure } from '../platform/net/listen-options.ts'
@@ -30,7 +30,7 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
   const [first] = replaced
   if (first === undefined || refusal !== undefined) return { address, allowAnonymous: false, where: () => ({ source }) }
   const shared = Object.entries(first).filter(([key]) => agree(replaced, (one) => one[key as keyof typeof one]))
-  const { origins, socketMode, ...settings }: Partial<RequestedListener> = Object.fromEntries(shared)
+  const { origins, socketMode, advertise, ...settings }: Partial<RequestedListener> = Object.fromEntries(shared)
   const encrypted = isSecure(address) ? replaced.find(({ tls }) => tls) : undefined
   return {
     ...settings,
@@ -41,13 +41,14 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
     allowAnonymous: replaced.every((one) => one.allowAnonymous && !isWidened(one, address, file)),
     ...(address.transport.startsWith('ws') && { origins }),
     ...(address.transport === 'unix' && { socketMode }),
+    ...(address.isKafka && { advertise }),
     where: (...path) => (path.length === 0 || path[0] === 'url' ? { source } : (encrypted ?? first).where(...path)),
   }
 }
 
 /** The listeners that an address may stand for. */
 function replacedBy(address: ListenAddress, all: readonly RequestedListener[]): readonly RequestedListener[] {
-  const hasTransport = (one: RequestedListener): boolean => one.address.transport === address.transport
+  const hasTransport = (one: RequestedListener): boolean => schemeOf(one.address) === schemeOf(address)
   const hasPort = (one: RequestedListener): boolean => isSamePort(one.address, address)
   const choices = [
     all.filter((one) => addressUrl(one.address) === addressUrl(address)),

@@ -3,6 +3,7 @@ import { AddressRange } from '../access/address-range.ts'
 import type { Durability } from '../store/port.ts'
 import { parsedText, wholeNumber } from '../api/fields.ts'
 import { listenerAuthSchema } from './auth-schema.ts'
+import { parseHostPort } from './host-port.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 import { isOrigin, originShape } from './origins.ts'
@@ -92,12 +93,21 @@ const peers = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
 const peer = z.string(peers).refine((text) => isNetwork(text), peers)
 const origin = z.string(originShape).refine((text) => isOrigin(text), originShape)
 
+const advertised = parsedText('must be an address like broker.example.com:9092', (text) => {
+  const parsed = parseHostPort(text)
+  if (typeof parsed === 'string') throw new Error(parsed)
+  return parsed
+})
+
 export const listenerSchema = object(
   {
     url: address.describe(
-      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket.',
+      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients.',
     ),
-    tls: tls.optional().describe('Certificates. Required for `tls://` and `wss://`.'),
+    advertise: advertised
+      .optional()
+      .describe('Host and port at which Kafka clients reach this listener. Default: those of `url`.'),
+    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://` and `kafkas://`.'),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),

@@ -14,11 +14,15 @@ export interface ListenAddress extends HostPort {
   readonly path: string
   /** No path is configured: all are accepted, and `path` is shown in messages. */
   readonly anyPath?: true
+  /** Its clients use Kafka's protocol, over tcp or tls. */
+  readonly isKafka?: true
 }
 
 export interface Listener extends ListenAddress {
   /** The canonical URL: `ws://127.0.0.1:8083/mqtt`. */
   readonly url: string
+  /** Where Kafka clients are told to connect. Default: its own address. */
+  readonly advertise?: HostPort
   /** Present exactly for tls and wss. */
   readonly tls?: TlsSettings
   /**
@@ -46,8 +50,8 @@ export interface Listener extends ListenAddress {
   readonly durability: Durability
 }
 
-const defaultPorts = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084 }
-const shape = /^(tcp|tls|ws|wss):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
+const defaultPorts = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084, kafka: 9092, kafkas: 9093 }
+const shape = /^(tcp|tls|ws|wss|kafkas?):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
 
 /** Parses `tcp://127.0.0.1:1883`. @returns an error message for an invalid address */
 export function parseAddress(given: string): ListenAddress | string {
@@ -60,10 +64,11 @@ export function parseAddress(given: string): ListenAddress | string {
   const address = parseHostPort(`${bracketed}:${portText ?? defaultPorts[transport]}`)
   if (typeof address === 'string') return address
   const { host, port } = address
-  if (transport === 'tcp' || transport === 'tls') {
-    return path === '' || path === '/' ? { transport, host, port, path: '' } : `a ${transport}:// address has no path`
-  }
-  return { transport, host, port, ...(path === '' ? { path: '/mqtt', anyPath: true } : { path }) }
+  if (transport === 'ws' || transport === 'wss')
+    return { transport, host, port, ...(path === '' ? { path: '/mqtt', anyPath: true } : { path }) }
+  if (path !== '' && path !== '/') return `a ${transport}:// address has no path`
+  if (transport === 'tcp' || transport === 'tls') return { transport, host, port, path: '' }
+  return { transport: transport === 'kafka' ? 'tcp' : 'tls', host, port, path: '', isKafka: true }
 }
 
 /** The size of `sun_path` on Linux, less its terminator. Node.js 20 would cut a longer path. */
@@ -78,8 +83,13 @@ function parseSocketPath(text: string): ListenAddress | string {
 }
 
 /** The inverse of `parseAddress`; `port` may be the actual port. */
-export function addressUrl({ transport, host, port, path }: ListenAddress): string {
-  return `${transport}://${transport === 'unix' ? '' : hostPortText({ host, port })}${path}`
+export function addressUrl(address: ListenAddress): string {
+  return `${schemeOf(address)}://${address.transport === 'unix' ? '' : hostPortText(address)}${address.path}`
+}
+
+export function schemeOf({ transport, isKafka }: ListenAddress): string {
+  if (!isKafka) return transport
+  return transport === 'tls' ? 'kafkas' : 'kafka'
 }
 
 /** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */
@@ -90,7 +100,8 @@ export function isLoopback(host: string): boolean {
 function addressFault(text: string): string {
   const example = 'write it like tcp://127.0.0.1:1883'
   if (!text.includes('://')) return `no tcp://, tls://, ws:// or wss:// in front: ${example}`
-  if (!/^(tcp|tls|ws|wss):/i.test(text)) return `listeners are tcp://, tls://, ws:// or wss://: ${example}`
+  if (!/^(tcp|tls|ws|wss|kafkas?):/i.test(text))
+    return `listeners are tcp://, tls://, ws://, wss://, kafka:// or kafkas://: ${example}`
   if (/^[a-z]+:\/\/[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*$/i.test(text))
     return 'an IPv6 address goes in brackets: tcp://[::1]:1883'
   return `no listener address: ${example}`

@@ -8,6 +8,7 @@ import {
   type ListenAddress,
   type Listener,
   type PemFile,
+  schemeOf,
   type TlsSettings,
 } from './listener.ts'
 import { isEncrypted, type KeyPair } from '../platform/tls/contexts.ts'
@@ -52,11 +53,11 @@ export function openListener(
   const url = addressUrl(address)
   const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
-  const { acceptDeniedWills } = wanted
+  const { acceptDeniedWills, advertise } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...{ ...address, url, allowAnonymous, durability },
-    ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
+    ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode, advertise }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
@@ -66,9 +67,13 @@ export function openListener(
   if (socketMode !== undefined && address.transport !== 'unix') wrong('socketMode', `${url} is not a Unix socket`)
   if (origins && !address.transport.startsWith('ws'))
     wrong('origins', `${url} is not a WebSocket address: only WebSockets have origins`)
+  if (advertise && !address.isKafka) wrong('advertise', `${url} is not a Kafka listener`)
+  if (address.isKafka && /^[0.:]+$/.test((advertise ?? address).host))
+    wrong('url', `${url} must tell Kafka clients an address that they can reach: set advertise: HOST:PORT in the file`)
   const secure = address.transport === 'tls' || address.transport === 'wss'
   if (tls && secure) return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
-  if (tls) wrong('tls', `${url} does not use TLS: make its url ${address.transport === 'tcp' ? 'tls' : 'wss'}://`)
+  const secureScheme = schemeOf({ ...address, transport: address.transport === 'tcp' ? 'tls' : 'wss' })
+  if (tls) wrong('tls', `${url} does not use TLS: make its url ${secureScheme}://`)
   if (secure)
     wrong('url', `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`)
   return listener

@@ -1,7 +1,7 @@
 import type { BrokerParts } from '../broker/parts.ts'
 import { checkClient, type Peer } from '../clients/peer.ts'
 import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
-import { MqttError, type Reason, reasonName } from '../message/reason.ts'
+import type { Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/connection.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Output } from '../mqtt/output.ts'
@@ -153,10 +153,6 @@ export class KafkaConnection implements Peer, StreamEvents {
 
   fail(error: Error): void {
     if (this.state === 'closed') return
-    const { log } = this.#parts.host
-    const fields = { client: this.clientId, remote: this.remote, protocol: 'kafka' }
-    if (error instanceof MqttError) log.warn({ ...fields, reason: reasonName(error.reason) }, error.message)
-    else log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
     this.#events.failing(this, error)
     this.#finish(error)
   }

@@ -1,17 +1,21 @@
 import type { Broker } from '../broker/broker.ts'
-import { checkClient } from '../clients/peer.ts'
+import { addressOf, checkClient } from '../clients/peer.ts'
 import type { ByteStream } from '../host.ts'
-import { Reason } from '../message/reason.ts'
+import { cutText } from '../message/own-text.ts'
+import { MqttError, Reason, reasonName } from '../message/reason.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
 import { apiVersions } from './api-versions.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
 import { KafkaBrokers } from './brokers.ts'
 import { KafkaConnection, type KafkaConnectionEvents, type KafkaListener, type OpenRequest } from './connection.ts'
+import { KafkaLogIns } from './sasl.ts'
 import { createServices } from './services.ts'
 import { KafkaTopics } from './topics.ts'
 import { KafkaReader, KafkaWriter } from './wire/bytes.ts'
 import { ErrorCode, malformedRequest } from './wire/errors.ts'
 import { int16, int32, string, struct } from './wire/fields.ts'
 
+const maxLoggedIdChars = 256
 const requestHeader = struct({ key: int16, version: int16, correlationId: int32, clientId: string })
 
 /** Decodes the requests of Kafka clients, and passes them to their handlers. Build it before the broker is restored. */
@@ -20,6 +24,8 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
   readonly brokers: KafkaBrokers
   readonly topics: KafkaTopics
   readonly apis: readonly Api[]
+  readonly #log: LogThrottle
+  readonly #logIns: KafkaLogIns
   readonly #services: readonly KafkaService[]
   readonly #handlers: ReadonlyMap<number, Handler>
 
@@ -27,9 +33,14 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     this.broker = broker
     this.brokers = new KafkaBrokers(broker.parts.cluster.channel)
     this.topics = new KafkaTopics(broker.destinations)
-    this.#services = createServices(this)
+    this.#log = new LogThrottle(broker.parts.clock)
+    this.#logIns = new KafkaLogIns(broker)
+    this.#services = [this.#logIns, ...createServices(this)]
     const handlers = [
-      handler(apiVersions, (_, { respond }) => respond({ errorCode: ErrorCode.none, apis: this.apis })),
+      handler(apiVersions, (_, { peer, respond }) => {
+        this.#logIns.askedForVersions(peer)
+        respond({ errorCode: ErrorCode.none, apis: this.apis })
+      }),
       ...this.#services.flatMap((service) => service.handlers),
     ]
     this.#handlers = new Map(handlers.map((each) => [each.api.key, each]))
@@ -46,6 +57,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
   }
 
   request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void {
+    if (this.#logIns.takesBare(peer, frame, open)) return
     const reader = new KafkaReader(frame)
     const { key, version, correlationId, clientId } = requestHeader.read(reader)
     const found = this.#handlers.get(key)
@@ -71,17 +83,26 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
       open.isPipelined = api.isPipelined === true
       handle(request as never, call as never)
     }
-    if (peer.state === 'connected' || api === apiVersions) return begin()
-    peer.state = 'connecting'
-    this.broker.peers.logIn(peer, { clientId, username: undefined, password: undefined, bytes: frame.length }, () => {
-      peer.state = 'connected'
-      begin()
-    })
+    if (peer.state === 'opened') peer.clientId = clientId
+    if (peer.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()
+    else this.#logIns.withoutSasl(peer, begin)
   }
 
-  challenge(): void {}
+  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void {
+    this.#logIns.challenge(peer, data)
+  }
 
-  failing(): void {}
+  failing(peer: KafkaConnection, error: Error): void {
+    const { log } = this.broker.parts.host
+    const fields = { client: cutText(peer.clientId, maxLoggedIdChars), remote: peer.remote, protocol: 'kafka' }
+    // Kafka's clients try again several times a second.
+    if (error instanceof MqttError)
+      this.#log.log(`${addressOf(peer)} ${error.message}`, (more) =>
+        log.warn({ ...fields, reason: reasonName(error.reason), ...more }, error.message),
+      )
+    else log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
+    this.#logIns.failing(peer, error)
+  }
 
   closed(peer: KafkaConnection, error: Error | undefined): void {
     for (const service of this.#services) service.closed?.(peer)

@@ -1,9 +1,11 @@
+import { metadataService } from './metadata.ts'
 import type { KafkaContext, KafkaService } from './api.ts'
 
 /** Everything that a client can ask for after its log-in. */
 export function createServices(context: KafkaContext): readonly KafkaService[] {
   return [
     // Topics
+    metadataService(context),
 
     // Records
 

@@ -2,7 +2,7 @@ import { inSlices } from '../util/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from '../config/config.ts'
-import { addressUrl, type Listener } from '../config/listener.ts'
+import { addressUrl, type Listener, schemeOf } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
 import type { Host, ByteStream, StreamEvents } from '../host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
@@ -17,12 +17,15 @@ import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
-import type { Client } from '../clients/client.ts'
+import type { Peer } from '../clients/peer.ts'
+import type { KafkaServer } from '../kafka/server.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRevoked } from './revoked-certificates.ts'
 
 export interface ClientListenersOptions {
   readonly broker: Broker
+  /** Present if a listener is for Kafka. */
+  readonly kafka?: KafkaServer | undefined
   readonly host: Host
   readonly pending: PendingConnections
   readonly config: Pick<Config, 'threads' | 'listeners' | 'maxConnections'>
@@ -33,6 +36,8 @@ const extraClosingSockets = 64
 
 /** The clients of a listener. */
 interface Clients {
+  /** Its scheme, and its number among those with that scheme. Kafka listeners with one name on several nodes belong together. */
+  readonly name: string
   readonly rules: ListenerRules
   readonly streams: Set<ByteStream>
   /** Those that the broker has ended and their peers have not closed yet, oldest first. */
@@ -62,7 +67,7 @@ export class ClientListeners {
   #connections = 0
   readonly #shares: ConnectionShares
   /** The streams that have not logged in yet, with their clients, oldest first. */
-  readonly #arriving = new Map<ByteStream, { readonly client: Client; readonly sinceMs: number }>()
+  readonly #arriving = new Map<ByteStream, { readonly client: Peer; readonly sinceMs: number }>()
   /** The broker divides them into shares. */
   readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
@@ -119,9 +124,11 @@ export class ClientListeners {
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
-    const { host, pending } = this.#options
+    const { host, pending, kafka } = this.#options
     const settings = await settingsOf(listener, host)
+    const scheme = schemeOf(listener)
     const clients: Clients = {
+      name: `${scheme}-${this.inUse.filter((other) => schemeOf(other) === scheme).length}`,
       rules: rulesOf(listener),
       streams: new Set(),
       closing: new Set(),
@@ -138,13 +145,15 @@ export class ClientListeners {
       accept: (stream) => this.#accept(stream, listener, clients),
       closed: (stream) => this.#ended(stream, clients),
     })
+    const advertised = listener.advertise ?? listener
+    if (listener.isKafka) kafka!.brokers.advertise(clients.name, advertised.host, advertised.port || server.port)
     return { server, settings, clients }
   }
 
   #accept(
     stream: ByteStream,
-    { url, durability }: Listener,
-    { rules, streams, tls, listener: { maxConnections } }: Clients,
+    { url, durability, isKafka }: Listener,
+    { name, rules, streams, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
     // Its handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return dropped(stream)
@@ -155,7 +164,10 @@ export class ClientListeners {
     this.#limits.maxSockets = maxSockets() - extraStoreFiles()
     streams.add(stream)
     this.#connections++
-    const client = this.#options.broker.accept(stream, durability, rules)
+    const { broker, kafka } = this.#options
+    const client = isKafka
+      ? kafka!.accept(stream, { name, rules, durability })
+      : broker.accept(stream, durability, rules)
     this.#arriving.set(stream, { client, sinceMs: this.#options.host.clock.now() })
     return client
   }

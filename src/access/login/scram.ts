@@ -147,7 +147,7 @@ export class ScramExchange {
     const verifier = this.#users.get(user)?.scram ?? this.#users.decoy(user)
     const fullNonce = nonce + this.#nonce
     const answer = `r=${fullNonce},s=${base64(verifier.salt)},i=${verifier.iterations}`
-    this.#state = { user, verifier, fullNonce, header, firstMessages: `${bare},${answer}` }
+    this.#state = { user, verifier, nonce, fullNonce, header, firstMessages: `${bare},${answer}` }
     return { data: Buffer.from(answer) }
   }
 
@@ -158,10 +158,12 @@ export class ScramExchange {
     if (!state) return { denied: 'SCRAM: client-final came before client-first' }
     const parsed = parseFinal(message)
     if (typeof parsed === 'string') return { denied: `SCRAM: ${parsed}` }
-    const { user, verifier, fullNonce, header, firstMessages } = state
+    const { user, verifier, nonce, fullNonce, header, firstMessages } = state
     // The proof covers the header, so it shows whether the header was changed in transit.
     if (parsed.binding !== base64(Buffer.from(header))) return { denied: 'SCRAM: the channel binding has changed' }
-    if (parsed.nonce !== fullNonce) return { denied: 'SCRAM: the nonce is not the one that was given' }
+    // Older releases of librdkafka repeat their own nonce in front. The proof covers it.
+    if (parsed.nonce !== fullNonce && parsed.nonce !== nonce + fullNonce)
+      return { denied: 'SCRAM: the nonce is not the one that was given' }
 
     const signed = Buffer.from(`${firstMessages},${parsed.withoutProof}`)
     const mask = this.#digests.hmacSha256(verifier.storedKey, signed)
@@ -178,6 +180,8 @@ export class ScramExchange {
 interface ScramState {
   readonly user: string
   readonly verifier: ScramVerifier
+  /** That of the client. */
+  readonly nonce: string
   readonly fullNonce: string
   /** `n,,` */
   readonly header: string

@@ -186,7 +186,8 @@ export class ConnectedPeers {
     const { session } = peer
     watchdogs.get(peer)?.connectionClosed()
     watchdogs.delete(peer)
-    if (session) this.#bans.closed(peer, error)
+    // In other protocols, many connections share a client id, so their ends are no reconnect loop.
+    if (session && isMqttClient(peer)) this.#bans.closed(peer, error)
     this.authentication.forget(peer)
     peer.allowance?.end()
     connectionShares.closed(peer)

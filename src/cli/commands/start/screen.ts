@@ -20,7 +20,8 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   // With permission rules, the example cannot name a topic.
   const rules = config.permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
-  const target = brokerFlags(addresses, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
+  const ofMqtt = addresses.filter(({ isKafka }) => !isKafka)
+  const target = brokerFlags(ofMqtt, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
     `godwit ${version}`,
     '',
@@ -30,13 +31,15 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
     ...(admin === undefined ? [] : [`  dashboard: ${dashboardText(config.admin?.publicUrl ?? admin, node, io)}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
-    '',
-    'Try it, in two other terminals:',
-    `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
-    `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
   ]
-  if (addresses.every(({ host }) => isLoopback(host)))
-    lines.push('', ...localOnlyHint(addresses, logIns, node, startWith))
+  if (ofMqtt.length > 0)
+    lines.push(
+      '',
+      'Try it, in two other terminals:',
+      `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
+      `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
+    )
+  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(ofMqtt, logIns, node, startWith))
   if (cluster) lines.push('', ...joinHints(cluster, config.file?.name, io))
   return `${lines.join('\n')}\n\n`
 }

@@ -1,0 +1,125 @@
+import { shownAddress, topicOfAddress } from '../destinations/address.ts'
+import { type Api, handler, type KafkaContext, type KafkaService, type RequestOf, type ResponseOf } from './api.ts'
+import type { KafkaEndpoint } from './brokers.ts'
+import type { KafkaConnection } from './connection.ts'
+import { topicIdOf } from './topics.ts'
+import { ErrorCode } from './wire/errors.ts'
+import {
+  array,
+  boolean,
+  int16,
+  int32,
+  nullableArray,
+  nullableString,
+  string,
+  struct,
+  uuid,
+  type Written,
+} from './wire/fields.ts'
+
+const unknownOperations = int32.or(-(2 ** 31))
+
+const topicMetadata = struct({
+  errorCode: int16,
+  name: nullableString,
+  id: uuid.from(10),
+  isInternal: boolean.from(1),
+  partitions: array(
+    struct({
+      errorCode: int16,
+      index: int32,
+      leaderId: int32,
+      leaderEpoch: int32.or(-1).from(7),
+      replicas: array(int32),
+      inSyncReplicas: array(int32),
+      offlineReplicas: array(int32).from(5),
+    }),
+  ).or([]),
+  authorizedOperations: unknownOperations.from(8),
+})
+
+export const metadata = {
+  key: 3,
+  maxVersion: 12,
+  flexibleFrom: 9,
+  request: struct({
+    topics: nullableArray(struct({ id: uuid.from(10), name: nullableString })),
+    allowsCreation: boolean.from(4),
+    includesClusterOperations: boolean.from(8).until(10),
+    includesTopicOperations: boolean.from(8),
+  }),
+  response: struct({
+    throttleMs: int32.from(3),
+    brokers: array(struct({ nodeId: int32, host: string, port: int32, rack: nullableString.from(1) })),
+    clusterId: nullableString.from(2),
+    controllerId: int32.from(1),
+    topics: array(topicMetadata),
+    authorizedOperations: unknownOperations.from(8).until(10),
+  }),
+} satisfies Api
+
+export function metadataService(context: KafkaContext): KafkaService {
+  const answer = handler(metadata, ({ topics }, { peer, version, respond }) =>
+    respond(describeCluster(context, peer, version === 0 && topics?.length === 0 ? null : topics)),
+  )
+  return { handlers: [answer] }
+}
+
+/** Why a client cannot see a topic. It does not learn whether one exists that it may neither read nor write. */
+export function topicError({ broker, topics }: KafkaContext, peer: KafkaConnection, name: string): ErrorCode {
+  const base = topics.baseOf(peer, name)
+  if (base === undefined) return ErrorCode.invalidTopic
+  const { rights } = peer.session!
+  const mayNotRead = rights?.mayConsume(shownAddress(base), undefined) === false
+  if (mayNotRead && !rights.publishes(broker.parts.topics.named(topicOfAddress(base))))
+    return ErrorCode.topicAuthorizationFailed
+  if (topics.partitionsOf(base).length > 0) return ErrorCode.none
+  return broker.parts.cluster.ready ? ErrorCode.unknownTopicOrPartition : ErrorCode.leaderNotAvailable
+}
+
+/** @param asked null: all topics */
+function describeCluster(
+  context: KafkaContext,
+  peer: KafkaConnection,
+  asked: RequestOf<typeof metadata>['topics'],
+): ResponseOf<typeof metadata> {
+  const { broker, brokers, topics } = context
+  const endpoints = new Map(brokers.nodes().map((node) => [node, brokers.endpointOf(node, peer)]))
+  // A set, because a repeated name would multiply the size of the answer.
+  const names = new Set(asked ? [] : topics.namesOf(peer).values())
+  const answers: Written<typeof topicMetadata>[] = []
+  for (const { id, name } of asked ?? []) {
+    const found = id === uuid.fallback || name ? (name ?? '') : visibleName(context, peer, id)
+    if (found === undefined) answers.push({ errorCode: ErrorCode.unknownTopicId, name, id })
+    else names.add(found)
+  }
+  for (const name of names) {
+    const errorCode = topicError(context, peer, name)
+    if (errorCode === ErrorCode.none) {
+      const leaders = topics.partitionsOf(topics.baseOf(peer, name)!).map((address) => topics.leaderOf(address))
+      const partitions = leaders.map((node, at) =>
+        describePartition(at, node === undefined ? node : endpoints.get(node)),
+      )
+      answers.push({ errorCode, name, id: topicIdOf(name), partitions })
+    } else if (asked) answers.push({ errorCode, name })
+  }
+  return {
+    brokers: [...endpoints.values()].filter((endpoint) => endpoint !== undefined),
+    clusterId: broker.parts.cluster.id || 'godwit',
+    // Every node takes the requests for a controller.
+    controllerId: endpoints.get(brokers.self)?.nodeId ?? -1,
+    topics: answers,
+  }
+}
+
+/** The name of the topic with this id, if the client can see it. */
+export function visibleName(context: KafkaContext, peer: KafkaConnection, id: string): string | undefined {
+  const name = context.topics.nameOfId(peer, id)
+  return name !== undefined && topicError(context, peer, name) === ErrorCode.none ? name : undefined
+}
+
+function describePartition(index: number, leader: KafkaEndpoint | undefined) {
+  const replicas = leader ? [leader.nodeId] : []
+  const errorCode = leader ? ErrorCode.none : ErrorCode.leaderNotAvailable
+  return { errorCode, index, leaderId: leader?.nodeId ?? -1, replicas, inSyncReplicas: replicas }
+}

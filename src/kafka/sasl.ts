@@ -1,0 +1,167 @@
+import { scramMethod } from '../access/login/scram.ts'
+import type { Broker } from '../broker/broker.ts'
+import type { PeerLogIn } from '../broker/connect/authentication.ts'
+import { checkClient } from '../clients/peer.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { type Api, type Call, type Handler, handler, type ResponseOf } from './api.ts'
+import type { KafkaConnection, OpenRequest } from './connection.ts'
+import { KafkaWriter } from './wire/bytes.ts'
+import { ErrorCode, malformedRequest } from './wire/errors.ts'
+import { array, bytes, int16, int64, nullableString, string, struct } from './wire/fields.ts'
+
+export const saslHandshake = {
+  key: 17,
+  maxVersion: 1,
+  flexibleFrom: Infinity,
+  request: struct({ mechanism: string }),
+  response: struct({ errorCode: int16, mechanisms: array(string) }),
+} satisfies Api
+
+export const saslAuthenticate = {
+  key: 36,
+  maxVersion: 2,
+  flexibleFrom: 2,
+  request: struct({ data: bytes }),
+  response: struct({
+    errorCode: int16,
+    errorMessage: nullableString.or(null),
+    data: bytes.or(new Uint8Array(0)),
+    sessionLifetimeMs: int64.from(1),
+  }),
+} satisfies Api
+
+type Answer = ResponseOf<typeof saslAuthenticate>
+
+interface Exchange {
+  readonly mechanism: string
+  /** After version 0 of the handshake, the messages have a size but no header. */
+  readonly isBare: boolean
+  /** Of the message that waits for its answer. */
+  respond?: ((answer: Answer) => void) | undefined
+}
+
+const mechanisms = ['PLAIN', scramMethod]
+/** Clients give up after SASL_AUTHENTICATION_FAILED, so for these reasons the connection is only closed. */
+const temporary: readonly Reason[] = [Reason.serverBusy, Reason.serverUnavailable, Reason.quotaExceeded]
+
+/**
+ * Logs Kafka clients in.
+ *
+ *   opened ─┬─ SaslHandshake ─▶ SaslAuthenticate (twice for SCRAM) ─┬─▶ connected
+ *           └─ another request: by its certificate, or anonymous ───┘
+ */
+export class KafkaLogIns {
+  readonly handlers: readonly Handler[] = [
+    handler(saslHandshake, ({ mechanism }, call) => this.#handshake(mechanism, call)),
+    handler(saslAuthenticate, ({ data }, { peer, respond }) => this.#step(peer, data, respond)),
+  ]
+  readonly #broker: Broker
+  readonly #exchanges = new Map<KafkaConnection, Exchange>()
+  /** When each client has first asked for the versions, oldest first. */
+  readonly #idleSinceMs = new Map<KafkaConnection, number>()
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  withoutSasl(peer: KafkaConnection, then: () => void): void {
+    if (this.#exchanges.has(peer)) throw malformedRequest('a request came before the end of SASL', Reason.protocolError)
+    this.#logIn(peer, {}, then)
+  }
+
+  /** Clients open connections in advance. One that begins no SASL exchange is logged in before `limits.connectSeconds` ends. */
+  askedForVersions(peer: KafkaConnection): void {
+    if (peer.state === 'opened' && !this.#idleSinceMs.has(peer)) this.#idleSinceMs.set(peer, this.#broker.parts.now())
+  }
+
+  tick(nowMs: number): void {
+    for (const [peer, sinceMs] of this.#idleSinceMs) {
+      if (nowMs - sinceMs < (this.#broker.parts.limits.connectSeconds * 1000) / 2) return
+      this.#idleSinceMs.delete(peer)
+      if (peer.state === 'opened' && !this.#exchanges.has(peer))
+        checkClient(peer, () => this.#logIn(peer, {}, () => {}))
+    }
+  }
+
+  /** False: the frame is an ordinary request. */
+  takesBare(peer: KafkaConnection, frame: Buffer, open: OpenRequest): boolean {
+    if (!this.#exchanges.get(peer)?.isBare) return false
+    this.#step(peer, frame, ({ errorCode, data }) => {
+      const writer = new KafkaWriter()
+      if (data) writer.bytes(data)
+      if (errorCode === ErrorCode.none) peer.answer(open, writer.finish())
+    })
+    return true
+  }
+
+  challenge(peer: KafkaConnection, data: Uint8Array | undefined): void {
+    this.#answer(peer, { errorCode: ErrorCode.none, data })
+  }
+
+  failing(peer: KafkaConnection, error: Error): void {
+    if (error instanceof MqttError && !temporary.includes(error.reason))
+      this.#answer(peer, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: error.peerMessage })
+  }
+
+  closed(peer: KafkaConnection): void {
+    this.#exchanges.delete(peer)
+    this.#idleSinceMs.delete(peer)
+  }
+
+  #handshake(mechanism: string, { peer, version, respond }: Call<typeof saslHandshake>): void {
+    if (peer.state !== 'opened' || this.#exchanges.has(peer))
+      return respond({ errorCode: ErrorCode.illegalSaslState, mechanisms })
+    if (!mechanisms.includes(mechanism)) return respond({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms })
+    this.#exchanges.set(peer, { mechanism, isBare: version === 0 })
+    respond({ errorCode: ErrorCode.none, mechanisms })
+  }
+
+  #step(peer: KafkaConnection, data: Uint8Array, respond: (answer: Answer) => void): void {
+    const exchange = this.#exchanges.get(peer)
+    if (!exchange) return respond({ errorCode: ErrorCode.illegalSaslState, errorMessage: 'no exchange is under way' })
+    const { mechanism: method } = exchange
+    exchange.respond = respond
+    if (peer.state === 'connecting')
+      return this.#broker.peers.authentication.auth(peer, { reason: Reason.continueAuthentication, method, data })
+    const sent = method === scramMethod ? { authenticationMethod: method, authenticationData: data } : parsePlain(data)
+    this.#logIn(peer, sent, (last) => {
+      this.challenge(peer, last)
+      this.#exchanges.delete(peer)
+    })
+  }
+
+  #answer(peer: KafkaConnection, answer: Answer): void {
+    const exchange = this.#exchanges.get(peer)
+    if (!exchange?.respond) return
+    const { respond } = exchange
+    exchange.respond = undefined
+    respond(answer)
+  }
+
+  #logIn(peer: KafkaConnection, sent: Partial<PeerLogIn>, then: (data: Uint8Array | undefined) => void): void {
+    peer.state = 'connecting'
+    peer.authenticationMethod = sent.authenticationMethod
+    peer.transport.identified?.()
+    const request = {
+      clientId: peer.clientId,
+      username: undefined,
+      password: undefined,
+      bytes: peer.heldBytes,
+      ...sent,
+    }
+    this.#broker.peers.logIn(peer, request, (data) => {
+      peer.state = 'connected'
+      peer.output.traffic = peer.session?.tenant?.traffic ?? peer.output.traffic
+      then(data)
+    })
+  }
+}
+
+/** `[IDENTITY] NUL USER NUL PASSWORD` (RFC 4616). @throws MqttError */
+function parsePlain(data: Uint8Array): Pick<PeerLogIn, 'username' | 'password'> {
+  const passwordAt = data.indexOf(0, data.indexOf(0) + 1) + 1
+  const [identity, username] = Buffer.from(data.subarray(0, passwordAt)).toString().split('\0')
+  if (!username || /[\p{Cc}\ufffd]/u.test(username)) throw malformedRequest('SASL PLAIN has no valid user name')
+  if (identity !== '' && identity !== username) throw malformedRequest('an authorization identity is not supported')
+  return { username, password: Buffer.from(data.subarray(passwordAt)) }
+}
