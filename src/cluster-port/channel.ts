@@ -16,6 +16,7 @@ export const ChannelKind = {
   inventory: 12,
   outputStates: 15,
   kafkaBrokers: 17,
+  kafkaGroups: 18,
   settings: 20,
   clocks: 22,
   replicas: 23,

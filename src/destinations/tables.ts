@@ -85,8 +85,18 @@ export interface DestinationState {
   readonly departure?: MoveAttempt | undefined
 }
 
+/** What a Kafka client has last committed for a group. */
+export interface OffsetCommit {
+  /** Of the group at its coordinator. Commits with a lower one are refused. */
+  readonly epoch: number
+  readonly metadata: string
+  /** The committed offset, if the stream had not reached it. */
+  readonly ahead?: number | undefined
+}
+
 export interface StoredOffset {
   readonly offset: number
+  readonly commit?: OffsetCommit | undefined
   /** For a client: how long the offset is kept after it has left. */
   readonly keepSeconds?: number | undefined
   readonly owner?: string | undefined

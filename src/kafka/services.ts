@@ -1,3 +1,4 @@
+import { groupService } from './groups/service.ts'
 import { metadataService } from './metadata.ts'
 import type { KafkaContext, KafkaService } from './api.ts'
 
@@ -10,5 +11,6 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
     // Records
 
     // Groups
+    groupService(context),
   ]
 }

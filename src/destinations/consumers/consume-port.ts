@@ -192,9 +192,11 @@ export class ConsumePort {
 
 function hasValidNames({ kind, name, group }: ConsumeRequest): boolean {
   if (!isDestinationName(name) || name.includes('@')) return false
-  return (
-    group === undefined || (kind === 'stream' && group.length <= maxGroupChars && /^(?!\$)[^/+#\p{C}]+$/u.test(group))
-  )
+  return group === undefined || (kind === 'stream' && isGroupName(group))
+}
+
+export function isGroupName(group: string): boolean {
+  return group.length <= maxGroupChars && /^(?!\$)[^/+#\p{C}]+$/u.test(group)
 }
 
 function mayConsume({ session, topicPrefix }: Peer, filter: string): boolean {

@@ -7,6 +7,7 @@ import { Lane, type OpenMessage } from '../dispatch/lane.ts'
 import type { MessageLog } from '../log/message-log.ts'
 import type { MessageStream } from './stream.ts'
 import type { LogEntry } from '../log/tail.ts'
+import type { OffsetCommit } from '../tables.ts'
 
 /** A position in a stream: that of a consumer group, or of a single client. */
 export class StreamReader implements DispatchPolicy {
@@ -18,6 +19,8 @@ export class StreamReader implements DispatchPolicy {
   keepSeconds: number | undefined = undefined
   /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
   owner: string | undefined = undefined
+  /** Set by `MessageStream.setCommit`. */
+  commit: OffsetCommit | undefined = undefined
   /** When it last had a consumer, in monotonic milliseconds. */
   usedMs: number
   /** Reading ends before this offset. */
@@ -106,12 +109,13 @@ export class StreamReader implements DispatchPolicy {
 
   /** Records the offset if it has changed. */
   save(): void {
-    const { key, offset, keepSeconds, owner } = this
+    const { key, offset, keepSeconds, owner, commit } = this
     if (key === undefined) return
     this.dispatcher.save()
     const { offsets } = this.#stream.context.tables
     const saved = offsets.get(key)
-    if (offset !== saved?.offset || keepSeconds !== saved.keepSeconds) offsets.set(key, { offset, keepSeconds, owner })
+    if (offset !== saved?.offset || keepSeconds !== saved.keepSeconds || commit !== saved.commit)
+      offsets.set(key, { offset, keepSeconds, owner, commit })
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────

@@ -10,7 +10,7 @@ import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
-import type { StoredOffset } from '../tables.ts'
+import type { OffsetCommit, StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
@@ -130,7 +130,17 @@ export class MessageStream extends Destination<StreamDefinition> {
   seekGroup(name: string, start: StreamStart, owner?: string): StreamReader {
     const reader = this.group(name) ?? this.#newReader(this.#groupPrefix + name, 0, owner)
     reader.seek(this.offsetOf(start))
+    if (reader.commit) this.setCommit(reader, { epoch: reader.commit.epoch, metadata: '' })
     return reader
+  }
+
+  /** Counts the memory of the metadata. */
+  setCommit(reader: StreamReader, commit: OffsetCommit | undefined): void {
+    const { sessionQuota } = this.#context
+    const { owner = this.address } = reader
+    if (commit) sessionQuota.take(owner, 2 * commit.metadata.length)
+    if (reader.commit) sessionQuota.release(owner, 2 * reader.commit.metadata.length)
+    reader.commit = commit
   }
 
   /** Deletes a position. Consumers that it still has attach again. */
@@ -142,14 +152,17 @@ export class MessageStream extends Destination<StreamDefinition> {
     const { key, owner = this.address } = reader
     if (key === undefined) return
     this.#stored.delete(key)
+    this.setCommit(reader, undefined)
     if (why !== Detached.deleted) this.storedChanged(key, false)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
   }
 
-  restoreReader(key: string, { offset, keepSeconds, owner }: StoredOffset): void {
-    this.#addReader(key, Math.min(offset, this.log.end), owner).keepSeconds = keepSeconds
+  restoreReader(key: string, { offset, keepSeconds, owner, commit }: StoredOffset): void {
+    const reader = this.#addReader(key, Math.min(offset, this.log.end), owner)
+    reader.keepSeconds = keepSeconds
+    this.setCommit(reader, commit)
   }
 
   addProperties(offset: number, atMs: number): AddedProperties {

@@ -1,0 +1,164 @@
+import type { Peer } from '../../clients/peer.ts'
+import { type Api, type Call, type Handler, handler } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { array, boolean, bytes, int16, int32, nullableString, string, struct, type Written } from '../wire/fields.ts'
+import { type Coordinator, firstError, gather } from './coordinator.ts'
+import type { Group } from './group.ts'
+import { consumerProtocol, metadataOf, noBytes } from './member.ts'
+import { deniedTopics, topicOf, topicsOfOthers } from './permissions.ts'
+import type { OffsetResult } from './stored-offsets.ts'
+
+const description = struct({
+  errorCode: int16,
+  group: string,
+  state: string.or(''),
+  protocolType: string.or(''),
+  protocol: string.or(''),
+  members: array(
+    struct({
+      memberId: string,
+      instanceId: nullableString.from(4),
+      clientId: string,
+      host: string,
+      metadata: bytes,
+      assignment: bytes,
+    }),
+  ).or([]),
+  authorizedOperations: int32.or(-(2 ** 31)).from(3),
+})
+type Description = Omit<Written<typeof description>, 'group' | 'errorCode'> & { group: string; errorCode: ErrorCode }
+
+export const describeGroups = {
+  key: 15,
+  maxVersion: 5,
+  flexibleFrom: 5,
+  request: struct({ groups: array(string), includesOperations: boolean.from(3) }),
+  response: struct({ throttleMs: int32.from(1), groups: array(description) }),
+} satisfies Api
+
+export const listGroups = {
+  key: 16,
+  maxVersion: 4,
+  flexibleFrom: 3,
+  request: struct({ states: array(string).from(4) }),
+  response: struct({
+    throttleMs: int32.from(1),
+    errorCode: int16,
+    groups: array(struct({ group: string, protocolType: string.or(''), state: string.from(4) })),
+  }),
+} satisfies Api
+
+export const deleteGroups = {
+  key: 42,
+  maxVersion: 2,
+  flexibleFrom: 2,
+  request: struct({ groups: array(string) }),
+  response: struct({ throttleMs: int32.or(0), groups: array(struct({ group: string, errorCode: int16 })) }),
+} satisfies Api
+
+export function administrationHandlers(coordinator: Coordinator): Handler[] {
+  return [
+    handler(listGroups, ({ states }, call) => list(coordinator, states, call)),
+    handler(describeGroups, ({ groups: names }, { peer, respond }) => {
+      const ask = (group: string, answer: (result: Description) => void, stored: Stored): void =>
+        describe(coordinator, peer, group, stored, answer)
+      forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
+    }),
+    handler(deleteGroups, ({ groups: names }, { peer, respond }) => {
+      const ask = (group: string, answer: (result: Description) => void, stored: Stored): void =>
+        remove(coordinator, peer, group, stored, (errorCode) => answer({ group, errorCode }))
+      forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
+    }),
+  ]
+}
+
+/** The addresses of the partitions in which a group has offsets, or why they are not known. */
+type Stored = readonly string[] | ErrorCode
+
+/** Asks the nodes once, however many groups a request names. @param names undefined: all that this node coordinates */
+function forGroups(
+  coordinator: Coordinator,
+  peer: Peer,
+  names: readonly string[] | undefined,
+  ask: (group: string, answer: (result: Description) => void, stored: Stored) => void,
+  then: (results: Description[], error: ErrorCode) => void,
+): void {
+  coordinator.list(peer, names?.length === 1 ? names[0] : undefined, (rows) => {
+    const error = typeof rows === 'number' ? rows : ErrorCode.none
+    const stored = new Map<string, string[]>()
+    for (const [group, address] of typeof rows === 'number' ? [] : rows)
+      if (!stored.get(group)?.push(address)) stored.set(group, [address])
+    gather<string, Description>(
+      [...new Set(names ?? [...coordinator.names(peer), ...stored.keys()])],
+      (group, answer) => {
+        const errorCode = coordinator.refusal(peer, group)
+        if (errorCode === undefined) ask(group, answer, error || (stored.get(group) ?? []))
+        else answer({ group, errorCode })
+      },
+      (results) => then(results, error),
+    )
+  })
+}
+
+function list(coordinator: Coordinator, states: readonly string[], { peer, respond }: Call<typeof listGroups>): void {
+  const wanted = new Set(states.map((state) => state.toLowerCase()))
+  const isListed = ({ errorCode, state = '' }: Description): boolean =>
+    errorCode === ErrorCode.none && (wanted.size === 0 || wanted.has(state.toLowerCase()))
+  forGroups(
+    coordinator,
+    peer,
+    undefined,
+    (group, answer, stored) => describe(coordinator, peer, group, stored, answer),
+    (groups, errorCode) => respond({ errorCode, groups: groups.filter(isListed) }),
+  )
+}
+
+function describe(
+  coordinator: Coordinator,
+  peer: Peer,
+  name: string,
+  stored: Stored,
+  then: (result: Description) => void,
+): void {
+  const group = coordinator.group(peer, name)
+  const topics = group ? topicsOfOthers(peer, group) : typeof stored === 'number' ? stored : stored.map(topicOf)
+  if (typeof topics !== 'object') return then({ group: name, errorCode: topics ?? ErrorCode.groupAuthorizationFailed })
+  const idle = topics.length > 0 ? { state: 'Empty', protocolType: consumerProtocol } : { state: 'Dead' }
+  const found = group ? describeMembers(group) : idle
+  deniedTopics(coordinator.context, peer, name, topics, 'filter', (denied) => {
+    if (denied.size > 0) then({ group: name, errorCode: ErrorCode.groupAuthorizationFailed })
+    else then({ ...found, group: name, errorCode: ErrorCode.none })
+  })
+}
+
+function describeMembers(group: Group): Omit<Description, 'group' | 'errorCode'> {
+  const { state, protocolType } = group
+  const protocol = state === 'Stable' ? group.protocol : ''
+  const members = Array.from(group.members.values(), ({ id, request, assignment }) => ({
+    ...request,
+    memberId: id,
+    metadata: metadataOf(request, protocol) ?? noBytes,
+    assignment,
+  }))
+  return { state, protocolType, protocol, members }
+}
+
+function remove(
+  coordinator: Coordinator,
+  peer: Peer,
+  name: string,
+  stored: Stored,
+  then: (error: ErrorCode) => void,
+): void {
+  if (typeof stored === 'number') return then(stored)
+  deniedTopics(coordinator.context, peer, name, stored.map(topicOf), 'use', (denied) => {
+    if (denied.size > 0) return then(ErrorCode.groupAuthorizationFailed)
+    if (coordinator.group(peer, name)) return then(ErrorCode.nonEmptyGroup)
+    if (stored.length === 0) return then(ErrorCode.groupIdNotFound)
+    gather<string, OffsetResult>(
+      stored,
+      (address, answer) => coordinator.offsetsOf(peer, name)(address, { type: 'delete' }, answer),
+      (results) => then(firstError(results) ?? ErrorCode.none),
+    )
+  })
+}

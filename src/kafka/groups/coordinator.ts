@@ -1,0 +1,162 @@
+import type { Peer } from '../../clients/peer.ts'
+import { isGroupName } from '../../destinations/consumers/consume-port.ts'
+import { anonymous } from '../../store/quotas.ts'
+import { rankedNodes } from '../../util/hash.ts'
+import type { KafkaContext } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { Group, type GroupContext } from './group.ts'
+import type { Answer, Joined, JoinRequest } from './member.ts'
+import { OffsetCalls } from './offset-calls.ts'
+import {
+  groupKey,
+  type GroupPartition,
+  type OffsetResult,
+  type PartitionAction,
+  StoredOffsets,
+  tryAgain,
+} from './stored-offsets.ts'
+
+type OffsetAccess = (address: string, action: PartitionAction, then: (result: OffsetResult) => void) => void
+
+const maxKeepSeconds = 600
+
+/** The groups that this node coordinates. Members are only in memory: when the coordinator changes, they join again. */
+export class Coordinator {
+  readonly context: KafkaContext
+  /** By `groupKey`. */
+  readonly #groups = new Map<string, Group>()
+  readonly #calls: OffsetCalls
+  readonly #groupContext: GroupContext
+  /** The highest one that was used or seen here. */
+  #epoch = 0
+  #keptMs = 0
+
+  constructor(context: KafkaContext) {
+    this.context = context
+    const { cluster, clock, sessions, host, now } = context.broker.parts
+    const offsets = new StoredOffsets(context.broker.destinations, sessions.sessionQuota, (key) => this.#nodeOf(key))
+    this.#calls = new OffsetCalls(cluster.channel, offsets, clock, sessions.quotas)
+    const newMemberId = (): string => Buffer.from(host.random.bytes(16)).toString('hex')
+    this.#groupContext = { quota: sessions.sessionQuota, now, newMemberId }
+  }
+
+  /** Undefined: this node does not know the others yet. */
+  nodeOf(peer: Peer, name: string): string | undefined {
+    return this.#nodeOf(keyOf(peer, name))
+  }
+
+  /** Why this node takes no requests for a group. */
+  refusal(peer: Peer, name: string): ErrorCode | undefined {
+    if (!isGroupName(name)) return ErrorCode.invalidGroupId
+    return this.nodeOf(peer, name) === this.context.brokers.self ? undefined : ErrorCode.notCoordinator
+  }
+
+  /** Undefined: it has no members. */
+  group(peer: Peer, name: string): Group | undefined {
+    const group = this.#groups.get(keyOf(peer, name))
+    return group?.state === 'Empty' ? undefined : group
+  }
+
+  /** For the request of a member. */
+  find(peer: Peer, name: string): Group | ErrorCode {
+    return this.refusal(peer, name) ?? this.group(peer, name) ?? ErrorCode.unknownMemberId
+  }
+
+  /** The groups of a client's tenant that have members here. */
+  names(peer: Peer): string[] {
+    const prefix = keyOf(peer, '')
+    const own = [...this.#groups].filter(([key, { state }]) => key.startsWith(prefix) && state !== 'Empty')
+    return own.map(([key]) => key.slice(prefix.length))
+  }
+
+  join(peer: Peer, name: string, request: JoinRequest, answer: Answer<Joined>): void {
+    const group = this.group(peer, name) ?? new Group(this.#nextEpoch(), this.#groupContext)
+    group.join(request, answer)
+    if (group.state !== 'Empty') this.#groups.set(keyOf(peer, name), group)
+  }
+
+  /** Reads or changes the offsets of a group on the nodes of its partitions. All calls have one epoch, also after one was fenced. */
+  offsetsOf(peer: Peer, name: string): OffsetAccess {
+    const group = this.group(peer, name)
+    const { owner } = peer.session!
+    return (address, action, then) => {
+      const call = { ...action, address, group: name, owner, epoch: group?.epoch }
+      this.#calls.call(this.context.topics.leaderOf(address), owner, call, (result) => {
+        if (result.fencedBy !== undefined) {
+          this.#epoch = Math.max(this.#epoch, result.fencedBy)
+          group?.dissolve()
+        }
+        then(result)
+      })
+    }
+  }
+
+  /** Whether a stream that is not known here does not exist. */
+  get knowsAllStreams(): boolean {
+    return this.#calls.channel.knowsAll()
+  }
+
+  /** Asks all nodes where the groups of a tenant have offsets. @param group undefined: all */
+  list(peer: Peer, group: string | undefined, then: Answer<readonly GroupPartition[]>): void {
+    const { channel } = this.#calls
+    if (!this.context.broker.parts.cluster.ready || !channel.reachesAll()) return then(tryAgain.error)
+    const call = { type: 'list', tenant: peer.topicPrefix?.tenant, group } as const
+    gather<string, OffsetResult>(
+      [channel.self, ...channel.nodes()],
+      (node, answer) => this.#calls.call(node, peer.session!.owner, call, answer),
+      (results) => then(firstError(results) ?? results.flatMap(({ rows = [] }) => rows)),
+    )
+  }
+
+  tick(nowMs: number): void {
+    const { brokers, broker } = this.context
+    this.#calls.tick(nowMs)
+    const nodes = brokers.nodes()
+    for (const [key, group] of this.#groups) {
+      if (rankedNodes(nodes, key)[0] === brokers.self) group.tick(nowMs)
+      else group.dissolve()
+      if (group.state === 'Empty') this.#groups.delete(key)
+    }
+    const keepSeconds = Math.min(maxKeepSeconds, broker.parts.limits.unusedSeconds / 4 || Infinity)
+    if (this.#groups.size === 0 || nowMs < this.#keptMs + keepSeconds * 1000) return
+    this.#keptMs = nowMs
+    for (const node of nodes)
+      this.#calls.call(node, anonymous, { type: 'keep', keys: [...this.#groups.keys()] }, () => {})
+  }
+
+  #nodeOf(key: string): string | undefined {
+    const { broker, brokers } = this.context
+    return broker.parts.cluster.ready ? rankedNodes(brokers.nodes(), key)[0] : undefined
+  }
+
+  /** The time is a guess at an epoch above all stored ones. A wrong guess costs one rebalance. Random digits keep those of two nodes apart. */
+  #nextEpoch(): number {
+    const { clock, host } = this.context.broker.parts
+    const ms = Math.floor(Math.max(this.#epoch / 1000 + 1, clock.wall()))
+    return (this.#epoch = ms * 1000 + host.random.below(1000))
+  }
+}
+
+function keyOf({ topicPrefix }: Peer, name: string): string {
+  return groupKey(topicPrefix?.tenant, name)
+}
+
+export function firstError(results: readonly OffsetResult[]): ErrorCode | undefined {
+  return results.find(({ error }) => error !== ErrorCode.none)?.error
+}
+
+/** `Promise.all` for callbacks, which the simulations need. */
+export function gather<Item, Result>(
+  items: readonly Item[],
+  ask: (item: Item, answer: (result: Result) => void) => void,
+  then: (results: Result[]) => void,
+): void {
+  const results: Result[] = []
+  let left = items.length
+  if (left === 0) then(results)
+  for (const [at, item] of items.entries())
+    ask(item, (result) => {
+      results[at] = result
+      if (--left === 0) then(results)
+    })
+}

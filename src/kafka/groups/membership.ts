@@ -1,0 +1,240 @@
+import { addressOf, type Peer } from '../../clients/peer.ts'
+import { type Api, type Call, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
+import type { KafkaConnection } from '../connection.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { array, bytes, int16, int32, int8, nullableString, string, struct } from '../wire/fields.ts'
+import type { Coordinator } from './coordinator.ts'
+import {
+  type Answer,
+  consumerProtocol,
+  type Joined,
+  type JoinRequest,
+  type MemberClaim,
+  metadataOf,
+  noBytes,
+  subscribedTopics,
+} from './member.ts'
+import { deniedTopics, topicsOfOthers } from './permissions.ts'
+
+export const findCoordinator = {
+  key: 10,
+  maxVersion: 4,
+  flexibleFrom: 3,
+  request: struct({ key: string.until(3), keyType: int8.from(1), keys: array(string).from(4) }),
+  response: struct({
+    throttleMs: int32.from(1),
+    errorCode: int16.until(3),
+    errorMessage: nullableString.from(1).until(3),
+    nodeId: int32.until(3),
+    host: string.until(3),
+    port: int32.until(3),
+    coordinators: array(
+      struct({
+        key: string,
+        nodeId: int32,
+        host: string,
+        port: int32,
+        errorCode: int16,
+        errorMessage: nullableString.or(null),
+      }),
+    ).from(4),
+  }),
+} satisfies Api
+
+export const joinGroup = {
+  key: 11,
+  maxVersion: 7,
+  flexibleFrom: 6,
+  request: struct({
+    group: string,
+    sessionMs: int32,
+    rebalanceMs: int32.from(1),
+    memberId: string,
+    instanceId: nullableString.from(5),
+    protocolType: string,
+    protocols: array(struct({ name: string, metadata: bytes })),
+  }),
+  response: struct({
+    throttleMs: int32.from(2),
+    errorCode: int16,
+    generation: int32.or(-1),
+    protocolType: nullableString.from(7),
+    protocol: string.or(''),
+    leader: string.or(''),
+    memberId: string,
+    members: array(struct({ memberId: string, instanceId: nullableString.from(5), metadata: bytes })).or([]),
+  }),
+} satisfies Api
+
+export const heartbeat = {
+  key: 12,
+  maxVersion: 4,
+  flexibleFrom: 4,
+  request: struct({ group: string, generation: int32, memberId: string, instanceId: nullableString.from(3) }),
+  response: struct({ throttleMs: int32.from(1), errorCode: int16 }),
+} satisfies Api
+
+export const leaveGroup = {
+  key: 13,
+  maxVersion: 4,
+  flexibleFrom: 4,
+  request: struct({
+    group: string,
+    memberId: string.until(2),
+    members: array(struct({ memberId: string, instanceId: nullableString })).from(3),
+  }),
+  response: struct({
+    throttleMs: int32.from(1),
+    errorCode: int16,
+    members: array(struct({ memberId: string, instanceId: nullableString, errorCode: int16 })).from(3),
+  }),
+} satisfies Api
+
+export const syncGroup = {
+  key: 14,
+  maxVersion: 5,
+  flexibleFrom: 4,
+  request: struct({
+    group: string,
+    generation: int32,
+    memberId: string,
+    instanceId: nullableString.from(3),
+    protocolType: nullableString.from(5),
+    protocol: nullableString.from(5),
+    assignments: array(struct({ memberId: string, assignment: bytes })),
+  }),
+  response: struct({
+    throttleMs: int32.from(1),
+    errorCode: int16,
+    protocolType: nullableString.from(5),
+    protocol: nullableString.from(5),
+    assignment: bytes.or(noBytes),
+  }),
+} satisfies Api
+
+const sessionLimitMs = { least: 1000, most: 30 * 60_000 }
+const maxProtocols = 16
+const noEndpoint = { nodeId: -1, host: '', port: -1 }
+
+export function membershipHandlers(coordinator: Coordinator): Handler[] {
+  return [
+    handler(findCoordinator, ({ key, keyType, keys }, { peer, version, respond }) => {
+      const find = (name: string) => ({ key: name, ...locate(coordinator, peer, keyType, name) })
+      respond(version < 4 ? find(key) : { coordinators: keys.map(find) })
+    }),
+    handler(joinGroup, (request, call) => join(coordinator, request, call)),
+    handler(syncGroup, (request, call) => sync(coordinator, request, call)),
+    handler(heartbeat, (request, { peer, respond }) => respond({ errorCode: checkMember(coordinator, peer, request) })),
+    handler(leaveGroup, ({ group: name, memberId, members }, { peer, version, respond }) => {
+      const refusal = coordinator.refusal(peer, name)
+      const leave = (member: Omit<MemberClaim, 'owner'>): ErrorCode =>
+        coordinator.group(peer, name)?.leave(claimOf(peer, member)) ?? ErrorCode.unknownMemberId
+      if (refusal !== undefined || version < 3) respond({ errorCode: refusal ?? leave({ memberId, instanceId: null }) })
+      else respond({ errorCode: ErrorCode.none, members: members.map((one) => ({ ...one, errorCode: leave(one) })) })
+    }),
+  ]
+}
+
+export function claimOf({ session }: Peer, { memberId, instanceId }: Omit<MemberClaim, 'owner'>): MemberClaim {
+  return { owner: session!.owner, memberId, instanceId: instanceId || null }
+}
+
+function locate(coordinator: Coordinator, peer: KafkaConnection, keyType: number, name: string) {
+  // After any other error, transactional producers try again until they time out.
+  if (keyType !== 0)
+    return {
+      ...noEndpoint,
+      errorCode: ErrorCode.transactionalIdAuthorizationFailed,
+      errorMessage: 'transactions are not supported',
+    }
+  const node = coordinator.nodeOf(peer, name)
+  const endpoint = node === undefined ? undefined : coordinator.context.brokers.endpointOf(node, peer)
+  return { ...(endpoint ?? noEndpoint), errorCode: endpoint ? ErrorCode.none : ErrorCode.coordinatorNotAvailable }
+}
+
+function join(coordinator: Coordinator, sent: RequestOf<typeof joinGroup>, call: Call<typeof joinGroup>): void {
+  const { peer, respond } = call
+  // The functions below must not refer to `sent`, which holds the whole request.
+  const { group: name, memberId, protocolType } = sent
+  const answer: Answer<Joined> = (result) => respond(joinResponse(result, memberId, protocolType))
+  const request = coordinator.refusal(peer, name) ?? parseJoin(peer, sent)
+  if (typeof request === 'number') return answer(request)
+  const ofOthers = (): string[] | undefined => topicsOfOthers(peer, coordinator.group(peer, name))
+  const asked = new Set([...request.topics, ...(ofOthers() ?? [])])
+  deniedTopics(coordinator.context, peer, name, [...asked], 'use', (denied) => {
+    const needed = ofOthers()
+    if (denied.size > 0 || needed === undefined) {
+      coordinator.group(peer, name)?.leave(request)
+      return answer(ErrorCode.groupAuthorizationFailed)
+    }
+    // Another user may have joined while the hook was asked.
+    if (!needed.every((topic) => asked.has(topic))) return answer(ErrorCode.coordinatorLoadInProgress)
+    asked.clear()
+    call.onClosed = () => coordinator.group(peer, name)?.abandon(answer)
+    coordinator.join(peer, name, request, answer)
+  })
+}
+
+function parseJoin(peer: Peer, sent: RequestOf<typeof joinGroup>): JoinRequest | ErrorCode {
+  const { sessionMs, rebalanceMs, protocolType, protocols } = sent
+  if (sessionMs < sessionLimitMs.least || sessionMs > sessionLimitMs.most) return ErrorCode.invalidSessionTimeout
+  if (protocols.length > maxProtocols) return ErrorCode.inconsistentGroupProtocol
+  const topics = protocolType === consumerProtocol ? subscribedTopics(protocols) : []
+  if (topics === undefined) return ErrorCode.inconsistentGroupProtocol
+  return {
+    ...claimOf(peer, sent),
+    clientId: peer.clientId,
+    host: addressOf(peer),
+    sessionMs,
+    rebalanceMs: rebalanceMs > 0 ? rebalanceMs : sessionMs,
+    protocolType,
+    protocols: protocols.map(({ name, metadata }) => ({ name, metadata: new Uint8Array(metadata) })),
+    topics,
+  }
+}
+
+function joinResponse(
+  result: Joined | ErrorCode,
+  memberId: string,
+  protocolType: string,
+): ResponseOf<typeof joinGroup> {
+  if (typeof result === 'number') return { errorCode: result, memberId }
+  const members = result.members.map(({ id, request }) => ({
+    memberId: id,
+    instanceId: request.instanceId,
+    metadata: metadataOf(request, result.protocol)!,
+  }))
+  return { ...result, errorCode: ErrorCode.none, protocolType, members }
+}
+
+function sync(
+  coordinator: Coordinator,
+  sent: RequestOf<typeof syncGroup>,
+  { peer, respond }: Call<typeof syncGroup>,
+): void {
+  const group = coordinator.find(peer, sent.group)
+  if (typeof group === 'number') return respond({ errorCode: group })
+  const { protocolType, protocol, generation } = group
+  const isOther = (sent.protocolType ?? protocolType) !== protocolType || (sent.protocol ?? protocol) !== protocol
+  if (isOther && sent.generation === generation) return respond({ errorCode: ErrorCode.inconsistentGroupProtocol })
+  const assignments = new Map(sent.assignments.map(({ memberId, assignment }) => [memberId, assignment]))
+  group.sync(claimOf(peer, sent), sent.generation, assignments, (result) => {
+    if (typeof result === 'number') respond({ errorCode: result })
+    else respond({ errorCode: ErrorCode.none, protocolType, protocol, assignment: result })
+  })
+}
+
+/** A member that has lost a permission leaves, so that others get its partitions. */
+function checkMember(coordinator: Coordinator, peer: Peer, sent: RequestOf<typeof heartbeat>): ErrorCode {
+  const group = coordinator.find(peer, sent.group)
+  if (typeof group === 'number') return group
+  const claim = claimOf(peer, sent)
+  const errorCode = group.heartbeat(claim, sent.generation)
+  const isDenied = (topic: string): boolean =>
+    coordinator.context.topics.baseOf(peer, topic) !== undefined &&
+    peer.session!.rights?.mayConsume(`$stream/${topic}`, sent.group) === false
+  if (errorCode !== ErrorCode.none || !group.members.get(claim.memberId)!.request.topics.some(isDenied))
+    return errorCode
+  group.leave(claim)
+  return ErrorCode.groupAuthorizationFailed
+}

@@ -1,0 +1,199 @@
+import type { Peer } from '../../clients/peer.ts'
+import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import {
+  array,
+  boolean,
+  int16,
+  int32,
+  int64,
+  nullableArray,
+  nullableString,
+  string,
+  struct,
+  type Written,
+} from '../wire/fields.ts'
+import { type Coordinator, gather } from './coordinator.ts'
+import { claimOf } from './membership.ts'
+import { deniedTopics, topicOf } from './permissions.ts'
+import { type OffsetResult, tryAgain } from './stored-offsets.ts'
+
+const committed = struct({
+  index: int32,
+  offset: int64,
+  leaderEpoch: int32.or(-1).from(6),
+  atMs: int64.from(1).until(1),
+  metadata: string,
+})
+
+export const offsetCommit = {
+  key: 8,
+  maxVersion: 8,
+  flexibleFrom: 8,
+  request: struct({
+    group: string,
+    generation: int32.or(-1).from(1),
+    memberId: string.from(1),
+    instanceId: nullableString.from(7),
+    retentionMs: int64.from(2).until(4),
+    topics: array(struct({ name: string, partitions: array(committed) })),
+  }),
+  response: struct({
+    throttleMs: int32.from(3),
+    topics: array(struct({ name: string, partitions: array(struct({ index: int32, errorCode: int16 })) })),
+  }),
+} satisfies Api
+
+const askedTopics = nullableArray(struct({ name: string, partitions: array(int32) }))
+const fetched = struct({
+  index: int32,
+  offset: int64.or(-1),
+  leaderEpoch: int32.or(-1).from(5),
+  metadata: string.or(''),
+  errorCode: int16,
+})
+const fetchedTopics = array(struct({ name: string, partitions: array(fetched) }))
+const fetchedGroup = struct({ group: string, topics: fetchedTopics, errorCode: int16 })
+
+export const offsetFetch = {
+  key: 9,
+  maxVersion: 8,
+  flexibleFrom: 6,
+  request: struct({
+    group: string.until(7),
+    topics: askedTopics.until(7),
+    groups: array(struct({ group: string, topics: askedTopics })).from(8),
+    requiresStable: boolean.from(7),
+  }),
+  response: struct({
+    throttleMs: int32.from(3),
+    topics: fetchedTopics.until(7),
+    errorCode: int16.from(2).until(7),
+    groups: array(fetchedGroup).from(8),
+  }),
+} satisfies Api
+
+interface Topic<Partition> {
+  readonly name: string
+  readonly partitions: readonly Partition[]
+}
+
+type AskedGroup = RequestOf<typeof offsetFetch>['groups'][number]
+type FetchedGroup = Written<typeof fetchedGroup>
+type PartitionResult = Omit<OffsetResult, 'error'> & { readonly index: number; readonly errorCode: ErrorCode }
+
+const maxMetadataChars = 4096
+
+export function offsetHandlers(coordinator: Coordinator): Handler[] {
+  return [
+    handler(offsetCommit, (request, call) => commit(coordinator, request, call)),
+    handler(offsetFetch, (request, { peer, version, respond }) => {
+      if (version < 8) return fetchGroup(coordinator, peer, request, respond)
+      gather<AskedGroup, FetchedGroup>(
+        [...new Map(request.groups.map((asked) => [asked.group, asked])).values()],
+        (asked, answer) => fetchGroup(coordinator, peer, asked, answer),
+        (groups) => respond({ groups }),
+      )
+    }),
+  ]
+}
+
+function commit(
+  coordinator: Coordinator,
+  sent: RequestOf<typeof offsetCommit>,
+  { peer, respond }: Call<typeof offsetCommit>,
+): void {
+  const { context } = coordinator
+  const { group, topics } = sent
+  const refusal = coordinator.refusal(peer, group)
+  deniedTopics(context, peer, group, refusal ? [] : topics.map(({ name }) => name), 'use', (denied) => {
+    const error = refusal ?? checkCommitter(coordinator, peer, sent)
+    const offsets = coordinator.offsetsOf(peer, group)
+    forPartitions(
+      topics,
+      (name, { index, offset, metadata }, answer) => {
+        const address = context.topics.addressOf(peer, name, index)
+        if (denied.has(name)) answer({ error: ErrorCode.groupAuthorizationFailed })
+        else if (error !== ErrorCode.none) answer({ error })
+        else if (address === undefined) answer({ error: ErrorCode.unknownTopicOrPartition })
+        else if (metadata.length > maxMetadataChars) answer({ error: ErrorCode.offsetMetadataTooLarge })
+        else if (offset < 0 || !Number.isSafeInteger(offset)) answer({ error: ErrorCode.offsetOutOfRange })
+        else offsets(address, { type: 'commit', offset, metadata }, answer)
+      },
+      (results) => respond({ topics: results }),
+    )
+  })
+}
+
+/** A client that selects its partitions itself has no generation. It may commit while the group has no members. */
+function checkCommitter(coordinator: Coordinator, peer: Peer, sent: RequestOf<typeof offsetCommit>): ErrorCode {
+  const group = coordinator.group(peer, sent.group)
+  if (group) return group.checkCommit(claimOf(peer, sent), sent.generation)
+  return sent.generation < 0 ? ErrorCode.none : ErrorCode.unknownMemberId
+}
+
+function fetchGroup(
+  coordinator: Coordinator,
+  peer: Peer,
+  { group, topics }: AskedGroup,
+  then: (fetched: FetchedGroup) => void,
+): void {
+  const { context } = coordinator
+  const refusal = coordinator.refusal(peer, group)
+  if (topics === null && refusal === undefined) return fetchAll(coordinator, peer, group, then)
+  const offsets = coordinator.offsetsOf(peer, group)
+  const asked = withoutRepetitions(topics ?? [])
+  deniedTopics(context, peer, group, refusal ? [] : asked.map(({ name }) => name), 'use', (denied) =>
+    forPartitions(
+      asked,
+      (name, { index }, answer) => {
+        const address = context.topics.addressOf(peer, name, index)
+        if (refusal !== undefined || denied.has(name)) answer({ error: refusal ?? ErrorCode.groupAuthorizationFailed })
+        else if (address === undefined) answer(coordinator.knowsAllStreams ? { error: ErrorCode.none } : tryAgain)
+        else offsets(address, { type: 'fetch' }, answer)
+      },
+      (results) => {
+        // From version 2 on, clients try again only after an error of the whole group.
+        const failed = results
+          .flatMap(({ partitions }) => partitions)
+          .find(({ errorCode }) => errorCode !== ErrorCode.none)
+        then({ group, topics: results, errorCode: refusal ?? failed?.errorCode ?? ErrorCode.none })
+      },
+    ),
+  )
+}
+
+function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fetched: FetchedGroup) => void): void {
+  coordinator.list(peer, group, (rows) => {
+    if (typeof rows === 'number') return then({ group, topics: [], errorCode: rows })
+    const all = rows.map(([, address]) => ({
+      name: topicOf(address),
+      partitions: [Number(/:(\d+)/.exec(address)?.[1] ?? 0)],
+    }))
+    const names = all.map(({ name }) => name)
+    deniedTopics(coordinator.context, peer, group, names, 'filter', (denied) =>
+      fetchGroup(coordinator, peer, { group, topics: all.filter(({ name }) => !denied.has(name)) }, then),
+    )
+  })
+}
+
+/** A repeated partition would multiply its metadata in the answer. */
+function withoutRepetitions(topics: readonly Topic<number>[]): Topic<{ index: number }>[] {
+  const byName = new Map(topics.map(({ name }) => [name, new Set<number>()]))
+  for (const { name, partitions } of topics) for (const index of partitions) byName.get(name)!.add(index)
+  return Array.from(byName, ([name, indexes]) => ({ name, partitions: Array.from(indexes, (index) => ({ index })) }))
+}
+
+function forPartitions<Partition extends { readonly index: number }>(
+  topics: readonly Topic<Partition>[],
+  ask: (name: string, partition: Partition, answer: (result: OffsetResult) => void) => void,
+  then: (results: Topic<PartitionResult>[]) => void,
+): void {
+  const askTopic = ({ name, partitions }: Topic<Partition>, done: (result: Topic<PartitionResult>) => void): void =>
+    gather<Partition, PartitionResult>(
+      partitions,
+      (one, answer) => ask(name, one, (result) => answer({ ...result, index: one.index, errorCode: result.error })),
+      (results) => done({ name, partitions: results }),
+    )
+  gather(topics, askTopic, then)
+}

@@ -1,0 +1,17 @@
+import type { KafkaContext, KafkaService } from '../api.ts'
+import { administrationHandlers } from './administration.ts'
+import { Coordinator } from './coordinator.ts'
+import { membershipHandlers } from './membership.ts'
+import { offsetHandlers } from './offsets.ts'
+
+export function groupService(context: KafkaContext): KafkaService {
+  const coordinator = new Coordinator(context)
+  return {
+    handlers: [
+      ...membershipHandlers(coordinator),
+      ...offsetHandlers(coordinator),
+      ...administrationHandlers(coordinator),
+    ],
+    tick: (nowMs) => coordinator.tick(nowMs),
+  }
+}

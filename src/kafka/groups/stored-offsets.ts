@@ -1,0 +1,149 @@
+import { topicPrefixOf } from '../../destinations/address.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
+import { MessageStream } from '../../destinations/stream/stream.ts'
+import { MqttError } from '../../message/reason.ts'
+import type { Quota } from '../../store/quotas.ts'
+import { ErrorCode } from '../wire/errors.ts'
+
+interface Commit {
+  readonly type: 'commit'
+  readonly offset: number
+  readonly metadata: string
+}
+
+export type PartitionAction = Commit | { readonly type: 'fetch' | 'delete' }
+
+type PartitionCall = PartitionAction & {
+  readonly address: string
+  readonly group: string
+  readonly owner: string
+  /** Undefined: the group has no members. */
+  readonly epoch: number | undefined
+}
+
+export type OffsetCall =
+  | PartitionCall
+  | { readonly type: 'list'; readonly tenant: string | undefined; readonly group: string | undefined }
+  /** The groups with these keys have members, so their offsets must not expire. */
+  | { readonly type: 'keep'; readonly keys: readonly string[] }
+
+export type GroupPartition = readonly [group: string, address: string]
+
+export interface OffsetResult {
+  readonly error: ErrorCode
+  readonly offset?: number | undefined
+  readonly metadata?: string | undefined
+  /** The higher epoch that has caused the error. */
+  readonly fencedBy?: number
+  readonly rows?: readonly GroupPartition[]
+}
+
+/** Clients repeat the request after a pause, and stay in their group. */
+export const tryAgain: OffsetResult = { error: ErrorCode.coordinatorLoadInProgress }
+const done: OffsetResult = { error: ErrorCode.none }
+
+export function groupKey(tenant: string | undefined, group: string): string {
+  return `${tenant ?? ''}/${group}`
+}
+
+/**
+ * The committed offsets in the partitions of this node. They are the positions of ordinary consumer groups.
+ *
+ * Two nodes can both take themselves for the coordinator. Only the one that this node selects is served, and a position stores the
+ * highest epoch that has used it. So the members of a coordinator that was cut off cannot overwrite what others have committed since.
+ */
+export class StoredOffsets {
+  readonly #destinations: Destinations
+  readonly #quota: Quota
+  readonly #coordinatorOf: (key: string) => string | undefined
+
+  constructor(destinations: Destinations, quota: Quota, coordinatorOf: (key: string) => string | undefined) {
+    this.#destinations = destinations
+    this.#quota = quota
+    this.#coordinatorOf = coordinatorOf
+  }
+
+  serve(from: string, call: OffsetCall, answer: (result: OffsetResult) => void): void {
+    if (call.type === 'list') return answer(this.#list(call.tenant, call.group))
+    if (call.type === 'keep') return answer(this.#keep(new Set(call.keys)))
+    const stream = this.#served(call.address)
+    if (!stream || this.#coordinatorOf(groupKey(tenantOf(stream), call.group)) !== from) return answer(tryAgain)
+    const result = this.#apply(stream, call)
+    // Also for a fetch, which may have read a commit that is not durable yet.
+    stream.whenRecorded(() => answer(result))
+  }
+
+  #served(address: string): MessageStream | undefined {
+    const { hosted, directory, self } = this.#destinations
+    const { destination, isMoving } = hosted.get(address) ?? {}
+    const isServed = !isMoving && !directory.isCopied(address) && directory.nodesOf(address)[0] === self
+    return isServed && destination instanceof MessageStream ? destination : undefined
+  }
+
+  #apply(stream: MessageStream, call: PartitionCall): OffsetResult {
+    const reader = stream.group(call.group)
+    const stored = reader?.commit ?? { epoch: 0, metadata: '' }
+    const { epoch = stored.epoch } = call
+    if (epoch < stored.epoch) return { error: ErrorCode.notCoordinator, fencedBy: stored.epoch }
+    if (call.type !== 'fetch' && reader && reader.dispatcher.members.all.length > 0)
+      return { error: call.type === 'delete' ? ErrorCode.nonEmptyGroup : ErrorCode.inconsistentGroupProtocol }
+    if (call.type === 'commit') return this.#commit(stream, call, epoch)
+    if (reader === undefined) return done
+    if (call.type === 'delete') stream.removeReader(reader)
+    else {
+      if (epoch > stored.epoch) stream.setCommit(reader, { ...stored, epoch })
+      reader.save()
+    }
+    return { ...done, offset: Math.max(reader.offset, stored.ahead ?? 0), metadata: stored.metadata }
+  }
+
+  #commit(
+    stream: MessageStream,
+    { group, owner, offset, metadata }: PartitionCall & Commit,
+    epoch: number,
+  ): OffsetResult {
+    const known = stream.group(group)
+    const more = 2 * (metadata.length - (known?.commit?.metadata.length ?? 0))
+    if (more > 0 && this.#quota.refuse(known?.owner ?? owner, more)) return { error: ErrorCode.invalidCommitOffsetSize }
+    try {
+      const reader = known ?? stream.seekGroup(group, 'latest', owner)
+      // `seekGroup` would skip gaps, but clients expect the offset that they have committed.
+      reader.seek(Math.min(offset, stream.log.end))
+      stream.setCommit(reader, { epoch, metadata, ahead: offset > stream.log.end ? offset : undefined })
+      reader.usedMs = this.#destinations.clock.now()
+      reader.save()
+      return done
+    } catch (error) {
+      if (error instanceof MqttError) return { error: ErrorCode.invalidCommitOffsetSize }
+      throw error
+    }
+  }
+
+  #list(tenant: string | undefined, name: string | undefined): OffsetResult {
+    const rows: GroupPartition[] = []
+    for (const { destination: stream } of this.#destinations.hosted.values()) {
+      if (!(stream instanceof MessageStream) || tenantOf(stream) !== tenant) continue
+      for (const reader of name === undefined ? stream.readers : [stream.group(name)])
+        if (reader?.group !== undefined) rows.push([reader.group, stream.address])
+    }
+    return { ...done, rows }
+  }
+
+  #keep(keys: ReadonlySet<string>): OffsetResult {
+    for (const hosted of this.#destinations.hosted.values()) {
+      const stream = hosted.destination
+      if (!(stream instanceof MessageStream)) continue
+      const tenant = tenantOf(stream)
+      for (const reader of stream.readers) {
+        if (reader.group === undefined || !keys.has(groupKey(tenant, reader.group))) continue
+        reader.usedMs = this.#destinations.clock.now()
+        hosted.markUsed()
+      }
+    }
+    return done
+  }
+}
+
+function tenantOf({ address }: MessageStream): string | undefined {
+  return topicPrefixOf(address)?.tenant
+}

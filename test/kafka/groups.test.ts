@@ -1,0 +1,237 @@
+import { expect, test } from 'vitest'
+import { compileRules } from '../../src/access/rules/rules.ts'
+import { streamDefaults } from '../../src/destinations/definition.ts'
+import type { MessageStream } from '../../src/destinations/stream/stream.ts'
+import { deleteGroups, describeGroups, listGroups } from '../../src/kafka/groups/administration.ts'
+import { findCoordinator, heartbeat, joinGroup, leaveGroup, syncGroup } from '../../src/kafka/groups/membership.ts'
+import { offsetCommit, offsetFetch } from '../../src/kafka/groups/offsets.ts'
+import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
+import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { rankedNodes } from '../../src/util/hash.ts'
+import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { kafkaOf, KafkaTestClient } from './support/client.ts'
+import { subscription } from './support/subscription.ts'
+
+/** In the order in which they coordinate the group `g`. The last one has the streams. */
+const nodes = rankedNodes(['a', 'b', 'c'], '/g') as [string, string, string]
+const [first, second, host] = nodes
+
+function start(names = [host], options: TestClusterOptions = {}): TestCluster {
+  const addresses = ['$stream/s', '$stream/open', '$stream/s@north']
+  const destinations = new Map(addresses.map((address) => [address, { ...streamDefaults, node: host }]))
+  const cluster = new TestCluster(names, { destinations, withBroker: kafkaOf, ...options })
+  cluster.run(3000)
+  return cluster
+}
+
+class Consumer extends KafkaTestClient {
+  readonly claim = { group: 'g', memberId: '', generation: -1, instanceId: null as string | null }
+
+  constructor(
+    readonly cluster: TestCluster,
+    node = host,
+    user?: string,
+  ) {
+    super(kafkaOf(cluster.machine(node).broker), (isDone) => cluster.until(isDone))
+    if (user === undefined) return
+    this.call(saslHandshake, { mechanism: 'PLAIN' })
+    this.call(saslAuthenticate, { data: Buffer.from(`\0${user}\0x`) })
+  }
+
+  /** @returns waits for the answer */
+  join(changes: object = {}) {
+    const sent = this.send(joinGroup, { ...this.claim, ...subscription('s'), sessionMs: 10_000, ...changes })
+    return () => {
+      this.cluster.until(() => sent.response !== undefined)
+      const { memberId, generation } = sent.response!
+      Object.assign(this.claim, { memberId, generation })
+      return sent.response!
+    }
+  }
+
+  sync(...members: Consumer[]): string {
+    const assignments = members.map(({ claim }, at) => ({ ...claim, assignment: Buffer.from(`part ${at}`) }))
+    return Buffer.from(this.call(syncGroup, { ...this.claim, assignments }).assignment).toString()
+  }
+
+  lead(changes: object = {}): this {
+    this.join(changes)()
+    expect(this.sync(this)).toBe('part 0')
+    return this
+  }
+
+  beat(): number {
+    return this.call(heartbeat, this.claim).errorCode
+  }
+
+  commit(offset: number, metadata = '', name = 's'): number {
+    const topics = [{ name, partitions: [{ index: 0, offset, metadata }] }]
+    return this.call(offsetCommit, { ...this.claim, topics }).topics[0]!.partitions[0]!.errorCode
+  }
+
+  fetch() {
+    return this.call(offsetFetch, { ...this.claim, topics: [{ name: 's', partitions: [0] }] }, 7).topics[0]!
+      .partitions[0]!
+  }
+
+  delete(): number {
+    return this.call(deleteGroups, { groups: ['g'] }).groups[0]!.errorCode
+  }
+}
+
+test('a member that joins during a rebalance starts another one, and all get their assignment', () => {
+  const cluster = start()
+  const [ann, bob, eve] = [new Consumer(cluster).lead(), new Consumer(cluster), new Consumer(cluster)]
+  const joined = bob.join()
+  expect([ann.beat(), ann.commit(0)]).toEqual([ErrorCode.rebalanceInProgress, ErrorCode.none])
+  expect([ann.join()().members.length, joined().members.length]).toEqual([2, 0])
+  expect(ann.commit(0)).toBe(ErrorCode.rebalanceInProgress)
+  const waiting = bob.send(syncGroup, bob.claim)
+  const answers = [eve.join(subscription('s', ['sticky', 'range'])), bob.join(), ann.join()].map((wait) => wait())
+  expect(waiting.response?.errorCode).toBe(ErrorCode.rebalanceInProgress)
+  for (const answer of answers) expect(answer).toMatchObject({ generation: 3, protocol: 'range' })
+  expect([ann.sync(ann, bob, eve), bob.sync(), eve.sync()]).toEqual(['part 0', 'part 1', 'part 2'])
+  bob.claim.generation--
+  expect(bob.commit(0)).toBe(ErrorCode.illegalGeneration)
+  eve.call(leaveGroup, eve.claim, 0)
+  expect([eve.beat(), ann.beat()]).toEqual([ErrorCode.unknownMemberId, ErrorCode.rebalanceInProgress])
+})
+
+test('a rebalance ends without members that are late, or have disconnected before they got an id', () => {
+  const cluster = start()
+  const late = new Consumer(cluster).lead({ sessionMs: 600_000, rebalanceMs: 1000 })
+  const gone = new Consumer(cluster)
+  gone.join()
+  gone.close()
+  expect(new Consumer(cluster).join()().members).toHaveLength(1)
+  expect(late.commit(0)).toBe(ErrorCode.unknownMemberId)
+})
+
+test('a static member keeps its assignment across a restart, and fences its former instance', () => {
+  const cluster = start()
+  const [former, later] = [new Consumer(cluster), new Consumer(cluster)]
+  former.claim.instanceId = later.claim.instanceId = 'one'
+  former.lead()
+  expect(later.join()()).toMatchObject({ generation: 1, leader: former.claim.memberId })
+  expect([later.sync(), former.commit(0)]).toEqual(['part 0', ErrorCode.fencedInstanceId])
+  former.call(leaveGroup, { group: 'g', members: [{ instanceId: 'one' }] })
+  expect(later.beat()).toBe(ErrorCode.unknownMemberId)
+})
+
+test.each([
+  ['invalidGroupId', { group: 'a/b' }],
+  ['invalidSessionTimeout', { sessionMs: 1 }],
+  ['unknownMemberId', { memberId: 'x' }],
+  ['inconsistentGroupProtocol', subscription('s', ['other'])],
+  ['inconsistentGroupProtocol', { protocolType: 'connect' }],
+  ['inconsistentGroupProtocol', { protocols: [{ name: 'range', metadata: Buffer.of(0, 0, 0, 0, 0, 1, 0) }] }],
+] as const)('a join is refused with %s, and the group goes on (%#)', (error, changes) => {
+  const member = new Consumer(start()).lead()
+  expect(new Consumer(member.cluster).join(changes)().errorCode).toBe(ErrorCode[error])
+  expect(member.beat()).toBe(ErrorCode.none)
+})
+
+test('a commit is the position of the group, and survives a power failure, during which a fetch fails', () => {
+  const cluster = start(nodes)
+  const stream = () => cluster.machine(host).broker.destinations.hosted.get('$stream/s')!.destination as MessageStream
+  cluster.publish(cluster.client(host, 'p'), '$stream/s', ['0', '1', '2'])
+  const elsewhere = new Consumer(cluster, second)
+  expect([elsewhere.call(findCoordinator, { key: 'g' }, 0).host, elsewhere.commit(1)]).toEqual([
+    first,
+    ErrorCode.notCoordinator,
+  ])
+  const client = new Consumer(cluster, first)
+  expect(client.fetch()).toMatchObject({ errorCode: 0, offset: -1 })
+  expect(client.commit(2, 'x'.repeat(5000))).toBe(ErrorCode.offsetMetadataTooLarge)
+  expect(client.commit(2, '', 'none')).toBe(ErrorCode.unknownTopicOrPartition)
+  expect(client.commit(2, 'note')).toBe(ErrorCode.none)
+  cluster.crash(host, 'power')
+  expect(client.fetch().errorCode).toBe(ErrorCode.coordinatorLoadInProgress)
+  expect(client.delete()).toBe(ErrorCode.coordinatorLoadInProgress)
+  cluster.restart(host)
+  cluster.run(5000)
+  expect(client.call(offsetFetch, { groups: [{ group: 'g', topics: null }] }).groups).toMatchObject([
+    { topics: [{ name: 's', partitions: [{ index: 0, offset: 2, metadata: 'note' }] }] },
+  ])
+  expect([stream().group('g')?.offset, client.commit(50), client.fetch().offset]).toEqual([2, 0, 50])
+  stream().seekGroup('g', 'earliest')
+  expect(client.fetch().offset).toBe(0)
+  expect(client.call(listGroups, {}).groups).toMatchObject([{ group: 'g', state: 'Empty' }])
+  expect([client.delete(), client.delete(), client.fetch().offset]).toEqual([0, ErrorCode.groupIdNotFound, -1])
+})
+
+test.each([0, -3_600_000])(
+  'a coordinator that was cut off cannot overwrite later commits (clocks differ by %i)',
+  (ms) => {
+    const cluster = start(nodes)
+    cluster.machine(second).stepClock(ms)
+    const former = new Consumer(cluster, first).lead({ sessionMs: 600_000 })
+    former.commit(1)
+    cluster.partition([first], [second, host])
+    cluster.run(30_000)
+    const later = new Consumer(cluster, second).lead()
+    expect(later.fetch().errorCode).toBe(ms < 0 ? ErrorCode.notCoordinator : ErrorCode.none)
+    if (ms < 0) later.lead({ memberId: '' })
+    expect(later.commit(9)).toBe(ErrorCode.none)
+    cluster.heal()
+    cluster.run(30_000)
+    expect([former.commit(2), former.beat(), former.fetch().offset]).toEqual([
+      ErrorCode.notCoordinator,
+      ErrorCode.unknownMemberId,
+      9,
+    ])
+  },
+)
+
+test('a group that MQTT clients read takes no commits', () => {
+  const cluster = start()
+  cluster.subscribe(cluster.client(host, 'm'), '$share/g/$stream/s', 1)
+  const client = new Consumer(cluster)
+  expect([client.commit(0), client.delete()]).toEqual([ErrorCode.inconsistentGroupProtocol, ErrorCode.nonEmptyGroup])
+})
+
+test('offsets expire only while the group has no members, and then all its memory is free', () => {
+  const cluster = start([host], { limits: { unusedSeconds: 4 } })
+  const { sessionQuota } = cluster.machine(host).broker.parts.sessions
+  const member = new Consumer(cluster)
+  member.fetch()
+  const { used } = sessionQuota
+  member.lead().commit(0, 'note')
+  cluster.run(8000)
+  expect([member.fetch().offset, member.delete()]).toEqual([0, ErrorCode.nonEmptyGroup])
+  cluster.run(8000)
+  expect([member.fetch().offset, sessionQuota.used]).toEqual([-1, used])
+})
+
+test('tenants have their own groups', () => {
+  const cluster = start([host], { logIns: true })
+  const [ann, bob] = [new Consumer(cluster, host, 'ann').lead(), new Consumer(cluster, host, 'bob@north')]
+  ann.commit(1)
+  expect(bob.call(listGroups, {}).groups).toEqual([])
+  bob.lead().commit(2)
+  expect([ann.beat(), ann.fetch().offset, bob.fetch().offset]).toEqual([0, 1, 2])
+})
+
+test('a user without the permission for its streams cannot see or change a group', () => {
+  const cluster = start([host], { logIns: true })
+  const [ann, eve] = [new Consumer(cluster, host, 'ann').lead(), new Consumer(cluster, host, 'eve')]
+  ann.commit(1)
+  expect(eve.call(leaveGroup, ann.claim, 0).errorCode).toBe(ErrorCode.unknownMemberId)
+  const policy = compileRules([
+    { effect: 'allow', who: { everybody: true }, actions: ['subscribe', 'shared'], topics: ['$stream/open'] },
+  ])
+  cluster.machine(host).broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  expect(eve.call(listGroups, {}).groups).toEqual([])
+  const answers = [eve.join(subscription('open'))(), eve.fetch(), ...eve.call(describeGroups, { groups: ['g'] }).groups]
+  const errors = [...answers.map(({ errorCode }) => errorCode), eve.commit(0), eve.delete(), ann.beat()]
+  expect(new Set(errors)).toEqual(new Set([ErrorCode.groupAuthorizationFailed]))
+  eve.lead(subscription('open'))
+})
+
+test('members use the share of their user', () => {
+  const cluster = start([host], { logIns: true, limits: { sessionBytes: 400_000 } })
+  const eve = new Consumer(cluster, host, 'eve')
+  const errors = Array.from({ length: 60 }, (_, at) => eve.join({ group: `g${at}`, memberId: '' })().errorCode)
+  expect([errors[0], errors.at(-1)]).toEqual([ErrorCode.none, ErrorCode.groupMaxSizeReached])
+  new Consumer(cluster, host, 'ann').lead()
+})
