@@ -3,7 +3,9 @@ import { isTenantTopic } from '../message/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import type { TopicFilter } from '../message/topic.ts'
 import {
+  type Binding,
   type ClientDefinition,
+  maxPartitions,
   overflows,
   queueDefaults,
   strategies,
@@ -34,12 +36,54 @@ const age = z
 
 const keyRule = 'must be topic, level:N with N from 1, or property:NAME'
 
+const ownFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
+const propertyText = z.string().max(256, 'must have at most 256 characters')
+const binding = z.strictObject({
+  topic: ownFilter,
+  match: z.record(propertyText, z.union([propertyText, z.array(propertyText).min(1)])).optional(),
+})
+const filterList = z
+  .array(z.union([ownFilter, binding], 'must be a topic filter, or { topic, match } with texts as values'))
+  .min(1, 'must not be empty')
+  // Each node announces the definition to the others.
+  .refine((list) => JSON.stringify(list).length <= 16_384, 'must have at most 16,384 characters in all')
+const filters = z.union([ownFilter, filterList], {
+  error: ({ input }) => (Array.isArray(input) ? filterList : ownFilter).safeParse(input).error?.issues[0]?.message,
+})
+
+function withBindings<
+  Given extends { filter?: z.output<typeof filters> | undefined; partitions?: number | undefined },
+>({
+  filter,
+  ...settings
+}: Given): Omit<Given, 'filter'> & Pick<ClientDefinition, 'filter' | 'bindings' | 'partitions'> {
+  const bindings = [filter ?? []].flat().map((one): Binding => {
+    if (typeof one === 'string') return { filter: one }
+    const entries = Object.entries(one.match ?? {})
+    const conditions = entries.flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const))
+    return conditions.length === 0 ? { filter: one.topic } : { filter: one.topic, conditions }
+  })
+  if (bindings.length <= 1 && !bindings[0]?.conditions) return { ...bindings[0], ...settings }
+  return { bindings, ...settings, partitions: settings.partitions ?? 1 }
+}
+
+function settingOf({ filter, conditions }: Binding): z.input<typeof filterList>[number] {
+  const topic = clientFilter(filter as TopicFilter)
+  if (conditions === undefined) return topic
+  const valuesOf = (name: string): string[] => conditions.flatMap(([other, value]) => (other === name ? value : []))
+  return { topic, match: Object.fromEntries(conditions.map(([name]) => [name, valuesOf(name)])) }
+}
+
 function commonShape(defaults: ClientDefinition) {
   return {
-    filter: plainFilter
-      .refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
+    filter: filters
       .optional()
-      .describe(`Messages that match it are added, besides those published to \`$${defaults.kind}/NAME\`.`),
+      .describe(
+        `Messages that match it are added, besides those published to \`$${defaults.kind}/NAME\`. An entry of a list can be \`{ topic, match }\`, with the user properties that a message must have.`,
+      ),
+    partitions: wholeNumber(1, maxPartitions)
+      .optional()
+      .describe('Number of partitions, which can only grow. Limits apply to each. Default: 1.'),
     node: nodeName.optional().describe('Node that stores the messages. Default: the cluster selects one.'),
     key: z
       .string(keyRule)
@@ -103,20 +147,30 @@ export const definitionSchemas = {
       path: ['lastValue'],
       error: 'is not possible together with priorities',
     })
-    .transform((settings): ClientDefinition => ({ kind: 'queue', ...settings })),
+    .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
   stream: z
     .strictObject(streamShape, { error })
-    .transform(({ maxAge, ...settings }): ClientDefinition => ({ kind: 'stream', ...settings, maxAgeSeconds: maxAge })),
+    .transform(({ maxAge, ...settings }): ClientDefinition => ({
+      kind: 'stream',
+      ...withBindings(settings),
+      maxAgeSeconds: maxAge,
+    })),
 }
 
 export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(typeof definitionSchemas)[Kind]>
 
 /** The inverse of `definitionSchemas`. */
 export function settingsOf(definition: ClientDefinition): Settings {
-  const { kind: _, maxAgeSeconds, ...settings }: ClientDefinition & { maxAgeSeconds?: number | undefined } = definition
+  const {
+    kind: _,
+    bindings,
+    maxAgeSeconds,
+    ...settings
+  }: ClientDefinition & { maxAgeSeconds?: number | undefined } = definition
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),
+    ...(bindings && { filter: bindings.map(settingOf) }),
     ...(maxAgeSeconds !== undefined && { maxAge: formatDuration(maxAgeSeconds) }),
   }
 }

@@ -39,7 +39,7 @@ const destinationDetails = destinationSummary.extend({
   createdAt: z.iso.datetime(),
   storedBytes: int.describe('After compression.'),
   firstOffset: int.optional().describe('Of a stream.'),
-  settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()]).optional()),
+  settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.array(z.unknown())]).optional()),
   clients: z
     .array(
       z.object({

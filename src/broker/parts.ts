@@ -5,6 +5,7 @@ import { TopicTable } from '../message/topic.ts'
 import { DeadLetters } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
 import { AbsentDestinations } from '../destinations/absent-destinations.ts'
+import { PartitionRoutes } from '../destinations/partitions/routes.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from '../publish/deduplication/bridge-mesh.ts'
 import { Senders } from '../destinations/output/senders.ts'
@@ -162,7 +163,8 @@ export function createParts(
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
     senders: new Senders(),
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
-    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log }, later),
+    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log, topics }, later),
+    partitionRoutes: new PartitionRoutes(),
     tree,
     retained,
     topics,

@@ -1,5 +1,11 @@
 import type { ParsedFilter, TopicFilter } from '../message/topic.ts'
-import { isDestinationKey, parseDestinationFilter } from '../destinations/address.ts'
+import {
+  destinationKey,
+  isDestinationKey,
+  parseDestinationFilter,
+  partitionOfTopic,
+  partitionPrefix,
+} from '../destinations/address.ts'
 import type { Grant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -10,13 +16,16 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
  */
 export class SessionTree extends SubscriptionTree<LocalSubscriber> {
   override subscribe(session: LocalSubscriber, parsed: ParsedFilter, grant: Grant): boolean {
+    const { clientId } = session
+    const partition = partitionOfTopic(parsed.filter)
+    if (partition !== undefined && clientId !== destinationKey(partition)) return false
     return (
-      (isDestinationKey(session.clientId) || isRouted(parsed.filter, parsed.group)) &&
-      super.subscribe(session, parsed, grant)
+      (isDestinationKey(clientId) || isRouted(parsed.filter, parsed.group)) && super.subscribe(session, parsed, grant)
     )
   }
 }
 
 export function isRouted(filter: TopicFilter, group: string | undefined): boolean {
+  if (filter.startsWith(partitionPrefix)) return false
   return parseDestinationFilter(group === undefined ? { filter } : { filter, group }) === undefined
 }

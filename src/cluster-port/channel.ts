@@ -17,6 +17,7 @@ export const ChannelKind = {
   outputStates: 15,
   kafkaBrokers: 17,
   kafkaGroups: 18,
+  partitions: 16,
   settings: 20,
   clocks: 22,
   replicas: 23,

@@ -2,7 +2,7 @@ import type { Destinations } from './destinations.ts'
 import type { Clock, Log } from '../host.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import type { Message } from '../message/message.ts'
-import { type Topic, topicMatches } from '../message/topic.ts'
+import { type Topic, topicMatches, type TopicTable } from '../message/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { Cluster, DestinationBacklog } from '../cluster-port/cluster-port.ts'
 import type { StoredContext } from '../sessions/stored/stored-messages.ts'
@@ -11,7 +11,8 @@ import { Tasks } from '../util/tasks.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
-import { destinationKey, filtersOf } from './address.ts'
+import { destinationKey, filtersOf, partitionIndex } from './address.ts'
+import { unwrap, wrappedFor } from './partitions/envelope.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition, Definitions } from './definition.ts'
 
@@ -19,6 +20,7 @@ interface AbsenceContext extends StoredContext {
   readonly cluster: Cluster
   readonly clock: Clock
   readonly log: Log
+  readonly topics: TopicTable
 }
 
 /** A configured or pending destination that takes no new messages. */
@@ -183,7 +185,7 @@ export class AbsentDestinations implements DestinationBacklog {
       .map(([address, definition]) => ({
         key: destinationKey(address),
         isRetired: directory.isRetiredOn(node, address),
-        takes: (topic) => takes(filtersOf(address, definition), topic),
+        takes: (topic) => takes(filtersOf(address, definition, partitionIndex(address) === 0), topic),
       }))
   }
 
@@ -325,12 +327,13 @@ export class AbsentDestinations implements DestinationBacklog {
     return true
   }
 
-  #deliver(key: string, message: Message): boolean {
+  #deliver(key: string, kept: Message): boolean {
     const { store, ledger } = this.#context.queues
     if (this.nodeOf(key) !== this.#broker.destinations.self)
-      return this.#context.cluster.forwarding.move(message, store.highestDurability, key)
+      return this.#context.cluster.forwarding.move(kept, store.highestDurability, key)
     const delivery = this.hosted(key)
     if (delivery === undefined) return false
+    const message = wrappedFor(kept) === undefined ? kept : unwrap(kept, this.#context.topics)
     message.persistent = store.hasDisk
     ledger.topics.of(message.topic).copies++
     if (delivery.subscriber.deliver(message, delivery, false)) store.endMessage(message)

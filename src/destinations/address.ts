@@ -2,7 +2,7 @@ import { MqttError, Reason } from '../message/reason.ts'
 import { hiddenPrefixLength, isTenantName } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { type ParsedFilter, parseFilter } from '../message/topic.ts'
-import type { ClientDefinition, Definition } from './definition.ts'
+import { bindingsOf, type ClientDefinition, type Definition } from './definition.ts'
 import { ownText } from '../message/own-text.ts'
 
 // An address names a queue or stream in the store, between nodes and for operators.
@@ -10,6 +10,7 @@ import { ownText } from '../message/own-text.ts'
 //   address               its topic                      as clients write it
 //   $queue/jobs           $queue/jobs                    $queue/jobs
 //   $queue/jobs@north     $tenant/north/$queue/jobs      $queue/jobs, in the tenant north
+//   $queue/jobs:3@north   the same: it is partition 3. Partition 0 has the base address, which is the one above
 //   $output/cloud         none: the buffer of an output is not for clients
 
 const name = '[A-Za-z0-9._-]{1,128}'
@@ -82,7 +83,7 @@ function namesOf(kind: ClientDefinition['kind'], own: string, prefix: string) {
 
 /** The address as the clients of its tenant write it. */
 export function shownAddress(address: string): string {
-  return address.split('@', 1)[0]!
+  return address.split(/[:@]/, 1)[0]!
 }
 
 /** Undefined: it belongs to no tenant. */
@@ -94,7 +95,7 @@ export function topicPrefixOf(address: string): TenantTopicPrefix | undefined {
 /** The topic of the messages that are published directly to a destination. */
 export function topicOfAddress(address: string): string {
   const prefix = topicPrefixOf(address)
-  return prefix === undefined ? address : prefix.text + shownAddress(address)
+  return (prefix?.text ?? '') + shownAddress(address)
 }
 
 /** The inverse of `topicOfAddress`. Undefined: no destination can have this topic. */
@@ -106,6 +107,11 @@ export function addressOfTopic(topic: string): string | undefined {
 /** Adds the prefix of its tenant to the filter that an operator has written. @throws MqttError if it is too long then */
 export function withTenantFilter(address: string, definition: ClientDefinition): ClientDefinition {
   const prefix = topicPrefixOf(address)
+  if (prefix && definition.bindings)
+    return {
+      ...definition,
+      bindings: definition.bindings.map((one) => ({ ...one, filter: prefix.filter(one.filter) })),
+    }
   return prefix && definition.filter !== undefined
     ? { ...definition, filter: prefix.filter(definition.filter) }
     : definition
@@ -122,10 +128,45 @@ export function outputOfAddress(address: string): string | undefined {
   return address.startsWith(bufferPrefix) ? address.slice(bufferPrefix.length) : undefined
 }
 
-/** The topic filters of the messages that a destination takes. */
-export function filtersOf(address: string, definition: Definition): readonly string[] {
+const indexPattern = /^(\$(?:queue|stream)\/[^:@]+):(\d+)/
+
+export function partitionAddress(base: string, index: number): string {
+  return index === 0 ? base : base.replace(/@|$/, `:${index}$&`)
+}
+
+export function baseAddress(address: string): string {
+  return address.replace(indexPattern, '$1')
+}
+
+export function partitionIndex(address: string): number {
+  return Number(indexPattern.exec(address)?.[2] ?? 0)
+}
+
+/** Clients can neither publish nor subscribe below it. */
+export const partitionPrefix = '$godwit-partition/'
+
+/** The topic under which a partition gets its messages from other nodes. */
+export function partitionTopic(address: string): string {
+  return `${partitionPrefix}${baseAddress(address)}/${partitionIndex(address)}`
+}
+
+/** The inverse of `partitionTopic`. */
+export function partitionOfTopic(topic: string): string | undefined {
+  if (!topic.startsWith(partitionPrefix)) return undefined
+  const slash = topic.lastIndexOf('/')
+  return partitionAddress(topic.slice(partitionPrefix.length, slash), Number(topic.slice(slash + 1)))
+}
+
+/** The topic filters of the messages that a destination takes, together with its other partitions. */
+export function publicFilters(address: string, definition: Definition): readonly string[] {
   if (definition.kind === 'buffer') return definition.filters
-  return definition.filter === undefined ? [topicOfAddress(address)] : [topicOfAddress(address), definition.filter]
+  return [...new Set([topicOfAddress(address), ...bindingsOf(definition).map(({ filter }) => filter)])]
+}
+
+/** The subscriptions of a destination. @param takesUnrouted see `DestinationState` */
+export function filtersOf(address: string, definition: Definition, takesUnrouted = false): readonly string[] {
+  if (definition.partitions === undefined) return publicFilters(address, definition)
+  return [partitionTopic(address), ...(takesUnrouted ? publicFilters(address, definition) : [])]
 }
 
 export function noSuchDestination(address: string): MqttError {

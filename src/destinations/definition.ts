@@ -17,7 +17,19 @@ export interface Redelivery {
   readonly maxRetrySeconds: number
 }
 
+/** Takes the messages that match a filter, and have one of the listed values for each user property in `conditions`. */
+export interface Binding {
+  readonly filter: string
+  readonly conditions?: readonly (readonly [name: string, value: string])[] | undefined
+}
+
+export const maxPartitions = 256
+
 interface CommonDefinition extends Redelivery {
+  /** With a number, also with 1, the node of a publisher applies the filters and selects the partition. */
+  readonly partitions?: number | undefined
+  /** In place of `filter`. Only together with `partitions`. */
+  readonly bindings?: readonly Binding[] | undefined
   /** Messages that match it are added, besides those that are published to the address. */
   readonly filter?: string | undefined
   /** The node that stores the messages. Default: the cluster selects one. */
@@ -53,6 +65,7 @@ export interface StreamDefinition extends CommonDefinition {
 export interface BufferStreamDefinition extends Pick<CommonDefinition, 'node' | 'maxBytes' | 'compress'> {
   readonly kind: 'buffer'
   readonly filter?: undefined
+  readonly partitions?: undefined
   /** A message that matches several is added once. */
   readonly filters: readonly string[]
   readonly overflow: 'reject' | 'drop-oldest'
@@ -67,6 +80,10 @@ export type Definition = ClientDefinition | BufferStreamDefinition
 
 /** By address: `$queue/NAME` or `$stream/NAME`. */
 export type Definitions = ReadonlyMap<string, Definition>
+
+export function bindingsOf({ bindings, filter }: ClientDefinition): readonly Binding[] {
+  return bindings ?? (filter === undefined ? [] : [{ filter }])
+}
 
 const common = { key: 'topic', ackSeconds: 30, maxDeliveries: 5, retrySeconds: 1, maxRetrySeconds: 60 } as const
 

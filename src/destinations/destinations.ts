@@ -1,11 +1,9 @@
 import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import { AddedProperties } from './added-properties.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { OutputNodes } from './output/output-nodes.ts'
-import type { Senders } from './output/senders.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import { checkTenantLimit, ConsumerFilters } from './consumers/consumer-filters.ts'
@@ -13,7 +11,6 @@ import { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerHosts } from './creation/former-hosts.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
 import { StreamVotes } from './creation/stream-votes.ts'
-import type { DeadLetters } from './dead-letters.ts'
 import {
   type ClientDefinition,
   type Definition,
@@ -24,8 +21,6 @@ import {
 import type { Destination } from './destination.ts'
 import { FormerFilters } from './former-filters.ts'
 import { rankedNodes } from '../util/hash.ts'
-import { SegmentCache } from './log/segment.ts'
-import { Slots } from './log/slots.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
 import { placeReader, withRestartNotice } from './stream/identity.ts'
@@ -35,43 +30,29 @@ import { convertSession } from './format-4.ts'
 import {
   addressOfKey,
   keyOfSession,
-  openDestinationTables,
   type DestinationOrigin,
   destinationPrefix,
   type DestinationState,
   isHeldSession,
 } from './tables.ts'
 import { StoredMessages } from '../sessions/stored/stored-messages.ts'
-import { Tasks } from '../util/tasks.ts'
+import type { Tasks } from '../util/tasks.ts'
 import { type RecoveredSession, whyFull } from '../store/port.ts'
-import { anonymous, type Quota } from '../store/quotas.ts'
-import { MessageStream, type StreamContext } from './stream/stream.ts'
+import { anonymous } from '../store/quotas.ts'
+import { MessageStream } from './stream/stream.ts'
+import { destinationContext, type DestinationParts, spaceQuota } from './context.ts'
+import { Partitions } from './partitions/partitions.ts'
 import { Directory } from './remote/directory.ts'
 import { type Attach, type Attached, Frame } from './remote/frames.ts'
-import { type HostContext, HostedDestination, type HostedDestinationParts } from './hosted-destination.ts'
+import { type HostContext, HostedDestination } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteDestinations } from './remote/remote-destinations.ts'
-import type { BrokerServices } from '../broker-services.ts'
-
-interface DestinationParts
-  extends
-    HostedDestinationParts,
-    Pick<BrokerServices, 'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory'> {
-  readonly deadLetters: DeadLetters
-  readonly senders: Senders
-  readonly absentDestinations: { has(address: string): boolean }
-}
 
 /** Time in which all nodes learn of a new destination. */
 const announceMs = 2000
 /** More destinations take turns, so that the cost of a tick does not grow with their number. */
 const destinationsPerTick = 1000
 const maxWarningChars = 1000
-/** An open message takes up to an eighth of this. */
-const sessionBytesPerOpenMessage = 4096
-const minOpenMessages = 32_768
-const maxPackings = 4
-const maxFetches = 8
 
 /** The queues and streams of this node, and access to those of other nodes. Each is stored on one node. */
 export class Destinations {
@@ -89,7 +70,8 @@ export class Destinations {
   readonly clock: Clock
   readonly tasks: Tasks
   readonly outputNodes: OutputNodes
-  /** With the buffers of outputs. */
+  readonly partitions: Partitions
+  /** With the buffers of outputs, and all partitions. */
   configured: Definitions
   onTick = (): void => {}
   /** Configured destinations may have been created or changed. */
@@ -139,6 +121,8 @@ export class Destinations {
     const isKept = (address: string): boolean => parts.absentDestinations.has(address)
     this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
     this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
+    this.partitions = new Partitions(parts, this, () => this.#configure())
+    this.#configure(configured)
     const destinations = destinationContext(parts)
     this.tasks = destinations.tasks
     this.#context = {
@@ -148,6 +132,7 @@ export class Destinations {
       earlyMessages: this.earlyMessages,
       directory: this.directory,
       formerFilters: this.formerFilters,
+      partitions: this.partitions,
       space: spaceQuota(parts),
       clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
     }
@@ -163,12 +148,14 @@ export class Destinations {
 
   /** Creates and changes the destinations of a configuration. One that is no longer in it stays, with its messages. */
   configure(configured: Definitions = new Map()): void {
-    this.#configure(new Map([...configured, ...[...this.configured].filter(([, { kind }]) => kind === 'buffer')]))
+    this.#configure(
+      new Map([...configured, ...[...this.partitions.inFile].filter(([, { kind }]) => kind === 'buffer')]),
+    )
   }
 
   /** As `configure`, for the buffers of outputs. */
   configureBuffers(buffers: Definitions): void {
-    this.#configure(new Map([...[...this.configured].filter(([, { kind }]) => kind !== 'buffer'), ...buffers]))
+    this.#configure(new Map([...[...this.partitions.inFile].filter(([, { kind }]) => kind !== 'buffer'), ...buffers]))
   }
 
   /** The buffers of outputs on this node. */
@@ -176,12 +163,18 @@ export class Destinations {
     return [...this.directory.buffers].flatMap((address) => this.hosted.get(address) ?? [])
   }
 
-  #configure(configured: Definitions): void {
-    this.configured = configured
+  isInFile(base: string): boolean {
+    return this.partitions.inFile.has(base)
+  }
+
+  #configure(inFile = this.partitions.inFile): void {
+    const { partitions } = this
+    partitions.inFile = inFile
+    const configured = (this.configured = partitions.expanded())
     if (!this.#isRestored) return
     for (const [address, hosted] of this.hosted) {
       const definition = configured.get(address)
-      if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
+      if (definition !== undefined) hosted.update({ definition, ...partitions.originOf(address) })
       else if (hosted.state.origin === 'configuration' && outputOfAddress(address) === undefined) {
         hosted.update({ origin: 'api' })
         this.#parts.host.log.warn(
@@ -190,14 +183,25 @@ export class Destinations {
         )
       }
     }
-    this.#createConfigured()
+    if (partitions.isChanged) this.#configure()
+    else this.#createConfigured()
   }
 
   /** Creates a destination on this node, or changes it. In a cluster, a new one must have been granted by `StreamVotes`. */
   declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const known = this.hosted.get(address)
     known?.update({ definition, origin })
-    if (known) return known
+    const hosted = known ?? this.#create(address, definition, origin, owner)
+    if (this.partitions.isChanged) this.#configure()
+    return hosted
+  }
+
+  #declareConfigured(address: string, definition: Definition): void {
+    const { origin, owner } = this.partitions.originOf(address)
+    this.declare(address, definition, origin, owner)
+  }
+
+  #create(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const createdSeconds = Math.floor(this.clock.wall() / 1000)
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
     this.earlyMessages.created(address)
@@ -252,6 +256,7 @@ export class Destinations {
 
   tick(nowMs: number): void {
     this.#votes.tick(nowMs)
+    this.partitions.tick(nowMs)
     this.#createConfigured()
     this.pending.tick(nowMs)
     if (this.#parts.cluster.ready) this.earlyMessages.tick()
@@ -367,14 +372,15 @@ export class Destinations {
   }
 
   /** The arguments of `declare` for a destination that a consumer needs. @throws MqttError */
-  #definitionFor(request: AttachRequest): readonly [Definition, DestinationOrigin, string?] {
+  #definitionFor(request: AttachRequest): readonly [Definition, DestinationOrigin, string | undefined] {
     const { address, create: filter, owner = anonymous } = request
     const { limits, store } = this.#parts
     const configured = this.configured.get(address)
     if (this.#mayBeOnUnknownNode(configured))
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} may be on a node that is down`)
     if (configured !== undefined && this.directory.nodesOf(address).length === 0) {
-      if (!this.#wasSeenElsewhere(address)) return [configured, 'configuration']
+      const { origin, owner } = this.partitions.originOf(address)
+      if (!this.#wasSeenElsewhere(address)) return [configured, origin, owner]
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
@@ -415,12 +421,12 @@ export class Destinations {
   #createConfigured(): void {
     const { alone, ready } = this.#parts.cluster
     for (const [address, definition] of this.configured) {
-      if (this.hosted.has(address) || this.moves.has(address)) continue
+      if (this.hosted.has(address) || this.moves.has(address) || !this.partitions.mayCreate(address)) continue
       const { node } = definition
       const [former] = this.directory.nodesOf(address).length > 0 ? [] : this.formerHosts.of(address)
       // At once, because messages for it can come with the first link.
       if (former !== undefined && this.formerHosts.isOnlyHere(address)) {
-        this.declare(address, definition, 'configuration')
+        this.#declareConfigured(address, definition)
         continue
       }
       // Also the named node asks the directory, because a drain may have moved the destination away from it.
@@ -433,11 +439,11 @@ export class Destinations {
       const waitMs =
         isMissing && (former ?? node) === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
       if (!this.#hasHeldFor(address, isMissing, waitMs) && !alone) continue
-      if (alone) this.declare(address, definition, 'configuration')
+      if (alone) this.#declareConfigured(address, definition)
       else if (!this.#votes.has(address))
         this.#votes.request(address, node !== undefined, (why) => {
           if (why === undefined && this.configured.get(address) === definition)
-            this.declare(address, definition, 'configuration')
+            this.#declareConfigured(address, definition)
           this.onConfigured()
         })
     }
@@ -505,6 +511,7 @@ export class Destinations {
   }
 
   #candidates(address: string): string[] {
+    if (this.configured.get(address)?.partitions !== undefined) return this.partitions.candidatesFor(address)
     return rankedNodes([this.self, ...this.#channel.nodes()], address)
   }
 
@@ -552,7 +559,7 @@ export class Destinations {
     this.#votes.restore()
     this.pending.restore()
     this.#isRestored = true
-    this.#configure(this.configured)
+    this.#configure()
   }
 
   #deleteStored(session: RecoveredSession): void {
@@ -564,30 +571,4 @@ export class Destinations {
 
 function isSpent(destination: Destination): boolean {
   return destination instanceof BufferStream ? !destination.hasUnsent : destination.messages === 0
-}
-
-/** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */
-function spaceQuota({ sessions: { quotas, queueQuotas }, store, limits }: DestinationParts): Quota {
-  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => queueQuotas.totalBytes)
-  const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
-    Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
-  )
-  return quota
-}
-
-function destinationContext(parts: DestinationParts): StreamContext {
-  const { sessions, stored, topics, clock, deadLetters, limits, memory } = parts
-  const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
-  return {
-    queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
-    compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
-    tables: openDestinationTables(store),
-    openMessages: quotas.unlisted('open messages', () =>
-      Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
-    ),
-    packings: new Slots(maxPackings),
-    fetches: new Slots(maxFetches),
-    ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
-    ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
-  }
 }

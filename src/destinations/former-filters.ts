@@ -3,7 +3,6 @@ import type { Message } from '../message/message.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { Channel } from '../cluster-port/channel.ts'
 import { filtersOf } from './address.ts'
-import type { Definition } from './definition.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 import type { DestinationState, FormerFilter } from './tables.ts'
 
@@ -37,11 +36,10 @@ export class FormerFilters {
     this.#parts = parts
   }
 
-  /** Those that a destination has after a change of its definition. */
-  after(address: string, state: DestinationState, definition: Definition): readonly FormerFilter[] | undefined {
+  /** Those that a destination has when its subscriptions change to `current`. */
+  after(address: string, state: DestinationState, current: readonly string[]): readonly FormerFilter[] | undefined {
     if (this.#parts.cluster.alone || state.isRetired) return state.formerFilters
-    const current = filtersOf(address, definition)
-    const before = filtersOf(address, state.definition).map((filter) => ({ filter, done: [] }))
+    const before = filtersOf(address, state.definition, state.takesUnrouted).map((filter) => ({ filter, done: [] }))
     const former = [...(state.formerFilters ?? []), ...before].filter(({ filter }) => !current.includes(filter))
     return former.length > 0 ? former : undefined
   }

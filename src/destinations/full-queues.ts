@@ -3,7 +3,7 @@ import { parseSenderNote } from '../message/sender-note.ts'
 import { topicMatches } from '../message/topic.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
 import { Reservations } from '../store/reservations.ts'
-import { outputOfAddress, topicOfAddress } from './address.ts'
+import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
 import { BufferRooms, isFilterOfRoom } from './output/buffer-rooms.ts'
 
 interface FullFilter {
@@ -94,7 +94,7 @@ function addressIn(queues: Map<string, FullFilter>, topic: string, sender: strin
     const output = outputOfAddress(address)
     if (output === undefined && topic === topicOfAddress(address)) return address
     if (topicMatches(filter, topic) && (output === undefined || output !== parseSenderNote(sender).output))
-      return address
+      return partitionOfTopic(address) ?? address
   }
   return undefined
 }

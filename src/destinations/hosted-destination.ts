@@ -10,7 +10,11 @@ import type { KnownReaders } from './stream/known-readers.ts'
 import { filterOfRoom } from './output/buffer-rooms.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { destinationKey, filtersOf, topicOfAddress } from './address.ts'
+import { destinationKey, filtersOf, partitionIndex, partitionTopic, topicOfAddress } from './address.ts'
+import type { Definition } from './definition.ts'
+import type { Partitions } from './partitions/partitions.ts'
+import type { PartitionRoutes } from './partitions/routes.ts'
+import { isPartitioned } from '../message/sender-note.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
@@ -25,6 +29,7 @@ export interface HostedDestinationParts extends Pick<
   'host' | 'cluster' | 'now' | 'store' | 'limits' | 'sessions' | 'tree' | 'ledger'
 > {
   readonly fullQueues: FullQueues
+  readonly partitionRoutes: PartitionRoutes
 }
 
 export interface HostContext {
@@ -38,6 +43,7 @@ export interface HostContext {
   readonly knownReaders: KnownReaders
   readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
+  readonly partitions: Partitions
 }
 
 const maxRuns = 256
@@ -117,7 +123,7 @@ export class HostedDestination extends InternalSubscriber {
   /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */
   isAbandoned(nowMs: number): boolean {
     const { destination, state } = this
-    if (state.origin !== 'client' || state.owner === undefined) return false
+    if (state.origin !== 'client' || state.owner === undefined || state.definition.partitions) return false
     const { unusedSeconds } = this.#context.parts.limits
     const isUsed =
       destination instanceof WorkQueue
@@ -163,21 +169,33 @@ export class HostedDestination extends InternalSubscriber {
     const { destination } = this
     this.#setFull(false)
     this.#releaseShares()
-    const { formerFilters } = this.#context
-    const former = changes.definition && {
-      formerFilters: formerFilters.after(destination.address, this.state, changes.definition),
-    }
-    const { definition, isRetired } = (this.state = { ...this.state, ...former, ...changes })
+    const { formerFilters, partitions } = this.#context
+    const { states } = destination.context.tables
+    const isNew = !states.has(destination.address) && this.state.arrival === undefined
+    const given = changes.definition ?? (isNew ? this.state.definition : undefined)
+    this.state = { ...this.state, ...changes, ...(given && this.#defined(given)) }
+    const { definition, isRetired, takesUnrouted } = this.state
+    partitions.follow(destination.address, this.state, isNew ? 'created' : given ? 'defined' : 'other')
     formerFilters.changed(this)
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
-    const { states } = destination.context.tables
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.state)
-    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition))
+    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition, takesUnrouted))
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
     this.#announceRooms()
+  }
+
+  /** The changes of the state that come with a definition. */
+  #defined(given: Definition): Partial<DestinationState> {
+    const { formerFilters, partitions } = this.#context
+    const { address } = this.destination
+    const definition = partitions.withExisting(address, given)
+    const isFirst = definition.partitions !== undefined && partitionIndex(address) === 0
+    const takesUnrouted = (isFirst && partitions.hasEarlierRelease) || undefined
+    const filters = filtersOf(address, definition, takesUnrouted)
+    return { definition, takesUnrouted, formerFilters: formerFilters.after(address, this.state, filters) }
   }
 
   /** The definition is deleted first. After a crash, a start deletes what is left. */
@@ -199,7 +217,8 @@ export class HostedDestination extends InternalSubscriber {
   override deliver(message: Message): boolean {
     const { address } = this.destination
     const { earlyMessages } = this.#context
-    if (this.destination.ignores(message)) return false
+    if (this.destination.ignores(message) || isPartitioned(message.sender, address)) return false
+    if (this.state.takesUnrouted && this.#context.parts.partitionRoutes.failsConditions(address, message)) return false
     if (this.#hasRival && isSentToOthers(message) && this.#context.directory.isTakenElsewhere(address)) return false
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
@@ -304,6 +323,12 @@ export class HostedDestination extends InternalSubscriber {
     if (isFull === this.#isFull) return
     this.#isFull = isFull
     const { address, definition } = this.destination
+    if (definition.partitions !== undefined) {
+      const own = partitionTopic(address)
+      for (const filter of filtersOf(address, definition, this.state.takesUnrouted))
+        this.#context.directory.publishFull(own, filter, isFull)
+      return
+    }
     const topic = topicOfAddress(address)
     const filters =
       definition.kind === 'buffer' ? definition.filters : [(this.#isOfClient ? undefined : definition.filter) ?? topic]

@@ -77,6 +77,8 @@ export interface DestinationState {
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
+  /** Of partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
+  readonly takesUnrouted?: true | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
   /** Of a buffer: see `HostedDestination.beginRun`. */
   readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined

@@ -1,9 +1,10 @@
 // Who has published a message, as outputs need it. It travels beside the message, so clients can neither set nor read it.
 //
-//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0004 SHARE [\t | \n]] \0 CLIENT \0 USER
+//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0005 ADDRESS … \u0005] [\u0004 SHARE [\t | \n]] \0 CLIENT \0 USER
 //
 //   \u0001   the message had the retain flag, and this copy has not
 //   \u0003   it is a dead letter of an output, or the replay of one
+//   \u0005   around each queue or stream whose partition gets a copy of its own
 //   \u0004   the user whose share of a buffer it uses, as JSON, if that is not USER. Earlier releases take it as a part of OUTPUT
 //   \t       another node has set a newer retained message for its topic. To JSON it is white space
 //   \n       there was no room to retain it
@@ -32,6 +33,7 @@ const retainedMark = '\u0001'
 /** The store uses U+0002 before the note, for the owner of a retained message. */
 const shareMark = '\u0004'
 const arrivalMark = '\u0003'
+const partitionMark = '\u0005'
 
 /** The value for `Message.sender`. Only the user can contain U+0000. */
 export function senderNote(output: string, client: string, user: string, shareUser = user): string {
@@ -45,7 +47,28 @@ export function noteAbout(user: string): string | undefined {
 
 /** Whether an output has published the message. It allocates nothing. */
 export function isNoteOf(output: string, note: string): boolean {
-  return note.startsWith(output) && (note[output.length] === '\0' || note[output.length] === shareMark)
+  const next = note[output.length]
+  return note.startsWith(output) && (next === '\0' || next === shareMark || next === partitionMark)
+}
+
+/** Replaces the addresses in a note. */
+export function withPartitioned(note = '\0\0', addresses: readonly string[]): string | undefined {
+  const headEnd = note.indexOf('\0')
+  const share = note.lastIndexOf(shareMark, headEnd)
+  const end = share < 0 ? headEnd : share
+  const list = addresses.length === 0 ? '' : partitionMark + addresses.join(partitionMark) + partitionMark
+  const changed = withoutAddresses(note.slice(0, end)) + list + note.slice(end)
+  return changed === '\0\0' ? undefined : changed
+}
+
+export function isPartitioned(note: string | undefined, address: string): boolean {
+  if (note?.includes(partitionMark) !== true) return false
+  return note.lastIndexOf(partitionMark + address + partitionMark, note.indexOf('\0')) >= 0
+}
+
+function withoutAddresses(output: string): string {
+  const mark = output.indexOf(partitionMark)
+  return mark < 0 ? output : output.slice(0, mark)
 }
 
 export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
@@ -55,8 +78,13 @@ export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
   const client = note.slice(first + 1, second)
   const user = note.slice(second + 1)
   const mark = head.indexOf(shareMark)
-  if (mark < 0) return { output: head, client, user, shareUser: user }
-  return { output: head.slice(0, mark), client, user, shareUser: JSON.parse(head.slice(mark + 1)) as string }
+  if (mark < 0) return { output: withoutAddresses(head), client, user, shareUser: user }
+  return {
+    output: withoutAddresses(head.slice(0, mark)),
+    client,
+    user,
+    shareUser: JSON.parse(head.slice(mark + 1)) as string,
+  }
 }
 
 /** For a copy that must not replace the retained message again. */

@@ -1,5 +1,5 @@
 import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
-import { awaitsQos0, isDestinationKey } from '../destinations/address.ts'
+import { awaitsQos0, isDestinationKey, partitionPrefix } from '../destinations/address.ts'
 import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
@@ -15,6 +15,9 @@ import { type Durability, type Lsn, takesDeletions, whyFull } from '../store/por
 import type { BrokerServices } from '../broker-services.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import type { PeerSession } from '../clients/peer.ts'
+import { wrap, wrappedFor } from '../destinations/partitions/envelope.ts'
+import type { PartitionRoutes, PartitionTarget } from '../destinations/partitions/routes.ts'
+import { PartitionCopies } from './partition-copies.ts'
 import { assert } from '../message/reason.ts'
 
 export interface RouterParts extends Pick<
@@ -25,6 +28,7 @@ export interface RouterParts extends Pick<
   | 'limits'
   | 'durabilityPolicy'
   | 'tree'
+  | 'topics'
   | 'retained'
   | 'ledger'
   | 'packetTrace'
@@ -35,6 +39,7 @@ export interface RouterParts extends Pick<
   readonly fullQueues: FullQueues
   readonly senders: Senders
   readonly mesh: BridgeMesh
+  readonly partitionRoutes: PartitionRoutes
   readonly absentDestinations: AbsentDestinations
 }
 
@@ -62,8 +67,12 @@ export class MessageRouter {
   #isTracing = false
   /** The message that `#routeOnce` routes. */
   #admitted: Message | undefined = undefined
+  /** The message that `#routeWithPartitions` routes. */
+  #partitioned: Message | undefined = undefined
+  readonly #partitionCopies: PartitionCopies
 
   constructor(parts: RouterParts) {
+    this.#partitionCopies = new PartitionCopies(parts)
     this.#parts = parts
     this.#stores = parts.store.hasDisk
     this.#clustered = !parts.cluster.alone
@@ -71,7 +80,12 @@ export class MessageRouter {
 
   /** Copies since the start: for recipients here, for other nodes, and for destinations that no node has. */
   get copies(): number {
-    return this.#parts.ledger.copies + this.#forwardedCopies + this.#parts.absentDestinations.keptCopies
+    return (
+      this.#parts.ledger.copies +
+      this.#forwardedCopies +
+      this.#partitionCopies.forwarded +
+      this.#parts.absentDestinations.keptCopies
+    )
   }
 
   /**
@@ -94,6 +108,10 @@ export class MessageRouter {
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
     const { message, durability, plain, groups, awaited } = forwardedMessage
     const { tree, store, ledger, packetTrace, deadLetters } = this.#parts
+    if (message.topic.name.startsWith(partitionPrefix)) {
+      const address = wrappedFor(message)
+      return address === undefined ? 0 : this.#partitionCopies.deliverForwarded(forwardedMessage, address, unserved)
+    }
     if (packetTrace.active && !this.#isTracing) return this.#traceForwarded(forwardedMessage, unserved)
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
@@ -176,11 +194,15 @@ export class MessageRouter {
     durability: Durability,
     repeatedBy: RepeatedBy,
   ): AwaitedStorage {
-    const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters, mesh } = this.#parts
+    const { tree, ledger, cluster, packetTrace, activity, senders, deadLetters, mesh, partitionRoutes } = this.#parts
     if (mesh.isActive && message !== this.#admitted)
       return this.#routeOnce(message, publisher, packetId, durability, repeatedBy)
     if (packetTrace.active && !this.#isTracing)
       return this.#traceRoute(message, publisher, packetId, durability, repeatedBy)
+    const targets =
+      partitionRoutes.any && message !== this.#partitioned ? partitionRoutes.targetsOf(message) : undefined
+    if (targets !== undefined)
+      return this.#routeWithPartitions(message, targets, publisher, packetId, durability, repeatedBy)
     if (senders.areNoted) senders.note(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
@@ -217,7 +239,7 @@ export class MessageRouter {
       this.#forwardedCopies += forwarded.nodes
       wait = forwarded.wait
     }
-    if (copies > 0) ledger.matched++
+    if (copies > 0 || message === this.#partitioned) ledger.matched++
     else {
       ledger.unmatched++
       account.unmatched++
@@ -274,6 +296,23 @@ export class MessageRouter {
   ): AwaitedStorage {
     const deliver = (): AwaitedStorage => this.route(message, publisher, packetId, durability, repeatedBy)
     return this.#trace(message, message.publisher as PeerSession | undefined, deliver)
+  }
+
+  #routeWithPartitions(
+    message: Message,
+    targets: readonly PartitionTarget[],
+    publisher: PeerSession | undefined,
+    packetId: number,
+    durability: Durability,
+    repeatedBy: RepeatedBy,
+  ): AwaitedStorage {
+    return this.#partitionCopies.route(message, targets, durability, repeatedBy, () => {
+      const outer = this.#partitioned
+      this.#partitioned = message
+      const awaited = this.route(message, publisher, packetId, durability, repeatedBy)
+      this.#partitioned = outer
+      return awaited
+    })
   }
 
   #traceForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
@@ -392,6 +431,21 @@ export class MessageRouter {
     durability: Durability,
     isPublished = true,
     ignoresShares = false,
+  ): string | undefined {
+    const { partitionRoutes } = this.#parts
+    let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)
+    if (partitionRoutes.any)
+      for (const { topic } of partitionRoutes.targetsOf(message) ?? [])
+        why ??= this.#refusalByTopic(wrap(message, topic), publisher, durability, isPublished, ignoresShares)
+    return why
+  }
+
+  #refusalByTopic(
+    message: Message,
+    publisher: PeerSession | undefined,
+    durability: Durability,
+    isPublished: boolean,
+    ignoresShares: boolean,
   ): string | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     if (fullQueues.any) this.#parts.senders.note(message, publisher)

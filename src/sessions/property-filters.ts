@@ -58,8 +58,7 @@ export class PropertyFilters {
 
   /** The test of the conditions of one subscription, if it has any. */
   of(filter: string): ((message: Message) => boolean) | undefined {
-    const values = valuesOf(this.#conditions.get(filter))
-    return values.size === 0 ? undefined : (message) => meets(DecodedMessage.of(message).properties, values)
+    return conditionTest(this.#conditions.get(filter))
   }
 
   /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
@@ -74,6 +73,12 @@ export class PropertyFilters {
     }
     return hasFailed
   }
+}
+
+/** Undefined: all messages pass. */
+export function conditionTest(conditions: Conditions | undefined): ((message: Message) => boolean) | undefined {
+  const values = valuesOf(conditions)
+  return values.size === 0 ? undefined : (message) => meets(DecodedMessage.of(message).properties, values)
 }
 
 const noValues: PropertyValues = new Map()

@@ -1,6 +1,6 @@
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { topicOfAddress } from '../address.ts'
+import { publicFilters } from '../address.ts'
 import type { ClientDefinition } from '../definition.ts'
 import type { Directory } from '../remote/directory.ts'
 import type { StreamVotes, VoteParts } from './stream-votes.ts'
@@ -116,9 +116,11 @@ export class PendingStreams {
 
   #announce(address: string, value: number): void {
     const { channel } = this.#votes
-    const key = `${address} ${this.own.get(address)!.definition.filter ?? topicOfAddress(address)}`
-    channel.announce(key, value)
-    this.#announced(channel.self, key, value)
+    const filters = publicFilters(address, this.own.get(address)!.definition)
+    for (const filter of filters.length > 1 ? filters.slice(1) : filters) {
+      channel.announce(`${address} ${filter}`, value)
+      this.#announced(channel.self, `${address} ${filter}`, value)
+    }
   }
 
   #announced(node: string, key: string, value: number): void {

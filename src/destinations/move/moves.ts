@@ -82,13 +82,13 @@ export class Moves {
     if (hosted.state.departure !== undefined) this.#addDeparture(hosted, hosted.state.departure)
   }
 
-  /** Moves a destination to the node that its definition names. Call it regularly. */
-  follow(hosted: HostedDestination): void {
-    const { channel, parts, outputNodes } = this.#context
+  /** Moves a destination to the node that its definition names, or else to `otherwise`. Call it regularly. */
+  follow(hosted: HostedDestination, otherwise?: string): void {
+    const { channel, parts } = this.#context
     const { definition, isRetired } = hosted.state
-    const { node = this.#nodeWithOutput(hosted) } = definition
+    const { node = otherwise ?? this.#nodeWithOutput(hosted) } = definition
     if (node === channel.self || isRetired || parts.cluster.draining || parts.cluster.nodes.isDraining(node)) return
-    if (this.reaches(node) && outputNodes.fits(hosted.destination, node) && this.#mayBegin(hosted, retryMs.named))
+    if (this.reaches(node) && this.#fits(hosted, node) && this.#mayBegin(hosted, retryMs.named))
       this.#begin(hosted, node, false)
   }
 
@@ -136,8 +136,15 @@ export class Moves {
     return nodes[(nodes.indexOf(this.#failures.get(hosted)?.node ?? '') + 1) % nodes.length]
   }
 
-  #fittingTargets({ destination }: HostedDestination): string[] {
-    return this.#drainTargets.filter((node) => this.#context.outputNodes.fits(destination, node))
+  #fittingTargets(hosted: HostedDestination): string[] {
+    return this.#drainTargets.filter((node) => this.#fits(hosted, node))
+  }
+
+  #fits({ destination }: HostedDestination, node: string): boolean {
+    const { outputNodes, partitions } = this.#context
+    const { address, definition } = destination
+    if (definition.partitions !== undefined && !partitions.candidatesFor(address).includes(node)) return false
+    return outputNodes.fits(destination, node)
   }
 
   #describe(): string[] {
@@ -241,7 +248,7 @@ export class Moves {
       if (hosted === undefined) return
       this.#context.hosted.set(address, hosted)
       const definition = this.#configured(address)
-      if (definition !== undefined) hosted.update({ definition, origin: 'configuration' })
+      if (definition !== undefined) hosted.update({ definition, ...this.#context.partitions.originOf(address) })
       this.#confirm(address, attempt)
     })
     this.#arrivals.set(address, arrival)

@@ -1,3 +1,4 @@
+import { partitionPrefix } from '../../destinations/address.ts'
 import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
@@ -63,7 +64,7 @@ export function isReserved(topic: Topic, retain: boolean, hasTenant: boolean): b
   const { name, wire } = topic
   if (hasTenant) return wire[0] === dollar && !isForDestination(topic)
   if (isBelow(name, '$SYS')) return !(retain && bridgeState.test(name))
-  return isBelow(name, '$share') || isAboutDeadLetters(name) || isTenantTopic(name)
+  return isBelow(name, '$share') || isAboutDeadLetters(name) || isTenantTopic(name) || name.startsWith(partitionPrefix)
 }
 
 /** Whether a topic is meant for a queue or stream. */

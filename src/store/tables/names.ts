@@ -6,6 +6,8 @@ export const tableNumbers = {
   'stream-offsets': 2,
   /** Summaries of the packed messages of queues and streams. */
   segments: 3,
+  /** The definition and the number of partitions of each partitioned queue and stream of the cluster. */
+  'partition-layouts': 130,
   /** Ids of recent messages, for deduplication. */
   'message-ids': 4,
   transactions: 5,

@@ -1,0 +1,52 @@
+import { AddedProperties } from './added-properties.ts'
+import { SegmentCache } from './log/segment.ts'
+import { Slots } from './log/slots.ts'
+import type { Senders } from './output/senders.ts'
+import type { DeadLetters } from './dead-letters.ts'
+import type { BrokerServices } from '../broker-services.ts'
+import type { Quota } from '../store/quotas.ts'
+import { Tasks } from '../util/tasks.ts'
+import type { HostedDestinationParts } from './hosted-destination.ts'
+import type { StreamContext } from './stream/stream.ts'
+import { openDestinationTables } from './tables.ts'
+
+export interface DestinationParts
+  extends
+    HostedDestinationParts,
+    Pick<BrokerServices, 'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory'> {
+  readonly deadLetters: DeadLetters
+  readonly senders: Senders
+  readonly absentDestinations: { has(address: string): boolean }
+}
+
+/** An open message takes up to an eighth of this. */
+const sessionBytesPerOpenMessage = 4096
+const minOpenMessages = 32_768
+const maxPackings = 4
+const maxFetches = 8
+
+/** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */
+export function spaceQuota({ sessions: { quotas, queueQuotas }, store, limits }: DestinationParts): Quota {
+  if (!store.hasDisk) return quotas.create('limits.queueBytesTotal (queues and streams)', () => queueQuotas.totalBytes)
+  const quota: Quota = quotas.create('limits.sourceDiskPercent', () =>
+    Math.floor(((quota.used + (store.spareBytes ?? Infinity)) * limits.sourceDiskPercent) / 100),
+  )
+  return quota
+}
+
+export function destinationContext(parts: DestinationParts): StreamContext {
+  const { sessions, stored, topics, clock, deadLetters, limits, memory } = parts
+  const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
+  return {
+    queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
+    compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
+    tables: openDestinationTables(store),
+    openMessages: quotas.unlisted('open messages', () =>
+      Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
+    ),
+    packings: new Slots(maxPackings),
+    fetches: new Slots(maxFetches),
+    ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
+    ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
+  }
+}

@@ -1,0 +1,218 @@
+import type { BrokerServices } from '../../broker-services.ts'
+import { rankedNodes } from '../../util/hash.ts'
+import { baseAddress, partitionAddress, partitionIndex } from '../address.ts'
+import type { ClientDefinition, Definition, Definitions } from '../definition.ts'
+import type { Destinations } from '../destinations.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import type { DestinationState } from '../tables.ts'
+import { balancingMoves, type PartitionMove } from './balance.ts'
+import { type Layout, Layouts } from './layouts.ts'
+import { PartitionRoute, type PartitionRoutes } from './routes.ts'
+
+type PartitionParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'topics' | 'host'> & {
+  readonly partitionRoutes: PartitionRoutes
+}
+
+/** Also the time in which all nodes learn of new partitions, before these get keys. */
+const reviewMs = 500
+
+/**
+ * Queues and streams with partitions. Each partition is a destination that counts as configured on all nodes, so it is created, and
+ * created again after an eviction, like one of the configuration.
+ *
+ *   definition of partition 0 ─▶ layout, on all nodes ─┬─▶ definitions of the other partitions
+ *                                                      └─▶ routes, by which a publisher's node selects the partition
+ */
+export class Partitions {
+  /** The destinations of the configuration file, with the buffers of outputs. */
+  inFile: Definitions = new Map()
+  /** `expanded` has changed. */
+  isChanged = false
+  readonly #parts: PartitionParts
+  readonly #destinations: Destinations
+  readonly #layouts: Layouts
+  readonly #apply: () => void
+  /** Their new partitions existed at the last review. */
+  readonly #grown = new WeakSet<Layout>()
+  #reviewAtMs = 0
+
+  /** @param apply makes the destinations of this node follow `expanded` */
+  constructor(parts: PartitionParts, destinations: Destinations, apply: () => void) {
+    this.#parts = parts
+    this.#destinations = destinations
+    this.#apply = apply
+    this.#layouts = new Layouts(parts, apply)
+  }
+
+  /** Such a node selects no partitions, and its consumers read only partition 0. */
+  get hasEarlierRelease(): boolean {
+    const { channel } = this.#layouts
+    return channel.knowsAll() && channel.members().some(({ hasFeature }) => !hasFeature)
+  }
+
+  /** 1 for a destination without partitions. */
+  countOf(base: string): number {
+    return this.#layouts.get(base)?.count ?? 1
+  }
+
+  addressesOf(base: string): string[] {
+    return addressesOf(base, this.countOf(base))
+  }
+
+  /** Undefined: it has no partitions. */
+  definitionOf(base: string): ClientDefinition | undefined {
+    return this.#layouts.get(base)?.definition
+  }
+
+  /** Deletes all partitions. Other nodes follow when they hear of it. */
+  delete(base: string): void {
+    if (this.#layouts.set(base, undefined)) this.#apply()
+  }
+
+  /** The reachable nodes that can have a partition, in the order in which they create it. */
+  candidatesFor(address: string): string[] {
+    const { channel } = this.#layouts
+    const nodes = rankedNodes([channel.self, ...channel.nodes()], baseAddress(address))
+    const first = partitionIndex(address) % nodes.length
+    return [...nodes.slice(first), ...nodes.slice(0, first)]
+  }
+
+  plan(base: string): PartitionMove[] {
+    if (this.definitionOf(base)?.node !== undefined) return []
+    const { directory } = this.#destinations
+    const hosts = this.addressesOf(base).map((address) => [address, directory.nodesOf(address)[0]] as const)
+    if (hosts.some(([, node]) => node === undefined)) return []
+    const nodes = this.candidatesFor(base).filter((node) => !this.#parts.cluster.nodes.isDraining(node))
+    return balancingMoves(
+      nodes.map((node) => [node, hosts.flatMap(([address, host]) => (host === node ? address : []))]),
+    )
+  }
+
+  /** Begins the planned moves from this node. @returns the number of those that have not ended */
+  rebalance(selects: (hosted: HostedDestination) => boolean = () => true): number {
+    const { hosted, moves, self } = this.#destinations
+    const left = new Set<string>()
+    for (const [base] of this.#layouts.all()) {
+      const own = this.addressesOf(base).filter((address) => hosted.has(address) && selects(hosted.get(address)!))
+      if (own.length === 0) continue
+      const moving = own.filter((address) => moves.has(address))
+      for (const address of moving) left.add(address)
+      for (const { address, from, to } of this.plan(base)) {
+        if (from !== self || !own.includes(address)) continue
+        left.add(address)
+        // A plan does not know of the moves that are under way.
+        if (moving.length === 0) moves.follow(hosted.get(address)!, to)
+      }
+    }
+    return left.size
+  }
+
+  /** All that must exist: the destinations of the file, and each partition. */
+  expanded(): Definitions {
+    this.#deleteRemains()
+    this.#updateRoutes()
+    this.isChanged = false
+    if (!this.#parts.partitionRoutes.any) return this.inFile
+    const all = new Map(this.inFile)
+    for (const [base, { definition, count }] of [...this.#layouts.all(), ...this.#onlyInFile()])
+      for (const address of addressesOf(base, count)) if (!all.has(address)) all.set(address, definition)
+    return all
+  }
+
+  /** For an address of `expanded`. */
+  originOf(address: string): Pick<DestinationState, 'origin' | 'owner'> {
+    const layout = this.#layouts.get(baseAddress(address))
+    if (layout === undefined || this.inFile.has(address)) return { origin: 'configuration' }
+    const hasLeftFile = layout.origin === 'configuration' && partitionIndex(address) === 0
+    return { origin: hasLeftFile ? 'api' : layout.origin, owner: layout.owner }
+  }
+
+  /** Partition 0 comes first, because it decides the layout. */
+  mayCreate(address: string): boolean {
+    return partitionIndex(address) < this.countOf(baseAddress(address))
+  }
+
+  /** The definition with at least the partitions that exist. */
+  withExisting(address: string, definition: Definition): Definition {
+    const partitions = this.#layouts.get(baseAddress(address))?.count
+    if (partitions === undefined || definition.kind === 'buffer' || (definition.partitions ?? 0) >= partitions)
+      return definition
+    if (partitions > 1)
+      this.#parts.host.log.warn({ address, partitions }, 'the number of partitions cannot shrink, and stays as it is')
+    return { ...definition, partitions }
+  }
+
+  /** Takes the layout from the state of partition 0. Call it before that changes its subscriptions. */
+  follow(address: string, state: DestinationState, cause: 'created' | 'defined' | 'other'): void {
+    const { definition, origin, owner } = state
+    if (definition.partitions === undefined || partitionIndex(address) > 0 || state.arrival || state.departure) return
+    const before = this.#layouts.get(address)
+    if (cause === 'other' && (before !== undefined || this.#layouts.isDeleted(address))) return
+    if (before !== undefined && this.#destinations.directory.isOutranked(address, state)) return
+    const count = this.hasEarlierRelease ? (before?.count ?? 1) : Math.max(definition.partitions, before?.count ?? 1)
+    const active = this.#parts.cluster.alone ? count : (before?.active ?? (cause === 'created' ? count : 1))
+    this.#set(address, { definition, origin, owner, count, active })
+  }
+
+  tick(nowMs: number): void {
+    if (this.#layouts.size > 0 && nowMs >= this.#reviewAtMs && this.#parts.cluster.ready) {
+      this.#reviewAtMs = nowMs + reviewMs
+      this.#deleteRemains()
+      this.#layouts.forgetDeletions()
+      for (const [base, layout] of this.#layouts.all()) this.#review(base, layout)
+      // The first node of a new cluster creates all partitions.
+      if (!this.#parts.cluster.alone) this.rebalance(({ destination }) => destination.received === 0)
+    }
+    if (this.isChanged) this.#apply()
+  }
+
+  #review(base: string, layout: Layout): void {
+    const { hosted, directory, moves } = this.#destinations
+    const first = hosted.get(base)
+    if (first === undefined || moves.has(base) || !this.#layouts.channel.knowsAll()) return
+    const { hasEarlierRelease } = this
+    if (hasEarlierRelease !== (first.state.takesUnrouted === true))
+      return first.update({ definition: first.state.definition })
+    if (layout.active === layout.count || !this.addressesOf(base).every((one) => directory.takesMessages(one))) return
+    if (this.#grown.has(layout)) this.#set(base, { ...layout, active: layout.count })
+    else this.#grown.add(layout)
+  }
+
+  #set(base: string, layout: Layout): void {
+    if (!this.#layouts.set(base, layout)) return
+    this.#updateRoutes()
+    this.isChanged = true
+  }
+
+  #deleteRemains(): void {
+    for (const [address, { state }] of this.#destinations.hosted)
+      if (state.definition.partitions !== undefined && this.#layouts.isDeleted(baseAddress(address)))
+        this.#destinations.delete(address)
+  }
+
+  /** Their messages are refused until they exist. */
+  #onlyInFile(): (readonly [string, Pick<Layout, 'definition' | 'count'>])[] {
+    return [...this.inFile].flatMap(([base, definition]) =>
+      definition.partitions === undefined || this.#layouts.get(base)
+        ? []
+        : [[base, { definition, count: definition.partitions }] as const],
+    )
+  }
+
+  #updateRoutes(): void {
+    const { topics, partitionRoutes } = this.#parts
+    const routes = this.#layouts
+      .all()
+      .map(([base, one]) => new PartitionRoute(base, one.definition, one.active, topics))
+    for (const [base, { definition, count }] of this.#onlyInFile()) {
+      const route = new PartitionRoute(base, definition, count, topics)
+      route.applies = () => !this.#destinations.directory.takesMessages(base)
+      routes.push(route)
+    }
+    partitionRoutes.set(routes)
+  }
+}
+
+function addressesOf(base: string, count: number): string[] {
+  return Array.from({ length: count }, (_, index) => partitionAddress(base, index))
+}

@@ -1,0 +1,86 @@
+import type { Message } from '../../message/message.ts'
+import { type Topic, topicMatches, type TopicTable } from '../../message/topic.ts'
+import { conditionTest } from '../../sessions/property-filters.ts'
+import { partitionAddress, partitionTopic, topicOfAddress } from '../address.ts'
+import { bindingsOf, type ClientDefinition } from '../definition.ts'
+import { keyFunction, type KeyOf } from '../message-key.ts'
+import { partitionOfKey } from './murmur2.ts'
+
+export interface PartitionTarget {
+  readonly base: string
+  readonly address: string
+  /** Its private topic. */
+  readonly topic: Topic
+}
+
+/** Which messages a partitioned queue or stream takes, and into which partition. */
+export class PartitionRoute {
+  readonly direct: string
+  readonly bindings: readonly {
+    readonly filter: string
+    readonly accepts: ((message: Message) => boolean) | undefined
+  }[]
+  /** False while a node still has the destination without partitions. */
+  applies = (): boolean => true
+  readonly #targets: readonly PartitionTarget[]
+  readonly #keyOf: KeyOf
+
+  constructor(base: string, definition: ClientDefinition, count: number, topics: TopicTable) {
+    this.direct = topicOfAddress(base)
+    this.bindings = bindingsOf(definition).map(({ filter, conditions }) => ({
+      filter,
+      accepts: conditionTest(conditions),
+    }))
+    this.#keyOf = keyFunction(definition.key)
+    this.#targets = Array.from({ length: count }, (_, index) => {
+      const address = partitionAddress(base, index)
+      return { base, address, topic: topics.named(partitionTopic(address)) }
+    })
+  }
+
+  /** Undefined: no filter matches its topic. False: it fails the conditions. */
+  takes(message: Message): boolean | undefined {
+    let result: false | undefined
+    for (const { filter, accepts } of this.bindings) {
+      if (!topicMatches(filter, message.topic.name)) continue
+      if (accepts?.(message) !== false) return true
+      result = false
+    }
+    return result
+  }
+
+  targetOf(message: Message): PartitionTarget {
+    const { topic } = message
+    const key = this.#keyOf(message)
+    return this.#targets[partitionOfKey(key === topic.name ? topic.wire : Buffer.from(key), this.#targets.length)]!
+  }
+}
+
+/** The routes of all partitioned queues and streams of the cluster. */
+export class PartitionRoutes {
+  /** A field, because each PUBLISH reads it. */
+  any = false
+  #byTopic = new Map<string, PartitionRoute>()
+  #withFilters: readonly PartitionRoute[] = []
+
+  set(routes: readonly PartitionRoute[]): void {
+    this.any = routes.length > 0
+    this.#byTopic = new Map(routes.map((route) => [route.direct, route]))
+    this.#withFilters = routes.filter(({ bindings }) => bindings.length > 0)
+  }
+
+  /** One for each queue or stream that takes the message. Undefined: none does. */
+  targetsOf(message: Message): PartitionTarget[] | undefined {
+    const direct = this.#byTopic.get(message.topic.name)
+    let targets = direct?.applies() === true ? [direct.targetOf(message)] : undefined
+    for (const route of this.#withFilters)
+      if (route !== direct && route.takes(message) === true && route.applies())
+        (targets ??= []).push(route.targetOf(message))
+    return targets
+  }
+
+  failsConditions(address: string, message: Message): boolean {
+    const direct = topicOfAddress(address)
+    return message.topic.name !== direct && this.#byTopic.get(direct)?.takes(message) === false
+  }
+}

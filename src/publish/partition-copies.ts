@@ -1,0 +1,101 @@
+import type { ForwardedMessage, RemoteAckCounter, RepeatedBy } from '../cluster-port/cluster-port.ts'
+import { destinationKey } from '../destinations/address.ts'
+import { unwrap, wrap } from '../destinations/partitions/envelope.ts'
+import type { PartitionTarget } from '../destinations/partitions/routes.ts'
+import type { Message } from '../message/message.ts'
+import { withPartitioned } from '../message/sender-note.ts'
+import type { Topic } from '../message/topic.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import type { Durability, Lsn } from '../store/port.ts'
+import type { AwaitedStorage, RouterParts } from './message-router.ts'
+
+/** Takes the copies of a message to its partitions. Each has records of its own. */
+export class PartitionCopies {
+  /** Copies for other nodes since the start. */
+  forwarded = 0
+  readonly #parts: RouterParts
+
+  constructor(parts: RouterParts) {
+    this.#parts = parts
+  }
+
+  /** @param route takes the message to all its other recipients */
+  route(
+    message: Message,
+    targets: readonly PartitionTarget[],
+    durability: Durability,
+    repeatedBy: RepeatedBy,
+    route: () => AwaitedStorage,
+  ): AwaitedStorage {
+    const { cluster, store, senders, tree, absentDestinations } = this.#parts
+    senders.note(message)
+    // Partition 0 may still get the message itself, by the filters that it had without partitions.
+    if (!cluster.alone)
+      message.sender = withPartitioned(
+        message.sender,
+        targets.map(({ base }) => base),
+      )
+    return store.atomically(() => {
+      const awaited = route()
+      let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
+      let lsn = typeof awaited === 'number' ? awaited : 0
+      for (const { address, topic } of targets) {
+        const local = this.#subscriptionOf(address, topic)
+        if (cluster.alone) {
+          if (local !== undefined) lsn = Math.max(lsn, this.#store(message, local, durability))
+          continue
+        }
+        const copy = wrap(message, topic)
+        cluster.forwarding.assignSerial(copy)
+        if (local !== undefined) lsn = Math.max(lsn, this.#store(unwrap(copy, this.#parts.topics), local, durability))
+        const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
+        // A receipt waits for one counter, so further copies are stored here.
+        const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
+        this.forwarded += sent.nodes
+        wait ??= sent.wait
+        if (isKept || sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
+      }
+      return wait?.including(lsn) ?? lsn
+    })
+  }
+
+  /** As `MessageRouter.deliverForwarded`, for a message that is wrapped for this partition. */
+  deliverForwarded(forwarded: ForwardedMessage, address: string, unserved: (group: string) => void): Lsn {
+    const { message, durability, plain, awaited } = forwarded
+    const { absentDestinations, store, topics } = this.#parts
+    const key = destinationKey(address)
+    message.persistent = store.hasDisk && durability !== 'memory'
+    // After a crash, partition 0 may not know of its layout yet.
+    const local = (plain ? this.#subscriptionOf(address, message.topic) : undefined) ?? absentDestinations.hosted(key)
+    let lsn = 0
+    if (local !== undefined) lsn = this.#store(unwrap(message, topics), local, durability, forwarded)
+    else if (!plain) unserved(key)
+    else if (absentDestinations.keepForwarded(message, awaited)) {
+      forwarded.enters()
+      lsn = store.endMessage(message, durability)
+    }
+    return message.persistent ? lsn : 0
+  }
+
+  /** Also that of a partition which is moving to this node. */
+  #subscriptionOf(address: string, topic: Topic): Delivery<LocalSubscriber> | undefined {
+    const key = destinationKey(address)
+    return this.#parts.tree.match(topic).deliveries.find(({ subscriber }) => subscriber.clientId === key)
+  }
+
+  #store(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    durability: Durability,
+    forwarded?: ForwardedMessage,
+  ): Lsn {
+    const { ledger, store } = this.#parts
+    const before = ledger.copies
+    const isRecorded = delivery.subscriber.deliver(message, delivery, false)
+    ledger.topics.of(message.topic).copies += ledger.copies - before
+    if (!isRecorded) return 0
+    forwarded?.enters()
+    return store.endMessage(message, durability)
+  }
+}
