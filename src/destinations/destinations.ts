@@ -242,6 +242,11 @@ export class Destinations {
     else store.whenDurable(store.sync(), recorded)
   }
 
+  /** Asks the other nodes whether this one may create a destination. @param then gets the reason of a refusal */
+  requestCreation(address: string, then: (why: string | undefined) => void): void {
+    this.#votes.request(address, false, then)
+  }
+
   /** The node that creates a destination. All nodes select the same one, so that it is not created twice. */
   creatorOf(address: string): string {
     const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node

@@ -1,4 +1,5 @@
-import { type Channel, ChannelKind, type OpenChannel } from '../cluster-port/channel.ts'
+import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
+import { NodeCalls, type NodeCallsContext } from '../publish/node-calls.ts'
 import { hashOf } from '../util/hash.ts'
 
 export interface KafkaEndpoint {
@@ -14,15 +15,20 @@ export interface KafkaEndpoint {
 export class KafkaBrokers {
   /** The name of this node; empty without a cluster. */
   readonly self: string
+  /** Answers the `call` of another node. */
+  onCall: ((request: unknown, answer: (response: object) => void) => void) | undefined
+  readonly #calls: NodeCalls
   readonly #channel: Channel
   /** By listener and node. */
   readonly #endpoints = new Map<string, KafkaEndpoint>()
 
-  constructor(open: OpenChannel) {
-    this.#channel = open(ChannelKind.kafkaBrokers, {
-      frame() {},
+  constructor(context: NodeCallsContext) {
+    this.#calls = new NodeCalls(ChannelKind.kafkaBrokers, context, {
+      called: (reader, answer) =>
+        this.onCall?.(JSON.parse(reader.text()), (response) => answer(0, JSON.stringify(response))),
       announced: (node, key, port) => this.#note(node, key, port),
     })
+    this.#channel = this.#calls.channel
     this.self = this.#channel.self
   }
 
@@ -39,6 +45,17 @@ export class KafkaBrokers {
   /** Undefined: the node has no listener for this client. */
   endpointOf(node: string, { listenerName }: { readonly listenerName: string }): KafkaEndpoint | undefined {
     return this.#endpoints.get(`${listenerName} ${node}`)
+  }
+
+  /** @param then gets undefined if the node does not answer */
+  call(node: string, request: object, timeoutMs: number, then: (response: unknown) => void): void {
+    if (!this.nodes().includes(node)) return then(undefined)
+    this.#calls.call(
+      node,
+      timeoutMs,
+      (writer) => writer.text(JSON.stringify(request)),
+      (_, text) => then(text && JSON.parse(text)),
+    )
   }
 
   #note(node: string, announced: string, port: number): void {

@@ -148,7 +148,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   }
 
   close(reason: Reason, why?: string): void {
-    this.#finish(new ClosedByBroker(reason, why))
+    this.fail(new ClosedByBroker(reason, why))
   }
 
   fail(error: Error): void {

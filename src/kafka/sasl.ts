@@ -3,6 +3,7 @@ import type { Broker } from '../broker/broker.ts'
 import type { PeerLogIn } from '../broker/connect/authentication.ts'
 import { checkClient } from '../clients/peer.ts'
 import { MqttError, Reason } from '../message/reason.ts'
+import { ClosedByBroker } from '../mqtt/connection.ts'
 import { type Api, type Call, type Handler, handler, type ResponseOf } from './api.ts'
 import type { KafkaConnection, OpenRequest } from './connection.ts'
 import { KafkaWriter } from './wire/bytes.ts'
@@ -101,6 +102,8 @@ export class KafkaLogIns {
   failing(peer: KafkaConnection, error: Error): void {
     if (error instanceof MqttError && !temporary.includes(error.reason))
       this.#answer(peer, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: error.peerMessage })
+    else if (error instanceof ClosedByBroker && error.reason === Reason.banned)
+      this.#answer(peer, { errorCode: ErrorCode.saslAuthenticationFailed, errorMessage: 'banned' })
   }
 
   closed(peer: KafkaConnection): void {

@@ -3,6 +3,7 @@ import { addressOf, checkClient } from '../clients/peer.ts'
 import type { ByteStream } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
 import { MqttError, Reason, reasonName } from '../message/reason.ts'
+import { ClosedByBroker } from '../mqtt/connection.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { apiVersions } from './api-versions.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
@@ -31,7 +32,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
 
   constructor(broker: Broker) {
     this.broker = broker
-    this.brokers = new KafkaBrokers(broker.parts.cluster.channel)
+    this.brokers = new KafkaBrokers(broker.parts)
     this.topics = new KafkaTopics(broker.destinations)
     this.#log = new LogThrottle(broker.parts.clock)
     this.#logIns = new KafkaLogIns(broker)
@@ -100,7 +101,8 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
       this.#log.log(`${addressOf(peer)} ${error.message}`, (more) =>
         log.warn({ ...fields, reason: reasonName(error.reason), ...more }, error.message),
       )
-    else log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
+    else if (!(error instanceof ClosedByBroker))
+      log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
     this.#logIns.failing(peer, error)
   }
 

@@ -1,3 +1,4 @@
+import { TopicAdmin } from './admin/topic-admin.ts'
 import { groupService } from './groups/service.ts'
 import { metadataService } from './metadata.ts'
 import type { KafkaContext, KafkaService } from './api.ts'
@@ -7,6 +8,7 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
   return [
     // Topics
     metadataService(context),
+    new TopicAdmin(context),
 
     // Records
 

@@ -1,5 +1,5 @@
 import type { Peer } from '../clients/peer.ts'
-import { isDestinationName, shownAddress, topicPrefixOf } from '../destinations/address.ts'
+import { isDestinationName, partitionAddress, shownAddress, topicPrefixOf } from '../destinations/address.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import { mix } from '../util/hash.ts'
 
@@ -26,13 +26,14 @@ export class KafkaTopics {
 
   /** The addresses of the partitions. Empty: there is no such stream. */
   partitionsOf(base: string): readonly string[] {
-    return this.#exists(base) ? [base] : []
+    return this.#exists(base) ? this.#destinations.partitions.addressesOf(base) : []
   }
 
   /** Undefined: there is no such topic or partition. */
   addressOf(peer: InTenant, name: string, partition: number): string | undefined {
     const base = this.baseOf(peer, name)
-    return base && this.partitionsOf(base)[partition]
+    if (base === undefined || partition < 0 || !this.#exists(base)) return undefined
+    return partition < this.#destinations.partitions.countOf(base) ? partitionAddress(base, partition) : undefined
   }
 
   /** The node that hosts a partition, reachable or not. */

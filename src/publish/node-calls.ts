@@ -6,11 +6,11 @@ export type NodeCallsContext = Pick<BrokerServices, 'cluster' | 'wheel' | 'clock
 
 interface CallListener extends Omit<ChannelListener, 'frame'> {
   /** The reader is valid during the call; the answer may be given later. */
-  called(reader: RecordReader, answer: (code: number) => void): void
+  called(reader: RecordReader, answer: (code: number, text?: string) => void): void
 }
 
 /** Undefined: the node has not answered. It may have handled the call. */
-type Answered = (code: number | undefined) => void
+type Answered = (code: number | undefined, text?: string) => void
 
 const Frame = { call: 0, answer: 1 } as const
 
@@ -18,7 +18,7 @@ const Frame = { call: 0, answer: 1 } as const
  * Calls of other nodes that are answered with a number.
  *
  *   call     0 (u8) · number of the call (varint) · content
- *   answer   1 (u8) · number of the call (varint) · code (u8)
+ *   answer   1 (u8) · number of the call (varint) · code (u8) · optional text
  */
 export class NodeCalls {
   readonly channel: Channel
@@ -53,10 +53,10 @@ export class NodeCalls {
     if (open === undefined) return then(undefined)
     const number = ++this.#number
     const timer = wheel.at(clock.now() + timeoutMs, () => open.get(number)?.(undefined))
-    open.set(number, (code) => {
+    open.set(number, (code, text) => {
       open.delete(number)
       timer.discard()
-      then(code)
+      then(code, text)
     })
     if (!this.#send(node, Frame.call, number, write)) open.get(number)?.(undefined)
   }
@@ -90,11 +90,15 @@ export class NodeCalls {
     const link = this.#links.get(from)
     const type = reader.u8()
     const number = reader.varint()
-    if (type === Frame.answer) link?.get(number)?.(reader.u8())
+    if (type === Frame.answer) link?.get(number)?.(reader.u8(), reader.left > 0 ? reader.text() : undefined)
     else if (type === Frame.call)
-      listener.called(reader, (code) => {
+      listener.called(reader, (code, text) => {
         // A node that has restarted uses the numbers again.
-        if (this.#links.get(from) === link) this.#send(from, Frame.answer, number, (writer) => writer.u8(code))
+        if (this.#links.get(from) !== link) return
+        this.#send(from, Frame.answer, number, (writer) => {
+          writer.u8(code)
+          if (text !== undefined) writer.text(text)
+        })
       })
   }
 

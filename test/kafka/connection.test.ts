@@ -1,10 +1,97 @@
 import { expect, test } from 'vitest'
 import { apiVersions } from '../../src/kafka/api-versions.ts'
+import { metadata } from '../../src/kafka/metadata.ts'
+import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
-import { kafkaOf, KafkaTestClient } from './support/client.ts'
+import { encodeRequest, kafkaOf, KafkaTestClient } from './support/client.ts'
+
+function start(options?: ConstructorParameters<typeof InProcessBroker>[0]) {
+  const server = new InProcessBroker(options)
+  const open = (): KafkaTestClient => new KafkaTestClient(kafkaOf(server.broker), () => server.runTurns())
+  return { server, open, client: open() }
+}
+
+const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex')
 
 test.each([0, 1, 2, 3])('ApiVersions %i lists the APIs', (version) => {
-  const server = new InProcessBroker()
-  const client = new KafkaTestClient(kafkaOf(server.broker), () => server.runTurns())
-  expect(client.call(apiVersions, {}, version).apis).toContainEqual({ key: 18, minVersion: 0, maxVersion: 3 })
+  expect(start().client.call(apiVersions, {}, version).apis).toContainEqual({ key: 18, minVersion: 0, maxVersion: 3 })
+})
+
+test('a newer ApiVersions is refused in format 0, and the client can ask again', () => {
+  const { client } = start()
+  client.connection.data(encodeRequest(apiVersions, {}, 4, 77))
+  const { apis } = client.call(apiVersions, {})
+  const refusal = client.received[0]!
+  expect([refusal.readInt16BE(4), refusal.length]).toEqual([ErrorCode.unsupportedVersion, 10 + 6 * apis.length])
+})
+
+test.each([
+  ['bytes; 2065536 are allowed', hex('7fffffff')],
+  ['bytes; 2065536 are allowed', hex('ffffffff')],
+  ['uses TLS', hex('16030102')],
+  ['uses MQTT', hex('100c0004')],
+  ['longer than the request', hex('00000000')],
+  ['API 26 is not supported', hex('0000000a 001a 0000 00000001 ffff')],
+  ['version 13', encodeRequest(metadata, {}, 13)],
+  ['a length of 2147483647', hex('0000000e 0003 0001 00000001 ffff 7fffffff')],
+  ['not UTF-8', hex('0000000b 0012 0000 00000001 0001ff')],
+  ['array items', encodeRequest(metadata, { topics: Array.from({ length: 50_001 }, () => ({})) }, 1)],
+])('a bad request closes only its connection: %s', (why, bytes) => {
+  const { server, client, open } = start()
+  const other = open()
+  client.call(metadata, {})
+  client.connection.data(bytes)
+  expect(other.call(metadata, {}).brokers).toHaveLength(1)
+  expect(server.log.at(-1)?.message).toContain(why)
+  expect([client.closed, server.broker.connections, server.broker.parts.turn.input.bytes]).toEqual([true, 1, 0])
+})
+
+test('a large request needs a log-in, and takes memory only as it arrives', () => {
+  const { client, open } = start()
+  const unknown = open()
+  client.call(metadata, {})
+  for (const { connection } of [client, unknown]) connection.data(hex('00100000'))
+  client.connection.data(Buffer.alloc(100))
+  expect([client.connection.state, unknown.connection.state]).toEqual(['connected', 'closed'])
+  expect(client.connection.heldBytes).toBeLessThan(1000)
+})
+
+test.each(['reads again', 'stalls'])('a client that does not read is paused, and then %s', (then) => {
+  const { server, client } = start({ limits: { unsentBytes: 16_384, stallSeconds: 2 } })
+  const unconfirmed: (() => void)[] = (client.unconfirmed = [])
+  let sent = 0
+  while (!client.paused && sent < 10_000) {
+    client.connection.data(encodeRequest(metadata, {}, 1, sent++))
+    server.runTurns()
+  }
+  expect(client.paused).toBe(true)
+  expect(client.connection.heldBytes).toBeLessThan(200_000)
+  if (then === 'stalls') {
+    server.advance(5000)
+    return expect(client.closed).toBe(true)
+  }
+  client.unconfirmed = undefined
+  for (const written of unconfirmed) written()
+  server.runTurns()
+  expect(client.received.map((frame) => frame.readInt32BE())).toEqual(Array.from({ length: sent }, (_, id) => id))
+  expect([client.paused, client.connection.heldBytes]).toEqual([false, 0])
+})
+
+test('a silent connection ends after the time for a log-in, and an idle one after ten minutes', () => {
+  const { server, client, open } = start()
+  const silent = open()
+  client.call(apiVersions, {})
+  server.advance(11_000)
+  expect([silent.closed, client.closed]).toEqual([true, false])
+  server.advance(600_000)
+  expect(client.closed).toBe(true)
+})
+
+test('connections with one client id are no reconnect loop', () => {
+  const { open } = start({ reconnectLoops: { connections: 3, seconds: 60, banSeconds: 60 } })
+  for (let count = 0; count < 10; count++) {
+    const client = open()
+    expect(client.call(metadata, {}).controllerId).toBe(1)
+    client.close()
+  }
 })

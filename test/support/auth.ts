@@ -83,14 +83,14 @@ export class ScramClient {
   }
 
   /** The client-final message for a server-first message. */
-  final(serverFirst: Buffer): Buffer {
+  final(serverFirst: Buffer, noncePrefix = ''): Buffer {
     const text = serverFirst.toString()
     const [, nonce = '', salt = '', iterations = ''] = /^r=(.*),s=(.*),i=(.*)$/.exec(text) ?? []
     const salted = pbkdf2Sync(this.#password, Buffer.from(salt, 'base64'), Number(iterations), 32, 'sha256')
     const mac = (key: Buffer, data: string) => createHmac('sha256', key).update(data).digest()
     const clientKey = mac(salted, 'Client Key')
     const stored = createHash('sha256').update(clientKey).digest()
-    const withoutProof = `c=biws,r=${nonce}`
+    const withoutProof = `c=biws,r=${noncePrefix}${nonce}`
     const signed = `${this.#bare},${text},${withoutProof}`
     const mask = mac(stored, signed)
     this.#signature = mac(mac(salted, 'Server Key'), signed).toString('base64')

@@ -12,7 +12,7 @@ import { defaultListenerRules } from '../../../src/mqtt/listener-rules.ts'
 
 type Sparse<T> = T extends Uint8Array ? T : { readonly [K in keyof T]?: Sparse<T[K]> }
 /** Missing fields have their defaults. */
-type Request<A extends Api> = Sparse<Read<A['request']>>
+export type Request<A extends Api> = Sparse<Read<A['request']>>
 type Response<A extends Api> = Read<A['response']>
 
 const servers = new WeakMap<Broker, KafkaServer>()
@@ -112,7 +112,7 @@ export class KafkaTestClient {
     for (let frame = this.#frames.next(Infinity); frame; frame = this.#frames.next(Infinity)) {
       this.received.push(frame)
       const reader = new KafkaReader(frame)
-      this.#waiting.get(int32.read(reader))?.(reader)
+      if (frame.length > 0) this.#waiting.get(int32.read(reader))?.(reader)
     }
   }
 }

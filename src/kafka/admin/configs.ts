@@ -1,0 +1,74 @@
+import { type StreamDefinition, streamDefaults } from '../../destinations/definition.ts'
+import type { Limits } from '../../limits/limits.ts'
+import { cutText } from '../../message/own-text.ts'
+
+// Translates between the settings of a stream and the configuration of a Kafka topic.
+
+export interface ConfigEntry {
+  readonly name: string
+  readonly value: string | null
+}
+
+const maxCompactionLagMs = 365 * 24 * 3600 * 1000
+
+export function topicConfigs(definition: StreamDefinition, limits: Limits): ConfigEntry[] {
+  const { compact, compactAfterSeconds, maxAgeSeconds, maxBytes, maxMessages } = definition
+  const deletes = (maxAgeSeconds ?? maxBytes ?? maxMessages) !== undefined
+  return entriesOf({
+    'cleanup.policy': compact ? (deletes ? 'compact,delete' : 'compact') : 'delete',
+    'retention.ms': maxAgeSeconds === undefined ? -1 : maxAgeSeconds * 1000,
+    'retention.bytes': maxBytes ?? -1,
+    'min.compaction.lag.ms': compactAfterSeconds * 1000,
+    'max.message.bytes': limits.packetBytes,
+    'message.timestamp.type': 'CreateTime',
+    'min.insync.replicas': 1,
+  })
+}
+
+export function brokerConfigs(limits: Limits): ConfigEntry[] {
+  return entriesOf({
+    'auto.create.topics.enable': false,
+    'default.replication.factor': 1,
+    'num.partitions': 1,
+    'message.max.bytes': limits.packetBytes,
+  })
+}
+
+/** @returns an error message for an entry that would have no effect, or is above a limit */
+export function definitionFrom(configs: readonly ConfigEntry[], limits: Limits): StreamDefinition | string {
+  let definition: StreamDefinition = { ...streamDefaults, maxBytes: limits.clientQueueBytes }
+  for (const { name, value } of configs) {
+    const change = value === null ? {} : changeOf(name, value, limits)
+    if (typeof change === 'string') return `${cutText(name, 100)} ${change}`
+    definition = { ...definition, ...change }
+  }
+  // In Kafka, `retention.ms` applies only with the policy `delete`.
+  const onlyCompacts = configs.some(({ name, value }) => name === 'cleanup.policy' && value === 'compact')
+  return onlyCompacts ? { ...definition, maxAgeSeconds: undefined } : definition
+}
+
+function changeOf(name: string, value: string, limits: Limits): Partial<StreamDefinition> | string {
+  const number = /^\d{1,15}$/.test(value) ? Number(value) : Number.NaN
+  switch (name) {
+    case 'cleanup.policy':
+      if (!/^(compact|delete)(, ?(compact|delete))?$/.test(value)) return 'must be compact, delete or both'
+      return { compact: value.includes('compact') }
+    case 'retention.ms':
+      if (value === '-1') return { maxAgeSeconds: undefined }
+      return number > 0 ? { maxAgeSeconds: Math.ceil(number / 1000) } : 'must be -1 or positive'
+    case 'retention.bytes':
+      if (number > 0 && number <= limits.clientQueueBytes) return { maxBytes: number }
+      return `must be from 1 to ${limits.clientQueueBytes} (limits.clientQueueBytes)`
+    case 'min.compaction.lag.ms':
+      return number <= maxCompactionLagMs ? { compactAfterSeconds: Math.ceil(number / 1000) } : 'must be at most a year'
+    default: {
+      const fixed = topicConfigs(streamDefaults, limits).find((entry) => entry.name === name)
+      if (fixed === undefined) return 'is not supported'
+      return fixed.value === value ? {} : `must be ${fixed.value}`
+    }
+  }
+}
+
+function entriesOf(values: Record<string, string | number | boolean>): ConfigEntry[] {
+  return Object.entries(values).map(([name, value]) => ({ name, value: String(value) }))
+}

@@ -1,0 +1,170 @@
+import { notAllowed } from '../../authorization/authorization.ts'
+import { checkClient, clientInfo } from '../../clients/peer.ts'
+import { destinationNameRule, shownAddress, topicOfAddress } from '../../destinations/address.ts'
+import { authorizeFilters, type FilterToCheck } from '../../destinations/consumers/subscribe-checks.ts'
+import type { MqttError } from '../../message/reason.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { type Call, type Handler, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
+import type { KafkaConnection } from '../connection.ts'
+import { topicError, visibleName } from '../metadata.ts'
+import { topicIdOf } from '../topics.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { uuid } from '../wire/fields.ts'
+import { createPartitions, createTopics, deleteTopics, describeConfigs } from './apis.ts'
+import { brokerConfigs, definitionFrom } from './configs.ts'
+import { type Done, type Outcome, refused, TopicChanges } from './topic-changes.ts'
+
+const Resource = { topic: 2, broker: 4 } as const
+const maxEntries = 1000
+const tooMany = refused(ErrorCode.invalidRequest, `a request can have ${maxEntries} entries`)
+const noAssignments = refused(ErrorCode.invalidReplicaAssignment, 'the cluster selects the nodes')
+const oneReplica = refused(ErrorCode.invalidReplicationFactor, 'each partition is on one node: use the factor 1')
+
+/** Checks the requests that create, change, delete and describe topics. */
+export class TopicAdmin implements KafkaService {
+  readonly handlers: readonly Handler[] = [
+    handler(createTopics, (request, call) => this.#create(request, call)),
+    handler(createPartitions, (request, call) => this.#grow(request, call)),
+    handler(deleteTopics, (request, call) => this.#delete(request, call)),
+    handler(describeConfigs, (request, call) => this.#describe(request, call)),
+  ]
+  readonly #context: KafkaContext
+  readonly #changes: TopicChanges
+
+  constructor(context: KafkaContext) {
+    this.#context = context
+    this.#changes = new TopicChanges(context)
+  }
+
+  #create(
+    { topics, validatesOnly }: RequestOf<typeof createTopics>,
+    { peer, respond }: Call<typeof createTopics>,
+  ): void {
+    const asked = topics.map((topic) => (topic.partitions === -1 ? { ...topic, partitions: 1 } : topic))
+    this.#each(
+      peer,
+      asked,
+      ({ name, partitions: count, replicationFactor, assignments, configs }, done) => {
+        const definition = definitionFrom(configs, this.#context.broker.parts.limits)
+        if (typeof definition === 'string') return done(refused(ErrorCode.invalidConfig, definition))
+        if (assignments.length > 0) return done(noAssignments)
+        if (Math.abs(replicationFactor) !== 1) return done(oneReplica)
+        this.#authorize(peer, name, done, (base, owner) =>
+          this.#changes.run({ action: 'create', base, owner, count, definition, validatesOnly }, done),
+        )
+      },
+      (results) =>
+        respond({
+          topics: results.map(([{ name, partitions }, outcome]) => ({
+            name,
+            ...outcome,
+            ...(outcome.errorCode === ErrorCode.none && { id: topicIdOf(name), partitions, replicationFactor: 1 }),
+          })),
+        }),
+    )
+  }
+
+  #grow(
+    { topics, validatesOnly }: RequestOf<typeof createPartitions>,
+    { peer, respond }: Call<typeof createPartitions>,
+  ): void {
+    this.#each(
+      peer,
+      topics,
+      ({ name, count, assignments }, done) => {
+        if (assignments?.length) return done(noAssignments)
+        this.#authorize(peer, name, done, (base, owner) =>
+          this.#changes.run({ action: 'grow', base, owner, count, validatesOnly }, done),
+        )
+      },
+      (results) => respond({ topics: results.map(([{ name }, outcome]) => ({ name, ...outcome })) }),
+    )
+  }
+
+  #delete({ topics, names }: RequestOf<typeof deleteTopics>, { peer, respond }: Call<typeof deleteTopics>): void {
+    this.#each(
+      peer,
+      [...topics, ...names.map((name) => ({ name, id: uuid.fallback }))],
+      (topic, done) => {
+        const name = topic.name ?? visibleName(this.#context, peer, topic.id)
+        if (name === undefined) return done({ errorCode: ErrorCode.unknownTopicId })
+        this.#authorize(peer, name, done, (base, owner) => this.#changes.run({ action: 'delete', base, owner }, done))
+      },
+      (results) => respond({ topics: results.map(([topic, outcome]) => ({ ...topic, ...outcome })) }),
+    )
+  }
+
+  #describe({ resources }: RequestOf<typeof describeConfigs>, { peer, respond }: Call<typeof describeConfigs>): void {
+    const { broker, topics } = this.#context
+    this.#each(
+      peer,
+      resources,
+      ({ type, name }, done) => {
+        if (type === Resource.broker)
+          return done({ errorCode: ErrorCode.none, configs: brokerConfigs(broker.parts.limits) })
+        const errorCode = type === Resource.topic ? topicError(this.#context, peer, name) : ErrorCode.invalidRequest
+        if (errorCode !== ErrorCode.none) return done({ errorCode })
+        this.#changes.run({ action: 'describe', base: topics.baseOf(peer, name)!, owner: peer.session!.owner }, done)
+      },
+      (results) =>
+        respond({
+          resources: results.map(([{ type, name, keys }, outcome]) => ({
+            type,
+            name,
+            ...outcome,
+            configs: outcome.configs?.filter((entry) => !keys?.length || keys.includes(entry.name)),
+          })),
+        }),
+    )
+  }
+
+  /** Handles one entry in each turn, so that other clients do not wait. */
+  #each<T>(
+    peer: KafkaConnection,
+    entries: readonly T[],
+    step: (entry: T, done: Done) => void,
+    then: (results: readonly (readonly [T, Outcome])[]) => void,
+  ): void {
+    if (entries.length > maxEntries) return then(entries.map((entry) => [entry, tooMany]))
+    const results: (readonly [T, Outcome])[] = []
+    const next = (): void => {
+      const entry = entries[results.length]
+      if (entry === undefined || peer.state === 'closed') return then(results)
+      step(entry, (outcome) => {
+        results.push([entry, outcome])
+        this.#context.broker.parts.clock.endOfTurn(() => checkClient(peer, next))
+      })
+    }
+    next()
+  }
+
+  /** A change needs the permissions to write and to read the stream, by the rules and by the hooks. */
+  #authorize(peer: KafkaConnection, name: string, refuse: Done, then: (base: string, owner: string) => void): void {
+    const { parts } = this.#context.broker
+    const { hooks, hookRunner, audit } = parts
+    const base = this.#context.topics.baseOf(peer, name)
+    if (base === undefined) return refuse(refused(ErrorCode.invalidTopic, `a name has ${destinationNameRule}`))
+    const session = peer.session!
+    const filter = shownAddress(base)
+    const topic = topicOfAddress(base)
+    const deny = (action: 'publish' | 'subscribe', { message }: MqttError): void => {
+      audit.refused(peer, action, filter, message)
+      refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
+    }
+    const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }
+    const checkRest = (): void =>
+      authorizeFilters(parts, peer, [reading], () => {
+        if (reading.denied) deny('subscribe', reading.denied)
+        else if (session.rights?.publishes(parts.topics.named(topic)) === false) deny('publish', notAllowed.publish)
+        else if (peer.state === 'connected') then(base, session.owner)
+      })
+    peer.allowance?.charge([filter])
+    if (!hooks.authorizePublish) return checkRest()
+    const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
+    hookRunner.run(
+      peer,
+      () => hooks.authorizePublish!(clientInfo(peer), writing),
+      (result) => ('denied' in result ? deny('publish', result.denied) : checkRest()),
+    )
+  }
+}

@@ -1,0 +1,118 @@
+import { maxPartitions, type StreamDefinition } from '../../destinations/definition.ts'
+import { whyFull } from '../../store/port.ts'
+import type { KafkaContext } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { type ConfigEntry, topicConfigs } from './configs.ts'
+import { partitionsRefusal } from './limits.ts'
+
+/** It travels between nodes as JSON, and so does its `Outcome`. */
+export type TopicCommand = { readonly base: string; readonly owner: string; readonly validatesOnly?: boolean } & (
+  | { readonly action: 'create'; readonly count: number; readonly definition: StreamDefinition }
+  | { readonly action: 'grow'; readonly count: number }
+  | { readonly action: 'delete' | 'describe' }
+)
+
+export interface Outcome {
+  readonly errorCode: ErrorCode
+  readonly errorMessage?: string
+  readonly configs?: readonly ConfigEntry[] | undefined
+}
+
+export type Done = (outcome: Outcome) => void
+
+export function refused(errorCode: ErrorCode, errorMessage: string): Outcome {
+  return { errorCode, errorMessage }
+}
+
+const callMs = 15_000
+/** How long an answer waits for the other nodes to create their partitions. Clients use them at once. */
+const followMs = 3000
+const success: Outcome = { errorCode: ErrorCode.none }
+const missing = refused(ErrorCode.unknownTopicOrPartition, 'there is no such stream')
+const unavailable = refused(ErrorCode.requestTimedOut, 'the stream is moving, or its node does not answer: try again')
+
+/** Runs commands that have passed the rules. The node of partition 0 decides about an existing topic, so its changes have one order. */
+export class TopicChanges {
+  readonly #context: KafkaContext
+
+  constructor(context: KafkaContext) {
+    this.#context = context
+    context.brokers.onCall = (request, answer) => this.#runHere(request as TopicCommand, answer)
+  }
+
+  run(command: TopicCommand, done: Done): void {
+    const { brokers, topics } = this.#context
+    const node = command.action === 'create' ? undefined : topics.leaderOf(command.base)
+    if (node === undefined || node === brokers.self) this.#runHere(command, done)
+    else brokers.call(node, command, callMs, (outcome) => done((outcome as Outcome | undefined) ?? unavailable))
+  }
+
+  #runHere(command: TopicCommand, done: Done): void {
+    if (command.action === 'create') return this.#create(command, done)
+    const { broker, topics } = this.#context
+    const { destinations, parts } = broker
+    const { base, owner } = command
+    const hosted = destinations.hosted.get(base)
+    if (!hosted) return done(topics.partitionsOf(base).length === 0 ? missing : unavailable)
+    const { state } = hosted
+    const definition = state.definition as StreamDefinition
+    if (command.action === 'describe') return done({ ...success, configs: topicConfigs(definition, parts.limits) })
+    // A stream that a subscription has created has no `partitions`.
+    if (state.origin !== 'client' || state.owner !== owner || definition.partitions === undefined)
+      return done(refused(ErrorCode.topicAuthorizationFailed, 'a user can change only the topics that it has created'))
+    if (hosted.isLeaving) return done(unavailable)
+    if (command.action === 'grow') {
+      const refusal = this.#growthRefusal(command, definition.partitions)
+      if (refusal || command.validatesOnly) return done(refusal ?? success)
+      destinations.declare(base, { ...definition, partitions: command.count }, 'client', owner)
+    } else destinations.partitions.delete(base)
+    this.#whenEffective(command, () => done(success))
+  }
+
+  #create(command: TopicCommand & { action: 'create' }, done: Done): void {
+    const { broker, topics } = this.#context
+    const { destinations, parts } = broker
+    const { base, owner, definition, count } = command
+    const check = (): Outcome | undefined =>
+      topics.partitionsOf(base).length > 0 || destinations.pending.filters.some(({ address }) => address === base)
+        ? refused(ErrorCode.topicAlreadyExists, 'a stream with this name exists')
+        : this.#growthRefusal(command, 0)
+    const created = { ...success, configs: topicConfigs(definition, parts.limits) }
+    const early = check()
+    if (early || command.validatesOnly) return done(early ?? created)
+    destinations.requestCreation(base, (why) => {
+      const refusal = check()
+      if (refusal) return done(refusal)
+      if (why !== undefined) return done(refused(ErrorCode.requestTimedOut, `the stream cannot be created now: ${why}`))
+      destinations.declare(base, { ...definition, partitions: count }, 'client', owner)
+      this.#whenEffective(command, () => done(created))
+    })
+  }
+
+  #growthRefusal({ base, owner, count }: TopicCommand & { count: number }, before: number): Outcome | undefined {
+    const { broker } = this.#context
+    const { store } = broker.parts
+    if (count <= before || count > maxPartitions)
+      return refused(
+        ErrorCode.invalidPartitions,
+        `the number of partitions must be above ${before}, and at most ${maxPartitions}`,
+      )
+    if (broker.destinations.partitions.hasEarlierRelease)
+      return refused(ErrorCode.policyViolation, 'a node runs a release without partitions')
+    const why = store.full ? whyFull(store) : partitionsRefusal(broker, base, owner, count - before)
+    return why === undefined ? undefined : refused(ErrorCode.policyViolation, why)
+  }
+
+  #whenEffective({ action, base, owner }: TopicCommand, then: () => void): void {
+    const { broker, topics } = this.#context
+    const { destinations, parts } = broker
+    parts.host.log.info({ address: base, action, owner }, 'a Kafka client has changed a stream')
+    const endMs = parts.now() + followMs
+    const check = (): void => {
+      const isDone = topics.partitionsOf(base).every((address) => topics.leaderOf(address) !== undefined)
+      if (!isDone && parts.now() < endMs) parts.wheel.at(parts.now() + parts.wheel.resolutionMs, check)
+      else destinations.whenEffective(undefined, then)
+    }
+    destinations.formerHosts.whenTried(check)
+  }
+}

@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { AuthFiles } from '../support/auth.ts'
+
+const listenerOf = (listener: object) =>
+  new AuthFiles().config(JSON.stringify({ allowPublic: true, listeners: [listener] })).listeners[0]
+
+test('a Kafka listener has a default port and an advertised address', () => {
+  expect(listenerOf({ url: 'kafka://0.0.0.0', advertise: 'a.example:19092' })).toMatchObject({
+    url: 'kafka://0.0.0.0:9092',
+    isKafka: true,
+    advertise: { host: 'a.example', port: 19_092 },
+  })
+})
+
+test.each([
+  [{ url: 'kafka://0.0.0.0' }, 'set advertise'],
+  [{ url: 'kafka://[::]' }, 'set advertise'],
+  [{ url: 'kafka://localhost/a' }, 'has no path'],
+  [{ url: 'kafkas://localhost' }, 'needs a certificate'],
+  [{ url: 'kafka://localhost', tls: { cert: 'a', key: 'b' } }, 'make its url kafkas://'],
+  [{ url: 'tcp://localhost', advertise: 'a:1' }, 'not a Kafka listener'],
+])('%j is refused', (listener, why) => {
+  expect(() => listenerOf(listener)).toThrow(why)
+})

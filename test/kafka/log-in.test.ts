@@ -1,0 +1,121 @@
+import { expect, onTestFinished, test } from 'vitest'
+import type { Api } from '../../src/kafka/api.ts'
+import { createTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
+import { metadata } from '../../src/kafka/metadata.ts'
+import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
+import { topicIdOf } from '../../src/kafka/topics.ts'
+import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { AuthFiles, ScramClient } from '../support/auth.ts'
+import { startBroker, type TestBrokerOptions } from '../support/broker.ts'
+import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
+import { kafkaOf, KafkaTestClient, type Request } from './support/client.ts'
+
+const { none, saslAuthenticationFailed: failed, topicAuthorizationFailed: denied } = ErrorCode
+const often = { interval: 1, timeout: 10_000 }
+const settings = `
+auth: { users: users.yaml, scram: true }
+streams: { read: {}, write: {}, secret: {} }
+permissions:
+  - { effect: allow, who: { users: [ann] }, actions: [subscribe, receive], topics: [$stream/read, $stream/own] }
+  - { effect: allow, who: { users: [ann] }, actions: [publish], topics: [$stream/write, $stream/own] }
+`
+
+class Client extends KafkaTestClient {
+  /** Undefined: the connection was closed. */
+  async ask<A extends Api>(api: A, request: Request<A>, version?: number) {
+    const result = this.send(api, request, version)
+    await expect.poll(() => result.response ?? this.closed, often).toBeTruthy()
+    return result.response
+  }
+
+  async plain(text = '\0ann\0secret'): Promise<number | undefined> {
+    this.send(saslHandshake, { mechanism: 'PLAIN' })
+    return (await this.ask(saslAuthenticate, { data: Buffer.from(text) }))?.errorCode
+  }
+}
+
+async function start(hooks: TestBrokerOptions['hooks'] = {}) {
+  const files = new AuthFiles()
+  await files.users({ ann: { password: 'secret', scram: 'secret' }, bob: { password: 'secret' } })
+  const { auth, permissions, destinations } = files.config(settings)
+  const server = await startBroker({ hasher: blockingHasher, hooks, config: { auth, permissions, destinations } })
+  const { broker } = server.node
+  const open = (): Client => {
+    const client = new Client(kafkaOf(broker))
+    onTestFinished(() => client.close())
+    return client
+  }
+  return { files, server, broker, open, client: open() }
+}
+
+test.each([
+  ['\0ann\0secret', none],
+  ['ann\0ann\0secret', none],
+  ['bob\0ann\0secret', failed],
+  ['\0ann\0wrong', failed],
+  ['\0\0secret', failed],
+  ['\0ann', failed],
+])('PLAIN with %j', async (text, code) => {
+  const { client } = await start()
+  expect([await client.plain(text), client.connection.state]).toEqual([code, code === none ? 'connected' : 'closed'])
+})
+
+test.each([
+  ['secret', '', none],
+  ['secret', 'own-nonce', none],
+  ['secret', 'other', failed],
+  ['wrong', '', failed],
+])('SCRAM with the password %s and "%s" before the nonce', async (password, prefix, code) => {
+  const { client } = await start()
+  const scram = new ScramClient('ann', password, 'own-nonce')
+  client.send(saslHandshake, { mechanism: 'SCRAM-SHA-256' })
+  const first = await client.ask(saslAuthenticate, { data: scram.first })
+  const last = await client.ask(saslAuthenticate, { data: scram.final(Buffer.from(first!.data), prefix) })
+  expect([last!.errorCode, scram.accepts(Buffer.from(last!.data))]).toEqual([code, code === none])
+})
+
+test('after version 0 of the handshake, the password has no header', async () => {
+  const { client } = await start()
+  client.send(saslHandshake, { mechanism: 'PLAIN' }, 0)
+  client.connection.data(Buffer.from('\0\0\0\x0b\0ann\0secret'))
+  expect((await client.ask(metadata, {}))?.topics).toHaveLength(2)
+  expect(client.received[1]).toHaveLength(0)
+})
+
+test.each([0, 1, 2])('a request after %i steps of SCRAM closes the connection', async (steps) => {
+  const { client } = await start()
+  if (steps > 0) client.send(saslHandshake, { mechanism: 'SCRAM-SHA-256' })
+  if (steps > 1) client.send(saslAuthenticate, { data: new ScramClient('ann', '').first })
+  expect(await client.ask(metadata, {})).toBeUndefined()
+})
+
+test.each(['banned', 'removed'])('a client keeps its user, and is closed when that is %s', async (how) => {
+  const { client, open, broker, files, server } = await start()
+  expect([await client.plain(), await client.plain('\0bob\0secret')]).toEqual([none, ErrorCode.illegalSaslState])
+  await files.users({ bob: { password: 'secret' } })
+  if (how === 'banned') broker.bans.add({ user: 'ann', reason: 'test', createdMs: 0 })
+  else await server.reload(undefined, { auth: files.auth(settings) })
+  await expect.poll(() => client.closed, often).toBe(true)
+  expect(await open().plain()).toBe(failed)
+})
+
+test('a client sees the topics that it may read or write, and needs both permissions to create one', async () => {
+  const { client } = await start()
+  await client.plain()
+  const topics = ['read', 'write', 'secret', 'missing', 'own'].map((name) => ({ name, type: 2 }))
+  const codes = (all: readonly { errorCode: number }[] = []): number[] => all.map(({ errorCode }) => errorCode)
+  const seen = [none, none, denied, denied, ErrorCode.unknownTopicOrPartition]
+  expect((await client.ask(metadata, {}))?.topics.map(({ name }) => name)).toEqual(['read', 'write'])
+  expect(codes((await client.ask(metadata, { topics }))?.topics)).toEqual(seen)
+  expect((await client.ask(metadata, { topics: [{ id: topicIdOf('secret') }] }))?.topics[0]?.name).toBeNull()
+  expect(codes((await client.ask(describeConfigs, { resources: topics }))?.resources)).toEqual(seen)
+  expect(codes((await client.ask(createTopics, { topics }))?.topics)).toEqual([denied, denied, denied, denied, none])
+})
+
+test.each(['authorizePublish', 'authorizeSubscribe'])('the hook %s decides about a new topic', async (hook) => {
+  const answers = [false, true]
+  const { client } = await start({ [hook]: () => Promise.resolve(answers.shift()) })
+  await client.plain()
+  const response = await client.ask(createTopics, { topics: [{ name: 'own' }, { name: 'own' }] })
+  expect(response?.topics).toMatchObject([{ errorCode: denied }, { errorCode: none }])
+})

@@ -1,0 +1,128 @@
+import { expect, test } from 'vitest'
+import { streamDefaults } from '../../src/destinations/definition.ts'
+import { createPartitions, createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
+import { metadata } from '../../src/kafka/metadata.ts'
+import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
+import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { kafkaOf, KafkaTestClient } from './support/client.ts'
+
+const { none, topicAuthorizationFailed: denied, policyViolation, unknownTopicOrPartition: unknown } = ErrorCode
+
+function start(nodes = ['a', 'b', 'c']) {
+  const destinations = new Map([['$stream/file', streamDefaults]])
+  const cluster = new TestCluster(nodes, {
+    withBroker: kafkaOf,
+    logIns: true,
+    destinations,
+    limits: { clientQueues: 20 },
+  })
+  cluster.run(3000)
+  const connect = (node: string, user = 'ann') => {
+    const client = new KafkaTestClient(kafkaOf(cluster.machine(node).broker), (isDone) => cluster.until(isDone))
+    client.call(saslHandshake, { mechanism: 'PLAIN' })
+    client.call(saslAuthenticate, { data: Buffer.from(`\0${user}\0secret`) })
+    return {
+      client,
+      create: (name: string, partitions = 1) =>
+        client.call(createTopics, { topics: [{ name, partitions }] }).topics[0]!.errorCode,
+      grow: (name: string, count: number) =>
+        client.call(createPartitions, { topics: [{ name, count }] }).topics[0]!.errorCode,
+      delete: (name: string) => client.call(deleteTopics, { names: [name] }, 5).topics[0]!.errorCode,
+      show: (name: string) => client.call(metadata, { topics: [{ name }] }).topics[0]!,
+      names: () => client.call(metadata, {}).topics.map(({ name }) => name),
+    }
+  }
+  return { cluster, connect }
+}
+
+test('each node can create, describe, grow and delete a topic', () => {
+  const { cluster, connect } = start()
+  const [a, b, c] = [connect('a'), connect('b'), connect('c')]
+  const configs = [{ name: 'retention.ms', value: '60000' }]
+  const { id } = a.client.call(createTopics, { topics: [{ name: 't', partitions: 3, configs }] }).topics[0]!
+  expect(b.show('t').partitions).toHaveLength(3)
+  expect([b.create('t'), b.grow('t', 3), b.grow('t', 6)]).toEqual([
+    ErrorCode.topicAlreadyExists,
+    ErrorCode.invalidPartitions,
+    none,
+  ])
+  expect(c.show('t').partitions.filter(({ errorCode }) => errorCode === none)).toHaveLength(6)
+  cluster.run(5000)
+  expect(c.client.call(metadata, { topics: [{ id }, { name: 't' }] }).topics).toEqual([a.show('t')])
+  expect(new Set(a.show('t').partitions.map(({ leaderId }) => leaderId)).size).toBe(3)
+  for (const { client } of [a, b, c]) {
+    const { resources } = client.call(describeConfigs, { resources: [{ type: 2, name: 't', keys: ['retention.ms'] }] })
+    expect(resources).toMatchObject([{ configs }])
+  }
+  expect(c.client.call(deleteTopics, { topics: [{ id }] }).topics).toMatchObject([{ errorCode: none }])
+  expect([a.names(), b.delete('t'), b.create('t', 2)]).toEqual([['file'], unknown, none])
+  expect(c.show('t').partitions).toHaveLength(2)
+})
+
+test('a node that is down leads nothing, and returns with its id', () => {
+  const { cluster, connect } = start()
+  const a = connect('a')
+  a.create('t', 3)
+  cluster.run(5000)
+  const before = a.show('t')
+  cluster.crash('b')
+  cluster.run(15_000)
+  expect(a.client.call(metadata, {}).brokers.map(({ host }) => host)).toEqual(['a', 'c'])
+  expect(a.show('t').partitions.filter(({ leaderId }) => leaderId < 0)).toMatchObject([
+    { errorCode: ErrorCode.leaderNotAvailable },
+  ])
+  cluster.restart('b')
+  cluster.run(5000)
+  expect([a.show('t'), connect('b').show('t')]).toEqual([before, before])
+})
+
+test('of two users that create a topic at once, one gets it', () => {
+  const { cluster, connect } = start()
+  const users = [connect('a'), connect('b', 'bob')]
+  const sent = users.map(({ client }) => client.send(createTopics, { topics: [{ name: 't' }] }))
+  cluster.run(10_000)
+  const hasWon = sent.map(({ response }) => response!.topics[0]!.errorCode === none)
+  expect(hasWon.filter(Boolean)).toHaveLength(1)
+  expect(users.map((user) => user.grow('t', 2))).toEqual(hasWon.map((won) => (won ? none : denied)))
+})
+
+test('a user changes only its own topics, and sees only those of its tenant', () => {
+  const { cluster, connect } = start(['a'])
+  const [ann, bob, north] = [connect('a'), connect('a', 'bob'), connect('a', 'ann@north')]
+  expect([ann.create('ann'), bob.create('adopted'), north.create('north')]).toEqual([none, none, none])
+  cluster.machine('a').broker.destinations.declare('$stream/adopted', streamDefaults, 'api')
+  for (const name of ['ann', 'file', 'adopted'])
+    expect([bob.delete(name), bob.grow(name, 2), north.delete(name)]).toEqual([denied, denied, unknown])
+  for (const name of ['north@north', 'ann:1', 'ann/#', '']) expect(ann.delete(name)).toBe(ErrorCode.invalidTopic)
+  expect([ann.names(), north.names()]).toEqual([['file', 'ann', 'adopted'], ['north']])
+})
+
+test('the partitions of all nodes count towards the limits and shares', () => {
+  const { cluster, connect } = start()
+  const [a, b, north] = [connect('a'), connect('b'), connect('a', 'ann@north')]
+  const tenant = cluster.machine('a').broker.tenants.get('north')
+  tenant.limits = { ...tenant.limits, queues: 2 }
+  expect([north.create('t', 3), a.create('t', 19), a.create('t', 18)]).toEqual([policyViolation, policyViolation, none])
+  expect([b.create('u'), b.grow('t', 19), connect('c', 'bob').create('v')]).toEqual([
+    policyViolation,
+    policyViolation,
+    none,
+  ])
+  expect([a.delete('t'), b.create('u')]).toEqual([none, none])
+})
+
+test.each([
+  [{}, none],
+  [{ partitions: 0 }, ErrorCode.invalidPartitions],
+  [{ partitions: 257 }, ErrorCode.invalidPartitions],
+  [{ replicationFactor: 3 }, ErrorCode.invalidReplicationFactor],
+  [{ assignments: [{ brokerIds: [1] }] }, ErrorCode.invalidReplicaAssignment],
+  [{ configs: [{ name: 'retention.bytes', value: '-1' }] }, ErrorCode.invalidConfig],
+  [{ configs: [{ name: 'min.insync.replicas', value: '2' }] }, ErrorCode.invalidConfig],
+  [{ configs: [{ name: 'segment.ms', value: '1' }] }, ErrorCode.invalidConfig],
+])('a topic with %j is only validated', (topic, errorCode) => {
+  const { client, names } = start(['a']).connect('a')
+  const { topics } = client.call(createTopics, { topics: [{ name: 't', ...topic }], validatesOnly: true })
+  expect([topics, names()]).toMatchObject([[{ errorCode }], ['file']])
+})
