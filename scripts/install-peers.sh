@@ -4,9 +4,9 @@
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
-packages=(influxdb iproute2 mosquitto mosquitto-clients nats-server postgresql prometheus python3-paho-mqtt strace systemd)
+packages=(influxdb iproute2 kcat mosquitto mosquitto-clients nats-server postgresql prometheus python3-paho-mqtt strace systemd)
 services=(influxdb mosquitto nats-server postgresql prometheus)
-programs=(influxd ip tc mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+programs=(influxd ip tc kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
 module=paho.mqtt.client
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server patroni pgbouncer postgresql python3-etcd)

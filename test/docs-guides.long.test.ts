@@ -9,6 +9,7 @@ test.each([
   'docs/guides/streams.md',
   'docs/guides/transactions.md',
   'docs/guides/bridges.md',
+  'docs/guides/kafka.md',
   'docs/guides/dashboard.md',
   'docs/guides/device-import.md',
   'docs/guides/bans.md',

@@ -118,7 +118,7 @@ export const authSchema = object(
       .optional()
       .describe('Log-in with a client certificate. Needs a listener with `requestCert`.'),
     scram: flag.optional().meta({
-      description: 'Log-in by SCRAM-SHA-256 (MQTT 5) for users who have a verifier.',
+      description: 'Log-in by SCRAM-SHA-256 (MQTT 5 and Kafka) for users who have a verifier.',
       default: false,
     }),
     http: http.optional().describe('Log-in that an HTTP service decides.'),
