@@ -69,7 +69,11 @@ export class InboundMessages {
       repeated: packet.qos === 2 && this.#unreleased.has(packet.messageId),
       subscriptionIds: ids === undefined ? [] : Array.isArray(ids) ? ids : [ids],
       contentType: (properties.contentType as string | undefined) ?? '',
-      rejected: packet.qos > 0 && random.chance(this.#capacity.rejectProbability),
+      // A client that refused the repeat of an accepted message would forget its packet id.
+      rejected:
+        packet.qos > 0 &&
+        random.chance(this.#capacity.rejectProbability) &&
+        !(packet.qos === 2 && this.#unreleased.has(packet.messageId)),
       expirySeconds: (properties.messageExpiryInterval as number | undefined) ?? -1,
       seq: time.seq,
       leftMs: wire.stamp.ms,
