@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
 import { apiVersions } from '../../src/kafka/api-versions.ts'
+import { KafkaConnection, type OpenRequest } from '../../src/kafka/connection.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { encodeRequest, kafkaOf, KafkaTestClient } from './support/client.ts'
 
@@ -94,4 +96,22 @@ test('connections with one client id are no reconnect loop', () => {
     expect(client.call(metadata, {}).controllerId).toBe(1)
     client.close()
   }
+})
+
+test('pipelined requests are limited, and their answers keep the order', () => {
+  const server = new InProcessBroker()
+  const begun: OpenRequest[] = []
+  const sent: number[] = []
+  const stream = { remote: '', write: (bytes: Uint8Array) => sent.push(...bytes), pause() {}, end() {}, destroy() {} }
+  const connection = new KafkaConnection(stream, { name: '', rules: defaultListenerRules }, server.broker.parts, {
+    request: (_peer, _frame, open) => begun.push(Object.assign(open, { isPipelined: true })),
+    challenge() {},
+    failing() {},
+    closed() {},
+  })
+  connection.data(Buffer.alloc(4 * 1000))
+  for (const at of [2, 1, 0, 5]) connection.answer(begun[at]!, [Uint8Array.of(at)])
+  expect(begun).toHaveLength(256)
+  server.runTurns()
+  expect([sent, begun.length]).toEqual([[0, 1, 2], 259])
 })
