@@ -24,6 +24,10 @@ function start(names = [host], options: TestClusterOptions = {}): TestCluster {
   return cluster
 }
 
+function streamOf(cluster: TestCluster): MessageStream {
+  return cluster.machine(host).broker.destinations.hosted.get('$stream/s')!.destination as MessageStream
+}
+
 class Consumer extends KafkaTestClient {
   readonly claim = { group: 'g', memberId: '', generation: -1, instanceId: null as string | null }
 
@@ -133,7 +137,6 @@ test.each([
 
 test('a commit is the position of the group, and survives a power failure, during which a fetch fails', () => {
   const cluster = start(nodes)
-  const stream = () => cluster.machine(host).broker.destinations.hosted.get('$stream/s')!.destination as MessageStream
   cluster.publish(cluster.client(host, 'p'), '$stream/s', ['0', '1', '2'])
   const elsewhere = new Consumer(cluster, second)
   expect([elsewhere.call(findCoordinator, { key: 'g' }, 0).host, elsewhere.commit(1)]).toEqual([
@@ -153,8 +156,8 @@ test('a commit is the position of the group, and survives a power failure, durin
   expect(client.call(offsetFetch, { groups: [{ group: 'g', topics: null }] }).groups).toMatchObject([
     { topics: [{ name: 's', partitions: [{ index: 0, offset: 2, metadata: 'note' }] }] },
   ])
-  expect([stream().group('g')?.offset, client.commit(50), client.fetch().offset]).toEqual([2, 0, 50])
-  stream().seekGroup('g', 'earliest')
+  expect([streamOf(cluster).group('g')?.offset, client.commit(50), client.fetch().offset]).toEqual([2, 0, 50])
+  streamOf(cluster).seekGroup('g', 'earliest')
   expect(client.fetch().offset).toBe(0)
   expect(client.call(listGroups, {}).groups).toMatchObject([{ group: 'g', state: 'Empty' }])
   expect([client.delete(), client.delete(), client.fetch().offset]).toEqual([0, ErrorCode.groupIdNotFound, -1])
@@ -182,6 +185,14 @@ test.each([0, -3_600_000])(
     ])
   },
 )
+
+test('members cannot overwrite the reset of an operator', () => {
+  const member = new Consumer(start()).lead()
+  member.commit(5)
+  streamOf(member.cluster).seekGroup('g', 'earliest')
+  expect([member.commit(6), member.beat()]).toEqual([ErrorCode.notCoordinator, ErrorCode.unknownMemberId])
+  expect([member.lead({ memberId: '' }).fetch().offset, member.commit(1)]).toEqual([0, ErrorCode.none])
+})
 
 test('a group that MQTT clients read takes no commits', () => {
   const cluster = start()

@@ -130,7 +130,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   seekGroup(name: string, start: StreamStart, owner?: string): StreamReader {
     const reader = this.group(name) ?? this.#newReader(this.#groupPrefix + name, 0, owner)
     reader.seek(this.offsetOf(start))
-    if (reader.commit) this.setCommit(reader, { epoch: reader.commit.epoch, metadata: '' })
+    // The higher epoch makes Kafka members join again and read this offset, instead of overwriting it.
+    if (reader.commit) this.setCommit(reader, { epoch: reader.commit.epoch + 1, metadata: '' })
     return reader
   }
 
