@@ -1,4 +1,5 @@
 import type { Peer } from '../../clients/peer.ts'
+import { partitionIndex } from '../../destinations/address.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import {
@@ -168,7 +169,7 @@ function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fe
     if (typeof rows === 'number') return then({ group, topics: [], errorCode: rows })
     const all = rows.map(([, address]) => ({
       name: topicOf(address),
-      partitions: [Number(/:(\d+)/.exec(address)?.[1] ?? 0)],
+      partitions: [partitionIndex(address)],
     }))
     const names = all.map(({ name }) => name)
     deniedTopics(coordinator.context, peer, group, names, 'filter', (denied) =>
