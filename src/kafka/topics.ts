@@ -26,14 +26,20 @@ export class KafkaTopics {
 
   /** The addresses of the partitions. Empty: there is no such stream. */
   partitionsOf(base: string): readonly string[] {
-    return this.#exists(base) ? this.#destinations.partitions.addressesOf(base) : []
+    if (!this.#exists(base)) return []
+    const addresses = this.#destinations.partitions.addressesOf(base)
+    // The layout may not have come yet. With too few partitions, producers would send keys to the wrong ones.
+    while (this.#exists(partitionAddress(base, addresses.length)))
+      addresses.push(partitionAddress(base, addresses.length))
+    return addresses
   }
 
   /** Undefined: there is no such topic or partition. */
   addressOf(peer: InTenant, name: string, partition: number): string | undefined {
     const base = this.baseOf(peer, name)
     if (base === undefined || partition < 0 || !this.#exists(base)) return undefined
-    return partition < this.#destinations.partitions.countOf(base) ? partitionAddress(base, partition) : undefined
+    const address = partitionAddress(base, partition)
+    return partition < this.#destinations.partitions.countOf(base) || this.#exists(address) ? address : undefined
   }
 
   /** The node that hosts a partition, reachable or not. */

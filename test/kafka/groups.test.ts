@@ -118,6 +118,8 @@ test('a static member keeps its assignment across a restart, and fences its form
   former.lead()
   expect(later.join()()).toMatchObject({ generation: 1, leader: former.claim.memberId })
   expect([later.sync(), former.commit(0)]).toEqual(['part 0', ErrorCode.fencedInstanceId])
+  former.claim.memberId = 'from another coordinator'
+  expect(former.beat()).toBe(ErrorCode.unknownMemberId)
   former.call(leaveGroup, { group: 'g', members: [{ instanceId: 'one' }] })
   expect(later.beat()).toBe(ErrorCode.unknownMemberId)
 })

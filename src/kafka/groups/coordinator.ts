@@ -93,7 +93,7 @@ export class Coordinator {
 
   /** Whether a stream that is not known here does not exist. */
   get knowsAllStreams(): boolean {
-    return this.#calls.channel.knowsAll()
+    return this.#calls.channel.knowsAll() && this.#calls.channel.reachesAll()
   }
 
   /** Asks all nodes where the groups of a tenant have offsets. @param group undefined: all */

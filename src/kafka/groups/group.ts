@@ -127,7 +127,9 @@ export class Group {
     const member = this.members.get(memberId)
     if (member?.request.owner === owner && (instanceId === null || instanceId === member.request.instanceId))
       return member
-    return this.#instance(instanceId)?.request.owner === owner ? ErrorCode.fencedInstanceId : ErrorCode.unknownMemberId
+    // Fencing stops a client for good. An id from another coordinator may be newer than the one that is known here.
+    const isReplaced = memberId.startsWith(`${this.epoch}-`) && this.#instance(instanceId)?.request.owner === owner
+    return isReplaced ? ErrorCode.fencedInstanceId : ErrorCode.unknownMemberId
   }
 
   #current(claim: MemberClaim, generation: number): Member | ErrorCode {
@@ -161,7 +163,7 @@ export class Group {
   }
 
   #add(request: JoinRequest, assignment: Uint8Array, joined: Answer<Joined>): Member {
-    const id = request.memberId || this.#context.newMemberId()
+    const id = request.memberId || `${this.epoch}-${this.#context.newMemberId()}`
     const bytes = sizeOfMember(request)
     const member: Member = { id, request, assignment, bytes, seenMs: this.#context.now(), joined, synced: undefined }
     this.#context.quota.take(request.owner, bytes)
