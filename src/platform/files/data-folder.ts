@@ -10,7 +10,7 @@ import { FolderLock, LockedError } from './folder-lock.ts'
 import { readOnlyCause } from '../read-only.ts'
 
 /** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
-const dataFormat = 7
+const dataFormat = 8
 /** The first format without LMDB. */
 const ownIndexFormat = 4
 

@@ -50,8 +50,9 @@ export const IndexRecord = {
  *   5   tables; recipients may have an arrival time and a note
  *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
  *   7   sessions and stored publishers may have an account, and retained messages an owner; the tables from 100 on
+ *   8   partitions, and the records, producers and commits of Kafka clients; the tables from 130 on
  */
-export const format = 7
+export const format = 8
 
 export interface Meta {
   readonly format: number
