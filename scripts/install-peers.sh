@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
-# Installs Node-RED into .peers, and with micromamba also Helm and Docker Compose. Does nothing when all of them are installed.
+# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose and librdkafka. Does nothing when all of them are installed.
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
 set -euo pipefail
 
-packages=(influxdb iproute2 kcat mosquitto mosquitto-clients nats-server postgresql prometheus python3-paho-mqtt strace systemd)
+packages=(influxdb iproute2 kcat mosquitto mosquitto-clients nats-server postgresql prometheus python3-confluent-kafka python3-kafka python3-paho-mqtt strace systemd)
 services=(influxdb mosquitto nats-server postgresql prometheus)
 programs=(influxd ip tc kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
-module=paho.mqtt.client
+module=paho.mqtt.client,confluent_kafka,kafka
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server patroni pgbouncer postgresql python3-etcd)
   services=(etcd patroni pgbouncer postgresql)
@@ -40,6 +40,12 @@ if [ "${1:-peers}" = peers ] && ! (PATH=$peers/tools/bin:$PATH && hash helm dock
   else
     echo 'peers: without micromamba, helm and docker-compose are not installed, and their tests are skipped'
   fi
+fi
+
+# The mock cluster of Debian's librdkafka lacks the requests of Kafka 2.4.
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/librdkafka/lib/librdkafka.so.1" ] && command -v micromamba >/dev/null; then
+  echo 'peers: installing librdkafka'
+  micromamba create -y -p "$peers/librdkafka" -c conda-forge --override-channels --quiet librdkafka=2.14
 fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }

@@ -17,7 +17,7 @@ const counter = (text: string) => int.describe(`${text}, since the output has st
 const summary = z.object({
   name: z.string(),
   node: z.string(),
-  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `topic` or `bridge`.'),
+  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`.'),
   to: z.string().describe('The destination, without secrets.'),
   filters: z.array(z.string()),
   stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),

@@ -13,11 +13,12 @@ import type { OutputKind } from './outputs/kind.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
 import { influxdbKind } from './outputs/influxdb.ts'
+import { kafkaKind } from './outputs/kafka.ts'
 import { postgresKind } from './outputs/postgres.ts'
 import { topicKind } from './outputs/topic.ts'
 import { webhookKind } from './outputs/webhook.ts'
 
-const outputKinds: readonly OutputKind[] = [postgresKind, webhookKind, influxdbKind, topicKind]
+const outputKinds: readonly OutputKind[] = [postgresKind, webhookKind, influxdbKind, kafkaKind, topicKind]
 const toRule = `must be one of ${outputKinds.map(({ example }) => example).join(', ')}`
 const streamRule = `must be a name of ${destinationNameRule}`
 const kindOf = (to: string): OutputKind | undefined => outputKinds.find((kind) => kind.accepts(to))

@@ -13,7 +13,7 @@ export const outputStates = ['running', 'degraded', 'connecting', 'retrying', 'b
 
 export interface OutputStats {
   readonly name: string
-  /** `postgres`, `webhook`, `influxdb`, `topic` or `bridge`. Empty for a removed one, like `to`. */
+  /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. Empty for a removed one, like `to`. */
   readonly kind: string
   /** The destination, without secrets. */
   readonly to: string

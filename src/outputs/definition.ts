@@ -44,7 +44,7 @@ export type CreateSink = (context: SinkContext) => Sink
 
 /** An output or a bridge of the configuration. */
 export interface OutputDefinition extends BufferDefinition {
-  /** `postgres`, `webhook`, `influxdb`, `topic` or `bridge`. */
+  /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. */
   readonly kind: string
   /** The destination, without secrets. */
   readonly to: string

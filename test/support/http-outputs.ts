@@ -29,11 +29,16 @@ export function outputGiven(settings: object, files: Record<string, string> = {}
   }
 }
 
-/** The open sink of an output, as the configuration makes it. */
-export async function sinkOf(settings: object, files?: Record<string, string>, wall = Date.now): Promise<Sink> {
+/** The sink of an output, as the configuration makes it. */
+export async function closedSinkOf(settings: object, files?: Record<string, string>, wall = Date.now): Promise<Sink> {
   const create = await load(outputGiven(settings, files)).outputs![0]!.loadSink()
-  const sink = create({ host: { clock: { wall } } as Host, broker: undefined })
+  const sink = create({ host: { clock: { wall, now: wall } } as Host, broker: undefined })
   onTestFinished(() => sink.close())
+  return sink
+}
+
+export async function sinkOf(...given: Parameters<typeof closedSinkOf>): Promise<Sink> {
+  const sink = await closedSinkOf(...given)
   await new Promise((done) => sink.open(done, () => {}, 's'))
   return sink
 }

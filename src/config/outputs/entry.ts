@@ -146,5 +146,8 @@ export class Entry implements EntryContext {
 function comparable(values: object): object {
   const { own, tls, ...common } = values as { readonly own?: object; readonly tls?: object }
   const entries = Object.entries({ verifyHost: true, ...common, ...own, ...tls })
-  return Object.fromEntries(entries.filter(([key]) => !/^(kind|to|url|password|ca|cert|key)$|File$/.test(key)))
+  // In `own`, `key` is an expression and no file.
+  const isLocal = (key: string): boolean =>
+    key === 'key' ? own === undefined : /^(kind|to|url|password|ca|cert)$|File$/.test(key)
+  return Object.fromEntries(entries.filter(([key]) => !isLocal(key)))
 }

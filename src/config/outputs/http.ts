@@ -93,16 +93,16 @@ export function targetOf(
     url: url.href,
     shownUrl,
     headers: { 'user-agent': `godwit/${version}`, ...Object.fromEntries(headers) },
-    ca: authoritiesOf(url, values.ca, entry),
+    ca: authoritiesOf(url.protocol === 'https:', values.ca, entry),
     timeoutMs: values.timeoutMs,
     strictOrder: values.strictOrder,
     secrets: secrets.filter((secret) => secret.length >= minSecretLength),
   }
 }
 
-function authoritiesOf(url: URL, name: string | undefined, entry: EntryContext): string | undefined {
+export function authoritiesOf(isTls: boolean, name: string | undefined, entry: EntryContext): string | undefined {
   if (name === undefined) return undefined
-  if (url.protocol !== 'https:') entry.wrong('ca', 'has no effect, because to is a URL without TLS')
+  if (!isTls) entry.wrong('ca', 'has no effect, because to is a URL without TLS')
   const pem = entry.file('ca', name, false)
   if (pem?.includes('-----BEGIN CERTIFICATE-----') === false)
     entry.wrong('ca', `${name} contains no "-----BEGIN CERTIFICATE-----"`)

@@ -1,0 +1,68 @@
+import { z } from 'zod'
+import { lazyModule } from '../../platform/descriptors.ts'
+import { expression } from '../expression.ts'
+import { authoritiesOf, httpShape, urlOf } from './http.ts'
+import { outputKind } from './kind.ts'
+
+const sinkModule = lazyModule(() => import('../../outputs/kafka/sink.ts'))
+
+const example = 'kafka://HOST:9092/TOPIC'
+const mechanisms = ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512'] as const
+const compressions = ['none', 'gzip', 'snappy', 'lz4'] as const
+
+export const kafkaKind = outputKind({
+  name: 'kafka',
+  example,
+  shape: {
+    key: expression.optional().describe('Expression for the key, which selects the partition. Default: the topic.'),
+    value: expression.optional().describe('Expression for the value. Default: the payload.'),
+    compression: z
+      .enum(compressions, `must be ${compressions.join(', ')}`)
+      .default('none')
+      .describe('Compression of the batches.'),
+    sasl: z
+      .enum(mechanisms, `must be ${mechanisms.join(', ')}`)
+      .optional()
+      .describe('Mechanism for `username`. Default: `PLAIN`.'),
+    username: z.string('must be a text').min(1, 'must not be empty').optional().describe('User for SASL.'),
+    passwordFile: httpShape.passwordFile,
+    ca: httpShape.ca,
+    timeoutMs: httpShape.timeoutMs,
+  },
+  accepts: (to) => /^kafkas?:/.test(to),
+  destination({ to, key, value, compression, sasl, username, passwordFile, ca, timeoutMs }, entry) {
+    const [, scheme, hosts, topic] = /^(kafkas?):\/\/([^/?#]+)\/([\w.-]{1,249})$/.exec(to) ?? []
+    if (hosts === undefined || topic === undefined) return void entry.wrong('to', `must be a URL like ${example}`)
+    const brokers = []
+    for (const host of hosts.split(',')) {
+      const url = urlOf(`kafka://${host}`, example, entry)
+      if (url === undefined) return undefined
+      brokers.push({ host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || 9092) })
+    }
+    if (username && !passwordFile) entry.wrong('username', 'needs passwordFile')
+    if (!username && (passwordFile || sasl)) entry.wrong(sasl ? 'sasl' : 'passwordFile', 'needs username')
+    const password = (passwordFile && entry.secret('passwordFile', passwordFile)) ?? ''
+    const isTls = scheme === 'kafkas'
+    const settings = {
+      clientId: `godwit-${entry.name}`,
+      brokers,
+      topic,
+      isTls,
+      ca: authoritiesOf(isTls, ca, entry),
+      sasl: username === undefined ? undefined : { mechanism: sasl ?? 'PLAIN', username, password },
+      compression,
+      timeoutMs,
+      each: entry.each,
+      key: key === undefined ? undefined : entry.expression('key', key),
+      value: value === undefined ? undefined : entry.expression('value', value),
+    }
+    return {
+      to,
+      batch: 500,
+      async loadSink() {
+        const { KafkaSink } = await sinkModule()
+        return (context) => new KafkaSink(settings, context)
+      },
+    }
+  },
+})

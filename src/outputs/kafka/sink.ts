@@ -1,0 +1,111 @@
+import { partitionOfKey } from '../../destinations/partitions/murmur2.ts'
+import type { SinkContext } from '../definition.ts'
+import { convert, type ElementConversion } from '../each.ts'
+import type { Batch, OpenResult, Position, SendResult, Sink } from '../sink.ts'
+import { KafkaClient, type KafkaTarget } from './client.ts'
+import { connectionFailure, sendFailure } from './failures.ts'
+import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+
+/** By default, Kafka refuses a batch above 1 MiB. */
+const requestBytes = 512 * 1024
+/** A request is encoded in one turn. */
+const requestRecords = 500
+
+/** Produces to one topic. Each partition has one open request, so it keeps its order. */
+export class KafkaSink implements Sink {
+  readonly window = 1
+  readonly #settings: KafkaTarget & RecordSettings
+  readonly #context: SinkContext
+  /** Offsets by id of the stored records of failed batches. While one partition fails, each attempt would repeat them. */
+  readonly #stored = new Map<string, number>()
+  /** The stream and generation of `#stored`. */
+  #source = ''
+  #client: KafkaClient | undefined
+
+  constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
+    this.#settings = settings
+    this.#context = context
+  }
+
+  open(done: (result: OpenResult) => void): void {
+    this.#client = new KafkaClient(this.#settings, this.#context.host.clock)
+    const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), connectionFailure)
+    this.#answer(opened, done)
+  }
+
+  batch(): Batch {
+    const records: OutgoingRecord[] = []
+    let bytes = 0
+    const conversion: ElementConversion<OutgoingRecord> = {
+      each: this.#settings.each,
+      part: (record) => outgoingRecord(record, this.#settings),
+      sizeOf: (part) => part.bytes,
+      keep(parts) {
+        for (const part of parts) {
+          records.push(part)
+          bytes += part.bytes
+        }
+      },
+    }
+    return {
+      get isFull() {
+        return bytes >= requestBytes
+      },
+      add: (record) => convert(record, conversion),
+      send: (end, done) => this.#answer(this.#send(this.#client!, records, end).catch(sendFailure), done),
+      preview: () => records.map(describeRecord),
+    }
+  }
+
+  close(): void {
+    this.#client?.close()
+    this.#client = undefined
+  }
+
+  #answer<Result>(pending: Promise<Result>, done: (result: Result) => void): void {
+    const client = this.#client
+    void pending.then((result) => {
+      if (client === this.#client) done(result)
+    })
+  }
+
+  async #send(client: KafkaClient, records: readonly OutgoingRecord[], end: Position): Promise<SendResult> {
+    const source = `${end.stream} ${end.generation}`
+    if (source !== this.#source) this.#stored.clear()
+    this.#source = source
+    const count = await client.partitionCount()
+    const partitions = new Map<number, OutgoingRecord[]>()
+    for (const record of records) {
+      if (this.#stored.has(record.id)) continue
+      const partition = record.key === null ? record.offset % count : partitionOfKey(record.key, count)
+      if (!partitions.has(partition)) partitions.set(partition, [])
+      partitions.get(partition)!.push(record)
+    }
+    const sending = Array.from(partitions, ([partition, own]) => this.#produce(client, partition, own))
+    const failed = (await Promise.allSettled(sending)).find((result) => result.status === 'rejected')
+    if (failed) {
+      client.forgetLeaders()
+      return sendFailure(failed.reason)
+    }
+    for (const [id, offset] of this.#stored) if (offset < end.offset) this.#stored.delete(id)
+    return { type: 'confirmed', isRemembered: partitions.size === 0 }
+  }
+
+  async #produce(client: KafkaClient, partition: number, records: OutgoingRecord[]): Promise<void> {
+    while (records.length > 0) {
+      if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
+      const taken = records.splice(0, requestLength(records))
+      await client.produce(partition, taken)
+      for (const { id, offset } of taken) this.#stored.set(id, offset)
+    }
+  }
+}
+
+function requestLength(records: readonly OutgoingRecord[]): number {
+  let bytes = 0
+  for (const [at, record] of records.entries()) {
+    bytes += record.bytes
+    if (at === requestRecords || bytes > requestBytes) return Math.max(at, 1)
+  }
+  return records.length
+}

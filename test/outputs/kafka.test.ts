@@ -1,0 +1,58 @@
+// @run slow
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { encodeMessageProperties, noPropertyLimits } from '../../src/message/message-properties.ts'
+import { errorText, load } from '../config/given.ts'
+import { batchOf, closedSinkOf, outputGiven, recordOf } from '../support/http-outputs.ts'
+
+const to = 'kafka://127.0.0.1/events'
+
+test.each<[object, string]>([
+  [{ to: 'kafka://host' }, 'to: must be a URL like kafka://'],
+  [{ to: 'kafka://host/a/b' }, 'to: must be a URL like kafka://'],
+  [{ to: 'kafka://host,/a' }, 'to: must be a URL like kafka://'],
+  [{ to: 'kafka://host:99999/a' }, 'to: must be a URL like kafka://'],
+  [{ to: 'kafka://ann:s3cret@host/a' }, 'to: must not contain a user or password'],
+  [{ to, username: 'ann' }, 'username: needs passwordFile'],
+  [{ to, sasl: 'PLAIN' }, 'sasl: needs username'],
+  [{ to, passwordFile: 'secret' }, 'passwordFile: needs username'],
+  [{ to, ca: 'secret' }, 'ca: has no effect'],
+  [{ to, compression: 'zstd' }, 'compression: must be none, gzip'],
+])('%j is refused', (settings, expected) => {
+  const text = errorText(outputGiven(settings, { secret: 's3cret' }))
+  expect(text).toContain(expected)
+  expect(text).not.toContain('s3cret')
+})
+
+test('the nodes compare the expression for the key', () => {
+  expect(load(outputGiven({ to, key: 'client' })).outputs![0]!.settings).toMatchObject({ key: 'client' })
+})
+
+test.each<[object, string, string, string]>([
+  [{}, 'plant/7', 'm_1', '{"a": [5]}'],
+  [{ key: 'levels[1]', value: 'payload.a' }, '7', 'm_1', '[5]'],
+  [{ each: 'payload.a', key: 'key' }, '0', 'm_1-0', '5'],
+])('the record with %j', async (settings, key, id, value) => {
+  const userProperties = ['a', 'godwit-id', 'a'].map((name, at) => [name, String(at)] as const)
+  const properties = encodeMessageProperties({ userProperties }, noPropertyLimits)
+  const batch = batchOf(await closedSinkOf({ to, ...settings }), [recordOf('{"a": [5]}', { properties })])
+  expect(batch.preview()).toEqual([`key ${key}\na: 0\na: 2\nmqtt-topic: plant/7\ngodwit-id: ${id}\n\n${value}`])
+})
+
+test('a message without the field of the key is refused', async () => {
+  const sink = await closedSinkOf({ to, key: 'payload.id' })
+  expect(() => batchOf(sink, [recordOf('{}')])).toThrow('key: payload.id reads a field')
+})
+
+test.each(['', '0000000100', 'e0028100ff', '0000000400000001', '0000000400000063', '485454502f312e31'])(
+  'a server that answers "%s" is tried again',
+  async (hex) => {
+    const server = createServer((socket) => socket.on('error', () => {}).on('data', () => socket.write(hex, 'hex')))
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    onTestFinished(() => void server.close())
+    const { port } = server.address() as AddressInfo
+    const sink = await closedSinkOf({ to: `kafka://127.0.0.1:${port}/events`, timeoutMs: 100 })
+    expect(await new Promise((done) => sink.open(done, () => {}, 's'))).toMatchObject({ type: 'retry' })
+  },
+)

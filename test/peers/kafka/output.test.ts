@@ -1,0 +1,82 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { arrivalMs, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
+import { outputRounds } from '../../support/output-rounds.ts'
+import { Program, root } from '../../support/program.ts'
+import { caseCount, givenSeed } from '../../support/size.ts'
+import { succeeds } from '../kit.ts'
+import { readTopic } from './kit.ts'
+
+const seed = givenSeed ?? 0
+const rounds = caseCount(3, 3, 30)
+const timeout = 300_000 + rounds * 20_000
+const library = join(root, '.peers/librdkafka/lib/librdkafka.so.1')
+const numbered = Array.from({ length: 20 }, (_, offset) =>
+  recordOf(String(offset), { offset, topic: `plant/${offset}` }),
+)
+
+async function mockCluster(...errors: number[]): Promise<{ program: Program; brokers: string; to: string }> {
+  const program = new Program('/usr/bin/python3', ['test/peers/kafka/mock_cluster.py', library, ...errors.map(String)])
+  const brokers = (await program.out.until('\n')).trim()
+  return { program, brokers, to: `kafka://${brokers}/events` }
+}
+
+/** What a consumer has that drops known ids. */
+async function received(brokers: string): Promise<number[]> {
+  const byId = new Map((await readTopic(brokers, 'events')).map(({ headers, payload }) => [headers!.at(-1), payload!]))
+  return Array.from(byId.values(), (payload) => (JSON.parse(payload) as { n: number }).n)
+}
+
+// scripts/install-peers.sh needs micromamba for the library.
+describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
+  test('gets every message while both sides fail', { timeout }, async () => {
+    const { program, brokers, to } = await mockCluster()
+    await outputRounds({
+      config: `outputs: { events: { filter: 'rounds/#', to: '${to}', compression: gzip } }`,
+      rounds,
+      seed,
+      isExactlyOnce: true,
+      destination: {
+        kill: () => program.signal('SIGUSR1'),
+        start: () => program.signal('SIGUSR2'),
+        pause: () => program.signal('SIGSTOP'),
+        resume: () => program.signal('SIGCONT'),
+        received: () => received(brokers),
+      },
+    })
+  })
+
+  test('has each key in the partition that murmur2 selects, with each compression', async () => {
+    const { brokers, to } = await mockCluster()
+    const lines = numbered.map(({ offset }) => `plant/${offset}:${offset}\n`).join('')
+    await succeeds('kcat', ['-b', brokers, '-P', '-t', 'events', '-K:', '-X', 'partitioner=murmur2'], lines)
+    for (const compression of ['none', 'gzip', 'snappy', 'lz4'])
+      await send(await sinkOf({ to, compression }), ...numbered)
+    const records = await readTopic(brokers, 'events')
+    expect(records).toHaveLength(100)
+    expect(new Set(records.map(({ key, payload, partition }) => `${key} ${payload} ${partition}`)).size).toBe(20)
+  })
+
+  test('gets nulls, headers and the time', async () => {
+    const { brokers, to } = await mockCluster()
+    await send(await sinkOf({ to, key: 'payload.a', value: 'payload.a' }), recordOf('{"a":null}'))
+    expect(await readTopic(brokers, 'events')).toMatchObject([
+      { key: null, payload: null, ts: arrivalMs, headers: ['mqtt-topic', 'plant/7', 'godwit-id', 'm_1'] },
+    ])
+  })
+
+  test.each([
+    ['NOT_ENOUGH_REPLICAS', 19, 'retry'],
+    ['TOPIC_AUTHORIZATION_FAILED', 29, 'blocked'],
+    ['MESSAGE_TOO_LARGE', 10, 'rejected'],
+  ])('after %s of one partition, the others get nothing twice', async (name, code, type) => {
+    const { brokers, to } = await mockCluster(code)
+    const sink = await sinkOf({ to })
+    expect(await send(sink, ...numbered)).toEqual(
+      expect.objectContaining({ type, why: expect.stringContaining(name) as string }),
+    )
+    expect(await send(sink, ...numbered)).toMatchObject({ type: 'confirmed' })
+    expect(await readTopic(brokers, 'events')).toHaveLength(numbered.length)
+  })
+})
