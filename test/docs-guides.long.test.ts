@@ -7,6 +7,7 @@ test.each([
   'docs/guides/delayed-messages.md',
   'docs/guides/queues.md',
   'docs/guides/streams.md',
+  'docs/guides/partitions.md',
   'docs/guides/transactions.md',
   'docs/guides/bridges.md',
   'docs/guides/kafka.md',

@@ -44,9 +44,9 @@ test('each link leads to an existing file and heading', () => {
   expect(all.flatMap(({ links }) => links).length).toBeGreaterThan(20)
 })
 
-test('the written pages have at most 35,000 words', () => {
+test('the written pages have at most 37,000 words', () => {
   const written = manual.map(({ name }) => textOf(name).split('<!-- Written by `npm run docs`')[0])
-  expect(matches(written.join('\n'), /(\S+)/g).length).toBeLessThanOrEqual(35_000)
+  expect(matches(written.join('\n'), /(\S+)/g).length).toBeLessThanOrEqual(37_000)
 })
 
 test('each page is within three links of the README', () => {
