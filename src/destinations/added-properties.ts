@@ -9,7 +9,12 @@ export function propertyName(name: string): Uint8Array {
 const deliveryCount = propertyName('delivery-count')
 /** What a queue adds, and what a stream adds. A publisher's properties with these names are left out. */
 const queueNames = [Buffer.from('delivery-count')]
-const streamNames = [...queueNames, Buffer.from('stream-offset'), Buffer.from('ts'), Buffer.from('stream-restarted')]
+export const streamNames = [
+  ...queueNames,
+  Buffer.from('stream-offset'),
+  Buffer.from('ts'),
+  Buffer.from('stream-restarted'),
+]
 /** Room for the added properties. */
 const addedBytes = 128
 const billion = 1e9

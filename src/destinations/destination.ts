@@ -8,6 +8,7 @@ import type { Definition } from './definition.ts'
 import type { DispatchContext, Dispatcher } from './dispatch/dispatcher.ts'
 import type { ArrivalTimes } from './log/arrival-times.ts'
 import { type LogOwner, MessageLog } from './log/message-log.ts'
+import type { ProducerSequences } from './log/producer-sequences.ts'
 import { OutputPositions } from './output/positions.ts'
 import type { Quota } from '../store/quotas.ts'
 import { keyOfSession } from './tables.ts'
@@ -26,6 +27,8 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   losses: LossCounts | undefined = undefined
   readonly keepsSenders: boolean = false
   readonly outputs: OutputPositions
+  /** Only a stream has them. */
+  readonly producers: ProducerSequences | undefined = undefined
   /** A queue has none. */
   abstract readonly arrivals: ArrivalTimes | undefined
   abstract readonly tailLimit: LogOwner['tailLimit']

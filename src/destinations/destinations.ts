@@ -21,6 +21,9 @@ import {
 import type { Destination } from './destination.ts'
 import { FormerFilters } from './former-filters.ts'
 import { rankedNodes } from '../util/hash.ts'
+import { ProducerSequences } from './log/producer-sequences.ts'
+import { SegmentCache } from './log/segment.ts'
+import { Slots } from './log/slots.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
 import { placeReader, withRestartNotice } from './stream/identity.ts'
@@ -559,6 +562,7 @@ export class Destinations {
       if (stream instanceof MessageStream) stream.restoreReader(key, offset)
       else tables.offsets.delete(key)
     }
+    ProducerSequences.restore(tables.producers, tables.producers, (at) => restored.get(at)?.destination.producers)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
     this.#votes.restore()

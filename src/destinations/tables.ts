@@ -17,6 +17,7 @@ import type { Definition } from './definition.ts'
 //   ADDRESS/group/NAME       delivery-counts                            the failures of the messages of a consumer group
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 //   ADDRESS/output/NAME      output-positions                           the position of an output
+//   ADDRESS/producer/ID/…    producer-sequences                         the last batches of an idempotent producer
 
 export const destinationPrefix = internalQueues.destination.prefix
 
@@ -104,6 +105,12 @@ export interface StoredOffset {
   readonly owner?: string | undefined
 }
 
+export interface ProducerRow {
+  readonly owner: string
+  readonly epoch: number
+  readonly batches: readonly (readonly [sequence: number, count: number, offset: number])[]
+}
+
 /** The offsets [from, to). */
 export type OffsetRange = readonly [from: number, to: number]
 
@@ -153,6 +160,8 @@ export interface SegmentSummary {
   readonly lastMs: number
   /** No message expires before this second of the store's time; 0: none expires. */
   nextExpiry: number
+  /** No message has a later `timestampOf`. Default: `lastMs`. */
+  latestMs?: number
 }
 
 interface SegmentRow {
@@ -162,15 +171,17 @@ interface SegmentRow {
 }
 
 export const segmentCodec: Codec<SegmentRow> = {
-  write(writer, { summary: { first, end, messages, bytes, lastMs, nextExpiry }, present }) {
+  write(writer, { summary: { first, end, messages, bytes, lastMs, nextExpiry, latestMs = lastMs }, present }) {
     // `bytes` can fall below 0, because the size of a very large message is capped when it is added.
     for (const value of [first, end, messages, Math.max(0, bytes), lastMs, nextExpiry]) writer.varint(value)
     writer.block(present, 0, present.length)
+    if (latestMs !== lastMs) writer.varint(latestMs)
   },
   read(reader) {
     const next = (): number => reader.varint()
     const summary = { first: next(), end: next(), messages: next(), bytes: next(), lastMs: next(), nextExpiry: next() }
-    return { summary, present: new Uint8Array(reader.block()) }
+    const present = new Uint8Array(reader.block())
+    return { summary: reader.left > 0 ? { ...summary, latestMs: next() } : summary, present }
   },
 }
 
@@ -194,6 +205,7 @@ export interface DestinationTables {
   readonly segments: Table<SegmentRow>
   readonly knownReaders: Table<number>
   readonly outputs: Table<OutputRow>
+  readonly producers: Table<ProducerRow>
 }
 
 export function openDestinationTables(store: Store): DestinationTables {
@@ -204,5 +216,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     segments: store.table('segments', segmentCodec),
     knownReaders: store.table('known-readers', numberCodec),
     outputs: store.table('output-positions', jsonCodec<OutputRow>()),
+    producers: store.table('producer-sequences', jsonCodec<ProducerRow>()),
   }
 }

@@ -88,7 +88,7 @@ class ClientRate implements Allowance, Timed {
 
   admits(message: Message): boolean {
     if (this.#slows) {
-      this.#spend(1, message.contentBytes)
+      this.spend(1, message.contentBytes)
       return true
     }
     const { now, ledger } = this.#parts
@@ -101,7 +101,7 @@ class ClientRate implements Allowance, Timed {
 
   /** Always slows: UNSUBACK has no reason code for this, and a client may not notice a refused subscription. */
   charge(filters: readonly string[]): void {
-    this.#spend(
+    this.spend(
       filters.length,
       filters.reduce((sum, filter) => sum + Buffer.byteLength(filter), 0),
     )
@@ -129,7 +129,7 @@ class ClientRate implements Allowance, Timed {
   }
 
   /** Takes tokens, and holds the client while the bucket is below zero. */
-  #spend(messages: number, bytes: number): void {
+  spend(messages: number, bytes: number): void {
     const nowMs = this.#parts.now()
     const waitMs = this.#rate.spend(bytes, nowMs, messages)
     // After a disconnect only a few packets remain to be handled, so they are not delayed.

@@ -6,5 +6,7 @@ export interface Allowance {
   admits(message: Message): boolean
   /** Counts the filters of a SUBSCRIBE or UNSUBSCRIBE. They are never refused, but may pause the client. */
   charge(filters: readonly string[]): void
+  /** Counts a batch in the same way. One that is larger than the burst would be refused for ever. */
+  spend(messages: number, bytes: number): void
   end(): void
 }

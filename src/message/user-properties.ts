@@ -60,7 +60,7 @@ export function withoutUserProperties(block: Uint8Array, names: readonly Uint8Ar
   return rest
 }
 
-function isOneOf(names: readonly Uint8Array[], block: Uint8Array, start: number, end: number): boolean {
+export function isOneOf(names: readonly Uint8Array[], block: Uint8Array, start: number, end: number): boolean {
   for (const name of names) if (sameBytes(name, block, start, end)) return true
   return false
 }

@@ -10,6 +10,7 @@ import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
 import { MessageRouter, type RouterParts } from './message-router.ts'
+import { payloadTooLarge, PublishBatch } from './publish-batch.ts'
 import { Receipts } from './receipts.ts'
 import { whenMatched } from './slow-match.ts'
 import { PublishTransactional } from './transactions/publish-transactional.ts'
@@ -48,6 +49,7 @@ export class PublishPort {
   readonly router: MessageRouter
   readonly admission: Admission
   readonly receipts: Receipts
+  readonly batches: PublishBatch
   readonly delayed: PublishDelayed
   readonly transactional: PublishTransactional
   readonly #parts: PublishParts
@@ -70,6 +72,7 @@ export class PublishPort {
       this.receipts.releaseSlowed()
     })
     this.admission = new Admission(parts, rules, this.receipts)
+    this.batches = new PublishBatch(parts, this.admission, this.receipts)
     this.#once = new PublishOnce(parts, this)
     this.delayed = new PublishDelayed(parts, this, this.#once)
     const transfer = new StateTransfer(parts)
@@ -216,5 +219,3 @@ const tooFast = new MqttError(
   'MQTT-4.3.2',
   'more messages or bytes a second than this client, its user or its tenant may send',
 )
-
-const payloadTooLarge = new MqttError(Reason.packetTooLarge, 'godwit', 'the payload is larger than limits.payloadBytes')

@@ -37,12 +37,23 @@ export class Receipts {
     awaited: AwaitedStorage,
     reason: Reason = Reason.success,
   ): void {
-    const { store, memory } = this.#parts
     const recorded = typeof awaited === 'number' ? awaited : awaited.lsn
-    if (recorded > 0 && store.behind) this.#slow(from)
-    if (memory.slowsPublishers) memory.slow(from)
+    this.pace(from, recorded)
     const wait = typeof awaited === 'number' ? undefined : awaited
     if (qos !== 0) this.confirm(from, qos, id, reason, durability, durability === 'memory' ? 0 : recorded, wait)
+  }
+
+  /** Holds a peer that has published, if disk or memory require it. */
+  pace(from: Peer, recorded: Lsn): void {
+    const { store, memory } = this.#parts
+    if (recorded > 0 && store.behind) this.#slow(from)
+    if (memory.slowsPublishers) memory.slow(from)
+  }
+
+  /** Counts messages that are refused together. Their protocol answers. */
+  refuseBatch(from: Peer, messages: readonly Message[], { reason, message: why }: MqttError, isDenied: boolean): void {
+    for (const message of messages) this.#count(from, message, reason, isDenied ? undefined : problemOf(reason))
+    if (isDenied) this.#parts.audit.refused(from, 'publish', messages[0]!.topic.shown, why)
   }
 
   /** Sends the receipt when `lsn` is durable and `wait` is over. */

@@ -3,14 +3,18 @@ import type { Quota } from '../../store/quotas.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import type { ArrivalTimes } from './arrival-times.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
+import { isRecord, isTombstone, recordKeyOf } from './record-form.ts'
 import type { LogSegment } from './segment.ts'
+import type { LogEntry } from './tail.ts'
 import { shortKey } from '../../platform/fingerprint.ts'
 
 /** Further keys are not compacted, which limits the memory. */
 const maxKeys = 1_000_000
-const maxKeyLength = 1024
+export const maxKeyLength = 1024
 /** Memory of a key besides its text. */
 const entryBytes = 110
+/** Readers have this time to learn of a deletion, as in Kafka. */
+const tombstoneMs = 86_400_000
 
 interface CompactedDestination {
   readonly address: string
@@ -33,6 +37,10 @@ export class KeyCompaction {
   #unchecked = this.#latest.entries()
   /** Segments from which messages were removed. */
   readonly #reduced = new Set<LogSegment>()
+  /** When the keys whose last message is a tombstone are removed, in the store's time. The earliest is first. */
+  readonly #tombstones = new Map<string, number>()
+  /** A key was left out for lack of room, so it may have messages that only its tombstone hides. */
+  #hasSkipped = false
   #keyBytes = 0
   #next = 0
   /** The end of the current pass. */
@@ -51,6 +59,7 @@ export class KeyCompaction {
     const log = this.#log
     this.dueMs = Infinity
     if (this.#keyBytes > 0 && log.messages === 0) this.forgetKeys()
+    if (this.#removeTombstones(nowMs)) return true
     if (this.compacted === this.#end) this.#end = log.durable
     for (let steps = 0; (this.#next = log.seek(this.#next)) < this.#end; steps++) {
       if (steps === stepsPerRun) return true
@@ -58,10 +67,11 @@ export class KeyCompaction {
       if (entry === undefined) return false
       const dueMs = (this.#arrivals?.storeMs(this.#next, entry.atMs) ?? -Infinity) + this.#delayMs
       if (dueMs > nowMs) {
-        this.dueMs = dueMs
+        this.dueMs = Math.min(this.dueMs, dueMs)
         return this.#shrink()
       }
-      this.#replace(this.#destination.keyOf(entry.message), this.#next++, sizeOf(entry.message))
+      this.#replace(entry)
+      this.#next++
     }
     this.compacted = this.#end
     return this.#shrink() || this.#end < log.durable
@@ -70,6 +80,7 @@ export class KeyCompaction {
   /** Frees their part of the quota. */
   forgetKeys(): void {
     this.#latest.clear()
+    this.#tombstones.clear()
     this.#unchecked = this.#latest.entries()
     this.#count(-this.#keyBytes)
   }
@@ -82,22 +93,56 @@ export class KeyCompaction {
     if (before > 0) context.compactionKeys.release(address, before)
   }
 
-  #replace(text: string, offset: number, bytes: number): void {
-    if (text.length > maxKeyLength) return
-    const { address, context } = this.#destination
+  #replace({ offset, atMs, message }: LogEntry): void {
+    const { address, context, keyOf, arrivals } = this.#destination
+    const text = isRecord(message) ? recordKeyOf(message) : keyOf(message)
+    if (text === undefined || text.length > maxKeyLength) return
     const key = shortKey(text)
-    const log = this.#log
     const earlier = this.#latest.get(key)
     if (earlier === undefined) {
       this.#forgetRemoved()
-      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(address, entryBytes + key.length)) return
+      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(address, entryBytes + key.length)) {
+        this.#hasSkipped = true
+        return
+      }
       this.#count(entryBytes + key.length)
-    } else if (log.remove(earlier.offset, earlier.bytes)) {
-      const segment = log.segmentAt(earlier.offset)
-      // Only when the number left is a power of two, so that a segment is read a few times at most.
-      if (segment && (segment.summary.messages & (segment.summary.messages - 1)) === 0) this.#reduced.add(segment)
+    } else this.#remove(earlier.offset, earlier.bytes)
+    this.#latest.set(key, { offset, bytes: sizeOf(message) })
+    this.#tombstones.delete(key)
+    if (arrivals === undefined || this.#hasSkipped || !isTombstone(message)) return
+    const dueMs = arrivals.storeMs(offset, atMs) + this.#delayMs + tombstoneMs
+    this.#tombstones.set(key, dueMs)
+    this.dueMs = Math.min(this.dueMs, dueMs)
+  }
+
+  /** True: there are more. */
+  #removeTombstones(nowMs: number): boolean {
+    let steps = 0
+    for (const [key, dueMs] of this.#tombstones) {
+      if (dueMs > nowMs) {
+        this.dueMs = dueMs
+        break
+      }
+      // A crash must not bring back what a removed tombstone has replaced.
+      if (steps === 0) this.#log.flush()
+      if (steps++ === stepsPerRun) return true
+      const { offset, bytes } = this.#latest.get(key)!
+      this.#remove(offset, bytes)
+      this.#forget(key)
     }
-    this.#latest.set(key, { offset, bytes })
+    return false
+  }
+
+  #remove(offset: number, bytes: number): void {
+    const segment = this.#log.remove(offset, bytes) ? this.#log.segmentAt(offset) : undefined
+    // Only when the number left is a power of two, so that a segment is read a few times at most.
+    if (segment && (segment.summary.messages & (segment.summary.messages - 1)) === 0) this.#reduced.add(segment)
+  }
+
+  #forget(key: string): void {
+    this.#latest.delete(key)
+    this.#tombstones.delete(key)
+    this.#count(-entryBytes - key.length)
   }
 
   /** Checks two keys for each new one, so that keys whose message was consumed or trimmed do not collect. */
@@ -105,10 +150,7 @@ export class KeyCompaction {
     for (let count = 0; count < 2; count++) {
       const entry = this.#unchecked.next()
       if (entry.done === true) this.#unchecked = this.#latest.entries()
-      else if (!this.#log.has(entry.value[1].offset)) {
-        this.#latest.delete(entry.value[0])
-        this.#count(-entryBytes - entry.value[0].length)
-      }
+      else if (!this.#log.has(entry.value[1].offset)) this.#forget(entry.value[0])
     }
   }
 

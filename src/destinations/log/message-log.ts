@@ -9,6 +9,7 @@ import { partitionPoint } from '../../util/search.ts'
 import type { Tasks } from '../../util/tasks.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables } from '../tables.ts'
+import { timestampOf } from './record-form.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -56,6 +57,8 @@ export function sizeOf(message: Message): number {
 export class MessageLog {
   /** Messages before this offset are synced, so their offsets stay the same after a crash. */
   durable = 0
+  /** The end at the start, or after a move. Until `durable` has reached it, that is lower than readers have seen it. */
+  inheritedEnd = 0
   readonly tail: Tail
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
   segments: LogSegment[] = []
@@ -89,6 +92,7 @@ export class MessageLog {
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
     this.#removePackedFromTail()
     if (this.tail.number === 0) this.tail.save()
+    this.inheritedEnd = this.end
     // What a start has read may not be synced yet.
     if (this.end > 0) this.#lastLsn = this.#store.sync()
     this.#wake()
@@ -148,8 +152,18 @@ export class MessageLog {
   skipTo(offset: number): void {
     if (offset <= this.end) return
     this.tail.startAt(offset, 0)
+    this.inheritedEnd = offset
     this.#lastLsn = this.#store.sync()
     this.#wake()
+  }
+
+  /** Calls `then` when `durable` includes all messages so far. */
+  whenDurable(then: () => void): void {
+    const { end } = this
+    this.#store.whenDurable(this.#lastLsn, () => {
+      this.#synced(end)
+      then()
+    })
   }
 
   /** The messages from an offset on. The bytes of a part of a segment are estimated. Visits all segments. */
@@ -415,6 +429,7 @@ export class MessageLog {
   }
 
   #encode(encoder: SegmentEncoder, first: number, { offset, atMs, message }: LogEntry): void {
+    encoder.latestMs = Math.max(encoder.latestMs, timestampOf(message, atMs))
     if (this.#owner.keepsSenders) return encoder.addWithSender(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
@@ -422,6 +437,7 @@ export class MessageLog {
 
   #write(segment: LogSegment, encoder: SegmentEncoder): void {
     this.#context.cache.drop(segment)
+    segment.summary.latestMs = encoder.latestMs
     segment.write(encoder.finish(this.#owner.definition.compress), this.#context.topics.named('$segment'))
   }
 

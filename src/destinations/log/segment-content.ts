@@ -26,6 +26,8 @@ export const segmentBytes = 256 * 1024
 const maxCompressedBytes = 2 * segmentBytes
 
 export class SegmentEncoder {
+  /** For `SegmentSummary.latestMs`. */
+  latestMs = 0
   readonly #packets = new RecordWriter(segmentBytes + 4096)
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
   readonly #offsetMs: number

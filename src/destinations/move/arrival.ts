@@ -7,6 +7,7 @@ import { MessageReader } from '../../store/records/message.ts'
 import type { Definition } from '../definition.ts'
 import { HostedDestination } from '../hosted-destination.ts'
 import { type LogOwner, MessageLog, sizeOf } from '../log/message-log.ts'
+import { ProducerSequences } from '../log/producer-sequences.ts'
 import { MessageStream } from '../stream/stream.ts'
 import { type DestinationState, isHeldSession, type MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
@@ -167,6 +168,8 @@ export class DestinationArrival implements LogOwner {
     for (const [at, end] of ends.entries()) destination.logs[at]!.skipTo(end)
     for (const [key, row] of rows.failures) tables.failures.set(key, row)
     for (const [key, row] of rows.outputs) tables.outputs.set(key, row)
+    for (const [key, row] of rows.producers ?? []) tables.producers.set(key, row)
+    ProducerSequences.restore(tables.producers, rows.producers ?? [], () => destination.producers)
     destination.arrivals?.adopt(periods!)
     if (destination instanceof MessageStream) {
       for (const [key, row] of rows.offsets) destination.restoreReader(key, row)

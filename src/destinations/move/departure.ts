@@ -160,11 +160,17 @@ export class DestinationDeparture {
 
   #sendEnd(): void {
     const { destination } = this.hosted
-    const { offsets, failures, outputs } = destination.context.tables
+    const { offsets, failures, outputs, producers } = destination.context.tables
     const prefix = `${destination.address}/`
     const rowsOf = <T>(table: Table<T>): [string, T][] => [...table].filter(([key]) => key.startsWith(prefix))
     destination.flush()
-    const rows = { offsets: rowsOf(offsets), failures: rowsOf(failures), outputs: rowsOf(outputs) }
+    const sequences = rowsOf(producers)
+    const rows = {
+      offsets: rowsOf(offsets),
+      failures: rowsOf(failures),
+      outputs: rowsOf(outputs),
+      ...(sequences.length > 0 && { producers: sequences }),
+    }
     const periods = destination.arrivals?.exported()
     this.#send({ type: 'end', ends: this.#ends, rows, periods })
   }

@@ -3,7 +3,7 @@ import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
 import type { OutputNodes } from '../output/output-nodes.ts'
-import type { DestinationState, FailureRow, MoveAttempt, OutputRow, StoredOffset } from '../tables.ts'
+import type { DestinationState, FailureRow, MoveAttempt, OutputRow, ProducerRow, StoredOffset } from '../tables.ts'
 import type { SerialMarks } from './serial-marks.ts'
 
 // A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
@@ -48,6 +48,8 @@ interface MovedRows {
   readonly offsets: readonly (readonly [string, StoredOffset])[]
   readonly failures: readonly (readonly [string, FailureRow])[]
   readonly outputs: readonly (readonly [string, OutputRow])[]
+  /** Earlier releases do not send them. */
+  readonly producers?: readonly (readonly [string, ProducerRow])[]
 }
 
 /** A frame begins with this as JSON. */

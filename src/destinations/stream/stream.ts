@@ -7,6 +7,7 @@ import type { Dispatcher } from '../dispatch/dispatcher.ts'
 import { ArrivalTimes } from '../log/arrival-times.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
+import { ProducerSequences } from '../log/producer-sequences.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
@@ -38,6 +39,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   readonly rejects = false
   readonly log: MessageLog
   readonly arrivals: ArrivalTimes
+  override readonly producers: ProducerSequences
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
   /** Called when a stored offset is added or removed, but not when the stream is deleted. */
@@ -63,6 +65,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#offsets = context.quotas.unlisted(`the ${maxStoredOffsets} offsets of a stream`, () => maxStoredOffsets)
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
+    this.producers = new ProducerSequences(address, context)
     this.#maintain = context.tasks.create(() => {
       const isCompacting = this.#compaction?.step(this.arrivals.nowMs) === true
       if (this.#applyRetention() || isCompacting) this.#maintain()
@@ -184,6 +187,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
     }
     this.arrivals.check()
+    this.producers.expire(nowMs)
     const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
     if (this.log.messages > 0 && this.arrivals.nowMs >= dueMs) this.#maintain()
   }
@@ -198,6 +202,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#compaction?.forgetKeys()
     super.delete()
     this.arrivals.delete()
+    this.producers.expire(Infinity)
   }
 
   /** How long a position without a consumer is kept. */

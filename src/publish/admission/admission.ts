@@ -33,8 +33,8 @@ export interface AdmissionRules {
 type StoredOrigin = Extract<Origin, 'delayed' | 'commit' | 'tx-check'>
 
 /** User properties with which the broker marks its own messages. Those of queues and streams are in `AddedProperties`. */
-const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy, producerOffsetProperty].map((name) =>
-  Buffer.from(name),
+export const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy, producerOffsetProperty].map(
+  (name) => Buffer.from(name),
 )
 
 /** Checks the address and the permissions of a message. One that is kept for later is checked again when its time has come. */

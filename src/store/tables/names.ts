@@ -34,6 +34,8 @@ export const tableNumbers = {
   'delivery-counts': 20,
   /** How the arrival times of a stream relate to the store's time. */
   'stream-arrivals': 25,
+  /** The last batches of the idempotent producers of each stream. */
+  'producer-sequences': 131,
   /** Delayed messages that are due at a Unix time, or were moved to the end of their queue. */
   'delayed-schedule': 26,
   /** Recipients that this node did not have for messages that other nodes may send again. */

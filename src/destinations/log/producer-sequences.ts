@@ -1,0 +1,114 @@
+import type { Quota } from '../../store/quotas.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { addressOfKey, type ProducerRow } from '../tables.ts'
+import type { LogContext } from './message-log.ts'
+
+/** The place of a batch among those that an idempotent producer sends to one stream. */
+export interface BatchSequence {
+  readonly producer: string
+  readonly epoch: number
+  /** The number of its first message. */
+  readonly first: number
+}
+
+export type SequenceRefusal = 'unknown-producer' | 'old-epoch' | 'out-of-order'
+
+type SequenceContext = LogContext & { readonly sessionQuota: Quota }
+
+/** A producer has at most this many batches in flight. */
+const keptBatches = 5
+const sequences = 2 ** 31
+const maxProducers = 10_000
+const keepMs = 7 * 86_400_000
+/** The memory of a producer. */
+const producerBytes = 1024
+
+/** The last batches of each idempotent producer of a stream. Ids count for each owner, so no user can disturb another one's. */
+export class ProducerSequences {
+  readonly #prefix: string
+  readonly #context: SequenceContext
+  /** By owner and the key of the row: the monotonic time of the last batch, or of the start or move. The oldest is first. */
+  readonly #used = new Map<string, Map<string, number>>()
+  #size = 0
+
+  constructor(address: string, context: SequenceContext) {
+    this.#prefix = `${address}/producer/`
+    this.#context = context
+  }
+
+  /** @returns the first offset of a batch that was stored before; undefined: it is the next one */
+  check(owner: string, { producer, epoch, first }: BatchSequence, count: number): number | SequenceRefusal | undefined {
+    const row = this.#context.tables.producers.get(this.#keyOf(owner, producer))
+    if (row === undefined) return first === 0 ? undefined : 'unknown-producer'
+    if (epoch < row.epoch) return 'old-epoch'
+    if (epoch > row.epoch) return first === 0 ? undefined : 'out-of-order'
+    const [lastFirst, lastCount] = row.batches.at(-1)!
+    if (first === (lastFirst + lastCount) % sequences) return undefined
+    return row.batches.find((batch) => batch[0] === first && batch[1] === count)?.[2] ?? 'out-of-order'
+  }
+
+  /** Forgets another producer if this one is new and needs its place. @returns why there is no room */
+  makeRoom(owner: string, { producer }: BatchSequence): string | undefined {
+    if (this.#used.get(owner)?.has(this.#keyOf(owner, producer))) return undefined
+    const why = this.#context.sessionQuota.refuse(owner, producerBytes)
+    if (why !== undefined || this.#size < maxProducers) return why
+    const [largest, keys] = [...this.#used].reduce((a, b) => (b[1].size > a[1].size ? b : a))
+    this.#forget(largest, keys.keys().next().value!)
+    return undefined
+  }
+
+  /** Call it atomically with the messages of the batch. */
+  add(owner: string, { producer, epoch, first }: BatchSequence, count: number, offset: number): void {
+    const { producers } = this.#context.tables
+    const key = this.#keyOf(owner, producer)
+    const row = producers.get(key)
+    const earlier = row?.epoch === epoch ? row.batches.slice(1 - keptBatches) : []
+    producers.set(key, { owner, epoch, batches: [...earlier, [first, count, offset]] })
+    this.#use(owner, key)
+  }
+
+  /** Takes over rows of the table, after a start or a move. Deletes those without a stream. */
+  static restore(
+    table: Table<ProducerRow>,
+    rows: Iterable<readonly [string, ProducerRow]>,
+    of: (address: string) => ProducerSequences | undefined,
+  ): void {
+    const lastOffset = ({ batches }: ProducerRow): number => batches.at(-1)![2]
+    for (const [key, { owner }] of [...rows].sort((a, b) => lastOffset(a[1]) - lastOffset(b[1]))) {
+      const producers = of(addressOfKey(key))
+      if (producers === undefined) table.delete(key)
+      else producers.#use(owner, key)
+    }
+  }
+
+  /** @param nowMs Infinity: forgets all */
+  expire(nowMs: number): void {
+    for (const [owner, keys] of this.#used)
+      for (const [key, usedMs] of keys) {
+        if (nowMs - usedMs < keepMs) break
+        this.#forget(owner, key)
+      }
+  }
+
+  #keyOf(owner: string, producer: string): string {
+    return `${this.#prefix}${producer}/${owner}`
+  }
+
+  #use(owner: string, key: string): void {
+    const keys = this.#used.get(owner) ?? new Map<string, number>()
+    if (!keys.delete(key)) {
+      this.#size++
+      this.#context.sessionQuota.take(owner, producerBytes)
+    }
+    this.#used.set(owner, keys.set(key, this.#context.clock.now()))
+  }
+
+  #forget(owner: string, key: string): void {
+    const keys = this.#used.get(owner)!
+    keys.delete(key)
+    if (keys.size === 0) this.#used.delete(owner)
+    this.#size--
+    this.#context.sessionQuota.release(owner, producerBytes)
+    this.#context.tables.producers.delete(key)
+  }
+}

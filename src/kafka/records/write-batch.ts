@@ -1,0 +1,186 @@
+import { streamNames } from '../../destinations/added-properties.ts'
+import {
+  hasPropertyAt,
+  isRecord,
+  isTombstone,
+  keyPosition,
+  RecordProperty,
+  recordTimestamp,
+  valueAt,
+} from '../../destinations/log/record-form.ts'
+import type { LogEntry } from '../../destinations/log/tail.ts'
+import type { KeyOf } from '../../destinations/message-key.ts'
+import { copyInto, RepeatedCopy, varintLength, writeVarint } from '../../message/bytes.ts'
+import type { Message } from '../../message/message.ts'
+import { endOfText, isOneOf } from '../../message/user-properties.ts'
+import { RecordWriter } from '../../store/records/codec.ts'
+import { BatchField, batchMagic } from './batch-format.ts'
+import { crc32c } from './crc32c.ts'
+
+const userProperty = 0x26
+const payloadFormatIndicator = 0x01
+const topicHeader = Buffer.from('mqtt-topic')
+/** A device must not be able to name another topic as its own. */
+const omittedNames = [topicHeader, ...streamNames]
+/** -1 as a zigzag varint. */
+const nullLength = 1
+const payloads = new RepeatedCopy()
+
+/** The most offsets that one batch can cover. */
+export const batchOffsets = 2 ** 30
+
+/** Writes messages of a stream as one batch without compression. */
+export class BatchWriter {
+  count = 0
+  readonly #writer = new RecordWriter(BatchField.records, (bytes) => Buffer.allocUnsafe(bytes))
+  readonly #baseOffset: number
+  readonly #keyOf: KeyOf
+  #baseMs = -1
+  #maxMs = -1
+  /** Bytes of the length of the last record. The next one usually needs as many, and is moved otherwise. */
+  #lengthBytes = 1
+
+  constructor(baseOffset: number, keyOf: KeyOf) {
+    this.#baseOffset = baseOffset
+    this.#keyOf = keyOf
+    this.#writer.at = BatchField.records
+  }
+
+  get bytes(): number {
+    return this.count === 0 ? 0 : this.#writer.at
+  }
+
+  /** False: the batch would be larger than `maxBytes`, and is unchanged. */
+  add({ offset, atMs, message }: LogEntry, maxBytes: number): boolean {
+    const writer = this.#writer
+    const start = writer.at
+    if (start + message.payloadLength > maxBytes) return false
+    const block = isRecord(message) ? message.properties : undefined
+    const timestamp = block ? recordTimestamp(block) : atMs
+    if (this.count === 0) this.#baseMs = timestamp
+    const deltaMs = timestamp - this.#baseMs
+    writer.need(this.#lengthBytes)
+    writer.at += this.#lengthBytes
+    writer.u8(0)
+    writer.varint(deltaMs < 0 ? -2 * deltaMs - 1 : 2 * deltaMs)
+    writer.varint(2 * (offset - this.#baseOffset))
+    if (block) this.#record(message, block)
+    else this.#message(message)
+    this.#lengthBytes = this.#insert(start, this.#lengthBytes, writer.at - start - this.#lengthBytes)
+    if (writer.at > maxBytes) {
+      writer.at = start
+      return false
+    }
+    this.count++
+    this.#maxMs = Math.max(this.#maxMs, timestamp)
+    return true
+  }
+
+  /** @param end where the consumer continues, which takes it over a gap after the last record */
+  finish(end: number): Buffer {
+    const bytes = this.#writer.view()
+    // The leader epoch and the fields of the producer are -1.
+    bytes.fill(0xff, 0, BatchField.records)
+    bytes.writeBigInt64BE(BigInt(this.#baseOffset), BatchField.baseOffset)
+    bytes.writeInt32BE(bytes.length - BatchField.leaderEpoch, BatchField.length)
+    bytes[BatchField.magic] = batchMagic
+    bytes.writeInt16BE(0, BatchField.attributes)
+    bytes.writeInt32BE(end - 1 - this.#baseOffset, BatchField.lastOffsetDelta)
+    bytes.writeBigInt64BE(BigInt(this.#baseMs), BatchField.baseTimestamp)
+    bytes.writeBigInt64BE(BigInt(this.#maxMs), BatchField.maxTimestamp)
+    bytes.writeInt32BE(this.count, BatchField.count)
+    bytes.writeUInt32BE(crc32c(bytes, BatchField.attributes), BatchField.crc)
+    return bytes
+  }
+
+  #record(message: Message, block: Uint8Array): void {
+    const writer = this.#writer
+    const { key, binaryKey } = RecordProperty
+    let at = keyPosition(block)
+    if (hasPropertyAt(block, at, key)) at = this.#text(block, at + key.length)
+    else if (hasPropertyAt(block, at, binaryKey)) {
+      this.#base64(valueAt(block, at))
+      at = endOfText(block, at + binaryKey.length)
+    } else writer.u8(nullLength)
+    if (isTombstone(message)) writer.u8(nullLength)
+    else this.#value(message)
+    writer.u8(0)
+    if (at < block.length) this.#insert(writer.at - 1, 1, this.#headers(block, at, true))
+  }
+
+  #message(message: Message): void {
+    const writer = this.#writer
+    const { topic, properties } = message
+    const key = this.#keyOf(message)
+    if (key === topic.name || key === topic.shown) this.#field(topic.bytes, topic.hiddenBytes)
+    else this.#field(Buffer.from(key))
+    this.#value(message)
+    const countAt = writer.at
+    writer.u8(0)
+    const count = properties ? this.#headers(properties, 0, false) : 0
+    this.#field(topicHeader)
+    this.#field(topic.bytes, topic.hiddenBytes)
+    this.#insert(countAt, 1, count + 1)
+  }
+
+  /** Writes the user properties from `at` on. @returns their number */
+  #headers(block: Uint8Array, at: number, isOfRecord: boolean): number {
+    let count = 0
+    while (at < block.length) {
+      const start = at
+      at = block[start] === payloadFormatIndicator ? start + 2 : endOfText(block, start + 1)
+      if (block[start] !== userProperty) continue
+      const isOmitted = isOneOf(isOfRecord ? streamNames : omittedNames, block, start + 3, at)
+      at = endOfText(block, at)
+      if (isOmitted) continue
+      count++
+      if (isOfRecord && hasPropertyAt(block, start, RecordProperty.header)) {
+        const [name, value] = valueAt(block, start).split(':', 2)
+        this.#base64(name)
+        this.#base64(value)
+      } else this.#text(block, this.#text(block, start + 1))
+    }
+    return count
+  }
+
+  #value({ source, payloadStart, payloadEnd, payloadLength }: Message): void {
+    const writer = this.#writer
+    writer.varint(2 * payloadLength)
+    writer.need(payloadLength)
+    payloads.into(writer.buffer, writer.at, source, payloadStart, payloadEnd)
+    writer.at += payloadLength
+  }
+
+  /** Copies a string of MQTT. @returns its end */
+  #text(block: Uint8Array, at: number): number {
+    const end = endOfText(block, at)
+    this.#field(block, at + 2, end)
+    return end
+  }
+
+  #base64(text: string | undefined): void {
+    if (text === undefined) this.#writer.u8(nullLength)
+    else this.#field(Buffer.from(text, 'base64'))
+  }
+
+  #field(bytes: Uint8Array, start = 0, end = bytes.length): void {
+    const writer = this.#writer
+    writer.varint(2 * (end - start))
+    writer.need(end - start)
+    copyInto(writer.buffer, writer.at, bytes, start, end)
+    writer.at += end - start
+  }
+
+  /** Replaces `reserved` bytes with a number that is known only after what follows it. @returns its bytes */
+  #insert(at: number, reserved: number, value: number): number {
+    const writer = this.#writer
+    const bytes = value < 2 ** 27 ? varintLength(2 * value) : 5
+    if (bytes !== reserved) {
+      writer.need(bytes)
+      writer.buffer.copyWithin(at + bytes, at + reserved, writer.at)
+      writer.at += bytes - reserved
+    }
+    writeVarint(writer.buffer, at, 2 * value)
+    return bytes
+  }
+}

@@ -1,0 +1,129 @@
+import type { BrokerServices } from '../broker-services.ts'
+import type { Peer } from '../clients/peer.ts'
+import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import type { BatchSequence, SequenceRefusal } from '../destinations/log/producer-sequences.ts'
+import { MessageStream } from '../destinations/stream/stream.ts'
+import type { Message } from '../message/message.ts'
+import { assert, MqttError, Reason } from '../message/reason.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import { whyFull } from '../store/port.ts'
+import { inOrder } from '../util/in-order.ts'
+import { type Admission, noRoom } from './admission/admission.ts'
+import type { Receipts } from './receipts.ts'
+
+type BatchParts = Pick<BrokerServices, 'hooks' | 'limits' | 'store' | 'ledger' | 'observer' | 'activity'>
+
+/** Messages that enter one stream of this node and nothing else: all of them with consecutive offsets, or none. */
+export interface Batch {
+  /** At least one. They have the topic of the stream, and no properties that belong to the broker. */
+  readonly messages: readonly Message[]
+  readonly sequence: BatchSequence | undefined
+  /** Asked after the hooks, during which a move may begin. Undefined: this node does not serve the stream now. */
+  readonly target: () => HostedDestination | undefined
+}
+
+export type BatchResult =
+  /** The protocol confirms it in `stream.log.whenDurable`, also if it is a repetition. */
+  | { readonly offset: number; readonly stream: MessageStream }
+  | { readonly refusal: SequenceRefusal | 'not-here' | 'denied' | 'too-large' | 'no-room'; readonly why?: string }
+
+/** The part of `PublishPort` for producers that choose the partition and are told the offset. */
+export class PublishBatch {
+  readonly #parts: BatchParts
+  readonly #admission: Admission
+  readonly #receipts: Receipts
+
+  constructor(parts: BatchParts, admission: Admission, receipts: Receipts) {
+    this.#parts = parts
+    this.#admission = admission
+    this.#receipts = receipts
+  }
+
+  /** The peer is held until `then` is called, which does not happen if it closes before. */
+  publish(from: Peer, batch: Batch, then: (result: BatchResult) => void): void {
+    const admission = this.#admission
+    const { messages } = batch
+    const { topic } = messages[0]!
+    const address = admission.address('publish', topic)
+    assert(!(address instanceof MqttError), 'the topic of a stream is an address')
+    assert(from.state === 'connected' && from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
+    from.allowance?.spend(
+      messages.length,
+      messages.reduce((sum, { contentBytes }) => sum + contentBytes, 0),
+    )
+    const publisher = admission.publishers.connected(from)
+    const authorize = (message: Message, next: () => void): void =>
+      admission.authorize('publish', publisher, address, message, (denied) => {
+        if (denied === undefined) return next()
+        this.#receipts.refuseBatch(from, messages, denied, true)
+        then({ refusal: 'denied', why: denied.message })
+      })
+    // Rules see only the topic, but a hook also sees the payload.
+    const asked = this.#parts.hooks.authorizePublish ? messages : messages.slice(0, 1)
+    inOrder(asked, authorize, () => then(this.#accept(from, batch)))
+  }
+
+  #accept(from: Peer, { messages, sequence, target }: Batch): BatchResult {
+    const { store } = this.#parts
+    const { owner } = from.session!
+    const hosted = target()
+    if (!(hosted?.destination instanceof MessageStream)) return { refusal: 'not-here' }
+    const stream = hosted.destination
+    const known = sequence && stream.producers.check(owner, sequence, messages.length)
+    if (known !== undefined) return typeof known === 'number' ? { offset: known, stream } : { refusal: known }
+    const error = this.#overLimit(hosted, messages, owner, sequence)
+    if (error !== undefined) {
+      this.#receipts.refuseBatch(from, messages, error, false)
+      return { refusal: error === payloadTooLarge ? 'too-large' : 'no-room', why: error.message }
+    }
+    const offset = stream.log.end
+    store.atomically(() => {
+      for (const message of messages) {
+        message.persistent = store.hasDisk
+        if (stream.append(message)) store.endMessage(message)
+      }
+      if (sequence) stream.producers.add(owner, sequence, messages.length, offset)
+    })
+    hosted.checkFull()
+    this.#receipts.pace(from, store.next)
+    this.#count(from, messages)
+    return { offset, stream }
+  }
+
+  #overLimit(
+    hosted: HostedDestination,
+    messages: readonly Message[],
+    owner: string,
+    sequence: BatchSequence | undefined,
+  ): MqttError | undefined {
+    const { store, limits } = this.#parts
+    if (messages.some(({ payloadLength }) => payloadLength > limits.payloadBytes)) return payloadTooLarge
+    if (store.full) return noRoom(whyFull(store))
+    if (hosted.isFull) return noRoom(`${messages[0]!.topic.shown} is full`)
+    const why = sequence && hosted.destination.producers!.makeRoom(owner, sequence)
+    return why === undefined ? undefined : noRoom(why)
+  }
+
+  #count(from: Peer, messages: readonly Message[]): void {
+    const { ledger, observer, activity } = this.#parts
+    const session = from.session!
+    const { length } = messages
+    const account = ledger.topics.of(messages[0]!.topic)
+    session.published += length
+    account.published += length
+    account.copies += length
+    ledger.matched += length
+    ledger.copies += length
+    ledger.delivered += length
+    for (const message of messages) {
+      if (activity.active) activity.record(message)
+      observer.published?.(message, clientIdOf(session.clientId))
+    }
+  }
+}
+
+export const payloadTooLarge = new MqttError(
+  Reason.packetTooLarge,
+  'godwit',
+  'the payload is larger than limits.payloadBytes',
+)
