@@ -1,6 +1,9 @@
 import { TopicAdmin } from './admin/topic-admin.ts'
 import { groupService } from './groups/service.ts'
 import { metadataService } from './metadata.ts'
+import { fetchService } from './records/fetch.ts'
+import { listOffsetsService } from './records/list-offsets.ts'
+import { Producers } from './records/produce.ts'
 import type { KafkaContext, KafkaService } from './api.ts'
 
 /** Everything that a client can ask for after its log-in. */
@@ -11,6 +14,9 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
     new TopicAdmin(context),
 
     // Records
+    new Producers(context),
+    fetchService(context),
+    listOffsetsService(context),
 
     // Groups
     groupService(context),

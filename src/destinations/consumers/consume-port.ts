@@ -8,6 +8,7 @@ import { destinationOf, isDestinationName, isShared, shownAddress, topicPrefixOf
 import type { AttachRequest } from '../consumer.ts'
 import type { Destinations } from '../destinations.ts'
 import { Feed, type FeedOpened } from './feed.ts'
+import { OffsetReader } from './offset-reader.ts'
 import { CheckedTarget, type PeerFeedParts, PeerFeeds, type ProtocolConsumer } from './peer-feeds.ts'
 import {
   authorizeFilters,
@@ -17,7 +18,7 @@ import {
   type SubscribeCheckParts,
 } from './subscribe-checks.ts'
 
-export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits' | 'gate'>
+export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits' | 'gate' | 'now'>
 export type FeedOptions = Omit<AttachRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
 
 /** A queue or stream of the peer's tenant, with the unchecked names that its client has sent. */
@@ -37,6 +38,7 @@ export class ConsumePort {
   readonly #parts: ConsumePortParts
   readonly #destinations: Destinations
   readonly #peers = new Map<Peer, PeerFeeds>()
+  readonly #offsetReaders = new WeakMap<Peer, OffsetReader>()
 
   constructor(parts: ConsumePortParts, destinations: Destinations) {
     this.#parts = parts
@@ -111,6 +113,11 @@ export class ConsumePort {
     // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
     feed.open(opened, options.start === undefined ? before : undefined)
     return feed
+  }
+
+  offsetReaderOf(peer: Peer): OffsetReader {
+    if (!this.#offsetReaders.has(peer)) this.#offsetReaders.set(peer, new OffsetReader(this.#parts, peer))
+    return this.#offsetReaders.get(peer)!
   }
 
   feedsOf(peer: Peer): PeerFeeds {

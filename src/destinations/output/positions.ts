@@ -3,7 +3,7 @@ import type { OutputRow } from '../tables.ts'
 
 const unread: OutputRow = { offset: 0, atMs: 0, sent: 0, generation: 0, isPaused: false, rejected: [], dropped: 0 }
 
-/** An output that reads a destination on this node now. */
+/** An output or a Kafka fetch that reads a destination on this node now. */
 export interface PositionHolder {
   /** It waits for an answer of its destination. A move gives it some seconds. */
   isBusy(): boolean

@@ -1,0 +1,81 @@
+import type { Peer } from '../../clients/peer.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { stepsPerRun } from '../../util/tasks.ts'
+import { shownAddress, topicOfAddress } from '../address.ts'
+import type { MessageLog } from '../log/message-log.ts'
+import type { LogEntry } from '../log/tail.ts'
+import type { ConsumePortParts } from './consume-port.ts'
+import { authorizeFilters, countRefusedFilter, type FilterToCheck } from './subscribe-checks.ts'
+
+/** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. */
+export type ReadEnd = 'end' | 'full' | 'disk' | 'slice'
+
+/** The checks of `ConsumePort` for a peer that asks for offsets of the streams of this node, and keeps its own position. */
+export class OffsetReader {
+  readonly #parts: ConsumePortParts
+  readonly #peer: Peer
+  /** The topics of the streams that the hook has allowed. As for a subscription, it is asked once. */
+  readonly #allowed = new Set<string>()
+
+  constructor(parts: ConsumePortParts, peer: Peer) {
+    this.#parts = parts
+    this.#peer = peer
+  }
+
+  /** Asks the rules and the hook. `mayRead` then has the result. @param addresses in the tenant of the peer */
+  authorize(addresses: readonly string[], then: () => void): void {
+    const peer = this.#peer
+    if (this.#allowed.size > this.#parts.limits.subscriptionsPerSession) this.#allowed.clear()
+    const checks = [...new Set(addresses)]
+      .filter((address) => !this.mayRead(address))
+      .map((address): FilterToCheck => ({
+        entry: { filter: shownAddress(address), qos: 1 },
+        parsed: parseFilter(topicOfAddress(address)),
+        denied: undefined,
+      }))
+    if (checks.length === 0) return then()
+    peer.allowance?.charge(checks.map(({ entry }) => entry.filter))
+    authorizeFilters(this.#parts, peer, checks, () => {
+      for (const { entry, parsed, denied } of checks) {
+        if (denied) countRefusedFilter(this.#parts, peer, entry.filter, denied)
+        else this.#allowed.add(parsed!.filter)
+      }
+      then()
+    })
+  }
+
+  mayRead(address: string): boolean {
+    const { rights } = this.#peer.session!
+    return this.#allowed.has(topicOfAddress(address)) && rights?.mayConsume(shownAddress(address), undefined) !== false
+  }
+
+  /**
+   * Passes on the durable, permitted and unexpired messages from `range.next` to before `range.end`, and advances `next`.
+   * @param take its entry is valid during the call. False: it has no room for it
+   */
+  read(log: MessageLog, range: { next: number; readonly end: number }, take: (entry: LogEntry) => boolean): ReadEnd {
+    const { ledger, warnings, now } = this.#parts
+    const session = this.#peer.session!
+    const end = Math.min(log.durable, range.end)
+    const nowMs = now()
+    for (let steps = 0; range.next < end; steps++, range.next++) {
+      if (steps === stepsPerRun) return 'slice'
+      range.next = Math.min(log.seek(range.next), end)
+      if (range.next === end) break
+      const entry = log.read(range.next)
+      if (entry === undefined) return 'disk'
+      const { message } = entry
+      if (message.expiresAtMs <= nowMs) continue
+      if (session.rights?.receives(message.topic) === false) {
+        warnings.notConsumed(session, message, 'not-allowed')
+        ledger.lose('not-allowed', session, undefined)
+      } else if (take(entry)) {
+        ledger.delivered++
+        ledger.topics.of(message.topic).copies++
+      } else return 'full'
+      ledger.copies++
+      session.copies++
+    }
+    return 'end'
+  }
+}

@@ -1,0 +1,53 @@
+import type { Peer } from '../../clients/peer.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
+import type { KafkaContext } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+
+export type HostedStream = HostedDestination & { readonly destination: MessageStream }
+
+/** A partition, if this node may give out its offsets now. It checks no permissions. */
+export function ledPartition(
+  { broker, topics }: KafkaContext,
+  peer: Peer,
+  name: string,
+  index: number,
+): HostedStream | ErrorCode {
+  const { hosted, directory } = broker.destinations
+  const { alone, ready } = broker.parts.cluster
+  if (!alone && !ready) return ErrorCode.notLeaderOrFollower
+  const address = topics.addressOf(peer, name, index)
+  if (address === undefined) return ErrorCode.unknownTopicOrPartition
+  const found = hosted.get(address) as HostedStream | undefined
+  if (found === undefined || found.isMoving || found.state.isRetired) return ErrorCode.notLeaderOrFollower
+  // Until the old node of a move has deleted its copy, that may still become the stream.
+  if (directory.isCopied(address) || directory.isOutranked(address, found.state)) return ErrorCode.notLeaderOrFollower
+  const { durable, inheritedEnd } = found.destination.log
+  return durable < inheritedEnd ? ErrorCode.notLeaderOrFollower : found
+}
+
+/** Comes before `readablePartition`. */
+export function authorizeReading(
+  { broker, topics }: KafkaContext,
+  peer: Peer,
+  names: readonly string[],
+  then: () => void,
+): void {
+  const bases = names.flatMap((name) => topics.baseOf(peer, name) ?? [])
+  broker.consuming.port.offsetReaderOf(peer).authorize(bases, then)
+}
+
+export function readablePartition(
+  context: KafkaContext,
+  peer: Peer,
+  name: string,
+  index: number,
+): HostedStream | ErrorCode {
+  const base = context.topics.baseOf(peer, name)
+  const isDenied = base !== undefined && !context.broker.consuming.port.offsetReaderOf(peer).mayRead(base)
+  return isDenied ? ErrorCode.topicAuthorizationFailed : ledPartition(context, peer, name, index)
+}
+
+export function logStartOf({ log }: MessageStream): number {
+  return Math.min(log.seek(0), log.durable)
+}

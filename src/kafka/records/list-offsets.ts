@@ -1,0 +1,88 @@
+import { checkClient } from '../../clients/peer.ts'
+import { firstOfLatest, firstSince, type TimedOffset } from '../../destinations/log/timestamps.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
+import { inOrder } from '../../util/in-order.ts'
+import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { array, int16, int32, int64, int8, string, struct, type Written } from '../wire/fields.ts'
+import { authorizeReading, logStartOf, readablePartition } from './leader.ts'
+
+const partitionRequest = struct({
+  index: int32,
+  leaderEpoch: int32.or(-1).from(4),
+  timestamp: int64,
+  maxOffsets: int32.until(0),
+})
+const partitionAnswer = struct({
+  index: int32,
+  errorCode: int16,
+  offsets: array(int64).until(0),
+  timestamp: int64.or(-1).from(1),
+  offset: int64.or(-1).from(1),
+  leaderEpoch: int32.or(-1).from(4),
+})
+type PartitionAnswer = Written<typeof partitionAnswer>
+
+export const listOffsets = {
+  key: 2,
+  maxVersion: 7,
+  flexibleFrom: 6,
+  request: struct({
+    replicaId: int32,
+    isolationLevel: int8.from(2),
+    topics: array(struct({ name: string, partitions: array(partitionRequest) })),
+  }),
+  response: struct({
+    throttleTimeMs: int32.from(2),
+    topics: array(struct({ name: string, partitions: array(partitionAnswer) })),
+  }),
+} satisfies Api
+
+const Place = { latest: -1, earliest: -2, maxTimestamp: -3 } as const
+
+export function listOffsetsService(context: KafkaContext): KafkaService {
+  return {
+    handlers: [
+      handler(listOffsets, (request, call) => {
+        const names = request.topics.map(({ name }) => name)
+        authorizeReading(context, call.peer, names, () => list(context, request, call))
+      }),
+    ],
+  }
+}
+
+function list(
+  context: KafkaContext,
+  request: RequestOf<typeof listOffsets>,
+  { peer, respond }: Call<typeof listOffsets>,
+): void {
+  const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
+  const asked = request.topics.flatMap(({ partitions }, at) =>
+    partitions.map((each) => ({ ...each, topic: topics[at]! })),
+  )
+  const seen = new Set<object>()
+  const answer = (name: string, index: number, timestamp: number): PartitionAnswer => {
+    const hosted = readablePartition(context, peer, name, index)
+    if (typeof hosted === 'number') return { index, errorCode: hosted }
+    if (seen.has(hosted) || timestamp < Place.maxTimestamp) return { index, errorCode: ErrorCode.invalidRequest }
+    seen.add(hosted)
+    const found = find(hosted.destination, timestamp)
+    return { index, errorCode: ErrorCode.none, offsets: found.offset < 0 ? [] : [found.offset], ...found }
+  }
+  inOrder(
+    asked,
+    ({ topic, index, timestamp }, next) => {
+      if (peer.state === 'closed') return
+      topic.partitions.push(answer(topic.name, index, timestamp))
+      // A search reads a segment, so other clients get a turn.
+      context.broker.destinations.tasks.create(() => checkClient(peer, next))()
+    },
+    () => respond({ topics }),
+  )
+}
+
+function find(stream: MessageStream, timestamp: number): TimedOffset {
+  if (timestamp === Place.latest) return { offset: stream.log.durable, timestamp: -1 }
+  if (timestamp === Place.earliest) return { offset: logStartOf(stream), timestamp: -1 }
+  return timestamp === Place.maxTimestamp ? firstOfLatest(stream.log) : firstSince(stream.log, timestamp)
+}

@@ -1,0 +1,212 @@
+import type { Peer } from '../../clients/peer.ts'
+import { topicOfAddress } from '../../destinations/address.ts'
+import { maxKeyLength } from '../../destinations/log/key-compaction.ts'
+import type { MessageLog } from '../../destinations/log/message-log.ts'
+import { recordKeyOf } from '../../destinations/log/record-form.ts'
+import { asBuffer } from '../../message/bytes.ts'
+import type { Message } from '../../message/message.ts'
+import { Reason } from '../../message/reason.ts'
+import type { Topic } from '../../message/topic.ts'
+import type { Batch } from '../../publish/publish-batch.ts'
+import { inOrder } from '../../util/in-order.ts'
+import { MiB } from '../../util/units.ts'
+import {
+  type Api,
+  type Call,
+  handler,
+  type KafkaContext,
+  type KafkaService,
+  type RequestOf,
+  type ResponseOf,
+} from '../api.ts'
+import { ErrorCode, malformedRequest } from '../wire/errors.ts'
+import { array, bytes, int16, int32, int64, nullableString, string, struct, type Written } from '../wire/fields.ts'
+import { BatchField } from './batch-format.ts'
+import { Budget } from './bounded.ts'
+import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
+import { readBatch, RefusedBatch } from './read-batch.ts'
+
+const partitionAnswer = struct({
+  index: int32,
+  errorCode: int16.or(0),
+  baseOffset: int64.or(-1),
+  logAppendTimeMs: int64.or(-1).from(2),
+  logStartOffset: int64.or(-1).from(5),
+  recordErrors: array(struct({ index: int32, message: nullableString })).from(8),
+  errorMessage: nullableString.from(8),
+})
+
+export const produce = {
+  key: 0,
+  maxVersion: 9,
+  flexibleFrom: 9,
+  isPipelined: true,
+  request: struct({
+    transactionalId: nullableString.from(3),
+    acks: int16,
+    timeoutMs: int32,
+    topics: array(struct({ name: string, partitions: array(struct({ index: int32, records: bytes })) })),
+  }),
+  response: struct({
+    topics: array(struct({ name: string, partitions: array(partitionAnswer) })),
+    throttleTimeMs: int32.from(1),
+  }),
+} satisfies Api
+
+export const initProducerId = {
+  key: 22,
+  maxVersion: 4,
+  flexibleFrom: 2,
+  request: struct({
+    transactionalId: nullableString,
+    timeoutMs: int32,
+    producerId: int64.or(-1).from(3),
+    producerEpoch: int16.or(-1).from(3),
+  }),
+  response: struct({
+    throttleTimeMs: int32.or(0),
+    errorCode: int16,
+    producerId: int64.or(-1),
+    producerEpoch: int16.or(-1),
+  }),
+} satisfies Api
+
+const errorCodes = {
+  checksum: ErrorCode.corruptMessage,
+  'old-format': ErrorCode.unsupportedForMessageFormat,
+  transaction: ErrorCode.transactionalIdAuthorizationFailed,
+  invalid: ErrorCode.invalidRecord,
+  timestamp: ErrorCode.invalidTimestamp,
+  'too-large': ErrorCode.messageTooLarge,
+  denied: ErrorCode.topicAuthorizationFailed,
+  'not-here': ErrorCode.notLeaderOrFollower,
+  // Clients of all versions try again after it, and know that nothing was stored.
+  'no-room': ErrorCode.notEnoughReplicas,
+  'unknown-producer': ErrorCode.unknownProducerId,
+  'old-epoch': ErrorCode.invalidProducerEpoch,
+  'out-of-order': ErrorCode.outOfOrderSequenceNumber,
+} as const
+
+/** The records of a request may expand to this multiple of `limits.packetBytes`. */
+const maxExpansion = 8
+
+interface ProducedPartition {
+  readonly name: string
+  readonly records: Uint8Array
+  readonly answer: Written<typeof partitionAnswer> & { index: number }
+}
+
+/** Produce and InitProducerId. */
+export class Producers implements KafkaService {
+  readonly handlers = [
+    handler(produce, (request, call) => this.#produce(request, call)),
+    handler(initProducerId, ({ transactionalId }, { respond }) => respond(this.#newProducer(transactionalId))),
+  ]
+  readonly #context: KafkaContext
+  /** The first batch of their producer was refused. Batches behind it are out of order: the producer was not forgotten. */
+  readonly #unstarted = new WeakSet<Peer>()
+
+  constructor(context: KafkaContext) {
+    this.#context = context
+  }
+
+  /** A random id needs no agreement between nodes, and is not repeated after a restore from a backup. */
+  #newProducer(transactionalId: string | null): ResponseOf<typeof initProducerId> {
+    if (transactionalId) return { errorCode: errorCodes.transaction }
+    const { random } = this.#context.broker.parts.host
+    return {
+      errorCode: ErrorCode.none,
+      producerId: random.below(2 ** 26) * 2 ** 27 + random.below(2 ** 27),
+      producerEpoch: 0,
+    }
+  }
+
+  #produce({ acks, topics }: RequestOf<typeof produce>, { peer, respond }: Call<typeof produce>): void {
+    const budget = new Budget(maxExpansion * Math.max(MiB, this.#context.broker.parts.limits.packetBytes))
+    const byTopic = topics.map(({ name, partitions }) =>
+      partitions.map(({ index, records }): ProducedPartition => ({ name, records, answer: { index } })),
+    )
+    const all = byTopic.flat()
+    const response = {
+      topics: topics.map(({ name }, at) => ({ name, partitions: byTopic[at]!.map(({ answer }) => answer) })),
+    }
+    if (Math.abs(acks) > 1) {
+      for (const { answer } of all) answer.errorCode = ErrorCode.invalidRequiredAcks
+      return respond(response)
+    }
+    const logs: MessageLog[] = []
+    const finish = (): void => {
+      if (acks !== 0) {
+        let left = logs.length + 1
+        const synced = (): void => (--left === 0 ? respond(response) : undefined)
+        for (const log of logs) log.whenDurable(synced)
+        return synced()
+      }
+      const failed = all.find(({ answer }) => answer.errorCode !== undefined)?.answer
+      if (failed === undefined) return respond(undefined)
+      // Without an answer, only this makes the client look for the leader again.
+      peer.fail(malformedRequest(`records with acks=0 are refused: error ${failed.errorCode}`, Reason.unspecifiedError))
+    }
+    inOrder(
+      all,
+      (partition, next) =>
+        this.#append(peer, partition, budget, (log) => {
+          if (log) logs.push(log)
+          if (peer.state !== 'closed') next()
+        }),
+      finish,
+    )
+  }
+
+  /** Fills in the answer. @param then gets the log, unless the batch is refused */
+  #append(peer: Peer, partition: ProducedPartition, budget: Budget, then: (log?: MessageLog) => void): void {
+    const { name, answer, records } = partition
+    const { broker, topics } = this.#context
+    const refuse = (errorCode: ErrorCode, why?: string): void => {
+      if (beginsSequence(asBuffer(records))) this.#unstarted.add(peer)
+      const isBehindFirst = errorCode === ErrorCode.unknownProducerId && this.#unstarted.has(peer)
+      answer.errorCode = isBehindFirst ? ErrorCode.outOfOrderSequenceNumber : errorCode
+      answer.errorMessage = why
+      then()
+    }
+    const base = topics.baseOf(peer, name)
+    if (base === undefined) return refuse(ErrorCode.invalidTopic)
+    const topic = broker.parts.topics.named(topicOfAddress(base))
+    const find = (): HostedStream | ErrorCode => ledPartition(this.#context, peer, name, answer.index)
+    // A client learns nothing about streams that it may not use. The port counts its refusal.
+    const hosted = peer.session!.mayPublish(topic) ? find() : undefined
+    if (typeof hosted === 'number') return refuse(hosted)
+    const batch = this.#read(peer, topic, records, budget)
+    if (batch instanceof RefusedBatch) return refuse(errorCodes[batch.refusal], batch.message)
+    if (hosted?.destination.definition.compact && !batch.messages.every(hasCompactableKey))
+      return refuse(ErrorCode.invalidRecord, `a compacted stream needs keys of up to ${maxKeyLength} characters`)
+    answer.logStartOffset = hosted && logStartOf(hosted.destination)
+    broker.publishing.batches.publish(
+      peer,
+      { ...batch, target: () => (find() === hosted ? hosted : undefined) },
+      (result) => {
+        if ('refusal' in result) return refuse(errorCodes[result.refusal], result.why)
+        answer.baseOffset = result.offset
+        then(result.stream.log)
+      },
+    )
+  }
+
+  #read(peer: Peer, topic: Topic, records: Uint8Array, budget: Budget): Omit<Batch, 'target'> | RefusedBatch {
+    const { limits, store } = this.#context.broker.parts
+    try {
+      return readBatch(asBuffer(records), { topic, publisher: peer.session, limits, budget, areKept: !store.hasDisk })
+    } catch (error) {
+      if (error instanceof RefusedBatch) return error
+      throw error
+    }
+  }
+}
+
+function beginsSequence(batch: Buffer): boolean {
+  return batch.length >= BatchField.records && batch.readInt32BE(BatchField.baseSequence) === 0
+}
+
+function hasCompactableKey(message: Message): boolean {
+  return (recordKeyOf(message)?.length ?? Infinity) <= maxKeyLength
+}
