@@ -1,0 +1,12 @@
+// @run slow
+import { expect } from 'vitest'
+import { searchSeeds } from '../../support/search.ts'
+import { KafkaSimulation } from './simulation.ts'
+
+searchSeeds(
+  'Kafka clients keep their records, order and offsets across failures and drains',
+  [2, 2, 10],
+  (seed, print) => {
+    expect(new KafkaSimulation(seed, print).run()).toBeGreaterThan(0)
+  },
+)
