@@ -216,6 +216,13 @@ test('offsets expire only while the group has no members, and then all its memor
   expect([member.fetch().offset, sessionQuota.used]).toEqual([-1, used])
 })
 
+test('requests for more than 1,000 members or groups are refused', () => {
+  const client = new Consumer(start())
+  const many = Array.from({ length: 1001 }, () => client.claim)
+  expect(client.call(leaveGroup, { group: 'g', members: many }).errorCode).toBe(ErrorCode.invalidRequest)
+  expect(client.call(offsetFetch, { groups: many }).groups[0]!.errorCode).toBe(ErrorCode.invalidRequest)
+})
+
 test('tenants have their own groups', () => {
   const cluster = start([host], { logIns: true })
   const [ann, bob] = [new Consumer(cluster, host, 'ann').lead(), new Consumer(cluster, host, 'bob@north')]

@@ -18,7 +18,7 @@ export interface GroupContext {
   newMemberId(): string
 }
 
-const maxMembers = 1000
+export const maxMembers = 1000
 /** The leader gets the metadata of all members in one response. */
 const maxGroupBytes = 32 * 1024 * 1024
 

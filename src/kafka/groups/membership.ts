@@ -4,6 +4,7 @@ import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int8, nullableString, string, struct } from '../wire/fields.ts'
 import type { Coordinator } from './coordinator.ts'
+import { maxMembers } from './group.ts'
 import {
   type Answer,
   consumerProtocol,
@@ -126,7 +127,7 @@ export function membershipHandlers(coordinator: Coordinator): Handler[] {
     handler(syncGroup, (request, call) => sync(coordinator, request, call)),
     handler(heartbeat, (request, { peer, respond }) => respond({ errorCode: checkMember(coordinator, peer, request) })),
     handler(leaveGroup, ({ group: name, memberId, members }, { peer, version, respond }) => {
-      const refusal = coordinator.refusal(peer, name)
+      const refusal = members.length > maxMembers ? ErrorCode.invalidRequest : coordinator.refusal(peer, name)
       const leave = (member: Omit<MemberClaim, 'owner'>): ErrorCode =>
         coordinator.group(peer, name)?.leave(claimOf(peer, member)) ?? ErrorCode.unknownMemberId
       if (refusal !== undefined || version < 3) respond({ errorCode: refusal ?? leave({ memberId, instanceId: null }) })

@@ -84,12 +84,18 @@ type FetchedGroup = Written<typeof fetchedGroup>
 type PartitionResult = Omit<OffsetResult, 'error'> & { readonly index: number; readonly errorCode: ErrorCode }
 
 const maxMetadataChars = 4096
+/** Each can make all nodes visit their streams. */
+const maxFetchedGroups = 1000
 
 export function offsetHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(offsetCommit, (request, call) => commit(coordinator, request, call)),
     handler(offsetFetch, (request, { peer, version, respond }) => {
       if (version < 8) return fetchGroup(coordinator, peer, request, respond)
+      if (request.groups.length > maxFetchedGroups)
+        return respond({
+          groups: request.groups.map(({ group }) => ({ group, topics: [], errorCode: ErrorCode.invalidRequest })),
+        })
       gather<AskedGroup, FetchedGroup>(
         [...new Map(request.groups.map((asked) => [asked.group, asked])).values()],
         (asked, answer) => fetchGroup(coordinator, peer, asked, answer),
