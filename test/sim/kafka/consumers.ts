@@ -42,7 +42,7 @@ export class GroupMember {
       const partitions = yield* this.#join()
       const positions = new Map<number, number>()
       while (this.#isAssigned) {
-        yield random.below(300)
+        yield random.below(random.pick([50, 1000]))
         if (partitions.length > 0) yield* this.#consume(random.pick(partitions), positions)
         this.#accepts(yield* this.#client.call(this.#coordinator, heartbeat, this.#claim))
         if (this.#environment.isEnding || !random.chance(0.01)) continue
@@ -100,6 +100,15 @@ export class GroupMember {
     assert(mustJoin.includes(errorCode), `a member has got the fatal error ${errorCode} from ${this.#coordinator}`)
     if (errorCode === ErrorCode.unknownMemberId) this.#claim.memberId = ''
     return (this.#isAssigned = false)
+  }
+}
+
+/** Members commit again soon after a failure or a move, which would hide a lost offset. */
+export function* watchOffset(environment: Environment, index: number): Steps {
+  const client = new SimulatedClient(environment)
+  for (;;) {
+    yield environment.random.below(300)
+    yield* committedOffset(environment, client, yield* coordinatorOf(client), index)
   }
 }
 

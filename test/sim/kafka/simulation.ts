@@ -5,7 +5,7 @@ import { TestCluster, type TestClusterOptions } from '../../cluster/support/test
 import { kafkaOf } from '../../kafka/support/client.ts'
 import { SimulationRandom } from '../random.ts'
 import { type Environment, type Steps, topic } from './client.ts'
-import { GroupMember, readAll } from './consumers.ts'
+import { GroupMember, readAll, watchOffset } from './consumers.ts'
 import { History, type Log } from './history.ts'
 import { kafkaProducer, mqttPublisher } from './producers.ts'
 
@@ -53,6 +53,7 @@ export class KafkaSimulation implements Environment {
     ]
     const producers = programs.map((steps) => this.#start(steps))
     for (const instanceId of [null, null, 'static']) this.#start(new GroupMember(this, instanceId).run())
+    for (let index = 0; index < partitions; index++) this.#start(watchOffset(this, index))
     for (let round = 0; round < 2; round++) {
       this.#disturb(8, 3000)
       this.#repair()
