@@ -57,6 +57,8 @@ export class AcrossNodes {
     request: ForwardedRequest,
     body: Bytes,
   ): Promise<unknown> {
+    const delegated = node === undefined && route.delegate?.(input)
+    if (delegated) return delegated
     const { nodes = 'this', slow = false } = route
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
@@ -73,7 +75,8 @@ export class AcrossNodes {
     if (unknown !== undefined)
       throw new AdminProblem(404, 'no-such-node', `no node is named ${JSON.stringify(unknown)}`)
     const answerOf = (name: string): Promise<unknown> => (name === self ? local() : ask(name))
-    if (route.hosts) return inOrder(asked, answerOf, route.merge)
+    if (route.hosts)
+      return inOrder(asked, answerOf, route.merge).then((answer) => route.complete?.(answer as never, input) ?? answer)
     if (nodes === 'this') return answerOf(node ?? self)
     if (nodes === 'first') return firstOf(asked, answerOf)
     return this.#combine(route, input, await Promise.all(asked.map((name) => resultOf(name, answerOf(name)))))
@@ -90,7 +93,7 @@ export class AcrossNodes {
       return { nodes: answered.map(({ node, value }) => ({ node, ...(value as object) })), ...missing }
     const pages = answered.map(({ node, value }) => (node === self ? (value as Page<unknown>) : parsePage(value)))
     const { limit, natural } = input.query as unknown as PageRequest
-    return { ...mergePages(pages, limit, natural), ...missing }
+    return { ...mergePages(pages, limit, natural, route.mergeItems), ...missing }
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {

@@ -114,6 +114,7 @@ export function mergePages(
   pages: readonly Page<unknown>[],
   limit: number,
   natural?: boolean,
+  mergeItems?: (a: never, b: never) => object,
 ): { items: unknown[]; total: number; isPartial?: true; next?: string } {
   const sign = pages[0]?.descending ? -1 : 1
   const byId = new Map<string, { readonly item: unknown; readonly key: SortKey }>()
@@ -123,10 +124,12 @@ export function mergePages(
     for (const [at, item] of page.items.entries()) {
       const key = page.keys[at]!
       const known = byId.get(key[1])
-      if (known) total--
-      if (!known || isLater(item, known.item)) byId.set(key[1], { item, key })
+      if (known && !mergeItems) total--
+      if (known && mergeItems) byId.set(key[1], { item: mergeItems(known.item as never, item as never), key })
+      else if (!known || isLater(item, known.item)) byId.set(key[1], { item, key })
     }
   }
+  if (mergeItems) total = Math.max(total, byId.size)
   const compare = comparisonOf(natural)
   const order = (a: SortKey, b: SortKey): number => sign * compareKeys(a, b, compare)
   // Behind the end of the shortest search, items of its node could be missing.

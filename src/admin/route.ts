@@ -58,6 +58,12 @@ interface Handling<Request, Answer> {
   readonly hosts?: (request: Request) => readonly string[]
   /** Combines the answers of `hosts`. Default: the last one counts. */
   readonly merge?: (a: never, b: never) => Answer
+  /** With `pages`: combines the parts of an item that several nodes have. Only one of them counts it in `total`. */
+  readonly mergeItems?: (a: never, b: never) => object
+  /** Answers a request that names no node by means of other requests. Undefined: not this request. */
+  readonly delegate?: (request: Request) => Promise<Answer> | undefined
+  /** Continues after `hosts` have answered, on the node that got the request. */
+  readonly complete?: (answer: never, request: Request) => Promise<Answer>
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
   /** Makes the answer of such a node from requests that it knows. */

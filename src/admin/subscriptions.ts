@@ -4,7 +4,7 @@ import type { Broker } from '../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { parseTopicName, Topic, topicMatches } from '../message/topic.ts'
-import { isDestinationKey } from '../destinations/address.ts'
+import { isDestinationKey, partitionIndex, partitionTopic, publicFilters } from '../destinations/address.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -67,18 +67,31 @@ export class SubscriptionAdmin {
   ): Promise<Page<Recipient>> {
     const topic = topicOf(request.topic, request.tenant)
     const match = this.#broker.tree.match(topic)
+    const { hosted } = this.#broker.destinations
+    // Partitions subscribe to private topics. Partition 0 stands for all.
+    const routed = [...hosted].flatMap(([address, { state }]) =>
+      state.definition.partitions === undefined ||
+      state.takesUnrouted ||
+      partitionIndex(address) > 0 ||
+      !publicFilters(address, state.definition).some((one) => matches(one, topic))
+        ? []
+        : this.#broker.tree.match(this.#broker.parts.topics.named(partitionTopic(address))).deliveries,
+    )
     const order = {
       value: ({ subscriber }: Delivery<LocalSubscriber>) => clientOf(subscriber),
       id: ({ subscriber, group }: Delivery<LocalSubscriber>) =>
         shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
     const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
-    return inSlices(pageSteps(deliveriesOf(match), request, order, show), this.#broker.parts.clock)
+    return inSlices(pageSteps([...deliveriesOf(match), ...routed], request, order, show), this.#broker.parts.clock)
   }
 
   #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {
     const { subscriber, qos, retainAsPublished, subscriptionIds = [], group } = delivery
-    const filters = group ? [group.name] : [...subscriber.subscriptions.keys()].filter((one) => matches(one, topic))
+    const address = clientIdOf(subscriber.clientId)
+    const routed = isDestinationKey(subscriber.clientId) && this.#broker.destinations.partitions.definitionOf(address)
+    const all = routed ? publicFilters(address, routed) : [...subscriber.subscriptions.keys()]
+    const filters = group ? [group.name] : all.filter((one) => matches(one, topic))
     return {
       ...this.#subscriber(subscriber),
       state: subscriber.online || isDestinationKey(subscriber.clientId) ? 'online' : 'offline',

@@ -16,7 +16,11 @@ export { sessionQueueContract as sessionQueue } from './queue.ts'
 export { replicaContract as replica } from './replica.ts'
 export { retainedContract as retained } from './retained.ts'
 export { sessionContract as sessions } from './sessions.ts'
-export { streamContract as streams, workQueueContract as queues } from './destinations.ts'
+export {
+  partitionContract as partitions,
+  streamContract as streams,
+  workQueueContract as queues,
+} from './destinations.ts'
 export { metricsContract as metrics, statsContract as stats } from './stats.ts'
 export { subscriptionContract as subscriptions } from './subscriptions.ts'
 export { topicContract as topics } from './topics.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isDestinationName, destinationNameRule } from '../destinations/address.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
-import { int, payloadFlag } from './fields.ts'
+import { int, partitionQuery, payloadFlag } from './fields.ts'
 import { bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -19,9 +19,9 @@ const deliveryFields = {
   redelivered: int.describe('Since the start of the node.'),
 }
 
-const destinationSummary = z.object({
+const plainSummary = z.object({
   name: z.string(),
-  node: z.string(),
+  node: z.string().describe('With partitions: their nodes, separated by commas.'),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
   state: z
     .enum(['active', 'full', 'moved', 'pending'])
@@ -35,10 +35,29 @@ const destinationSummary = z.object({
   ...deliveryFields,
 })
 
+const partitionSummary = plainSummary.omit({ name: true, origin: true, filter: true }).extend({
+  partition: int,
+  node: z.string(),
+  lag: int.describe('The messages of a queue, or the largest lag of a consumer group.'),
+})
+
+const destinationSummary = plainSummary.extend({
+  filters: z.array(z.string()).optional().describe('In place of `filter`, if it has several or conditions.'),
+  partitionCount: int.optional().describe('If it has several partitions.'),
+  partitions: z
+    .array(partitionSummary)
+    .optional()
+    .describe('Those that have answered. The other fields are their total.'),
+})
+
 const destinationDetails = destinationSummary.extend({
+  unavailable: z
+    .array(z.object({ partition: int, node: z.string().optional() }))
+    .optional()
+    .describe('Partitions without a node that answers.'),
   createdAt: z.iso.datetime(),
   storedBytes: int.describe('After compression.'),
-  firstOffset: int.optional().describe('Of a stream.'),
+  firstOffset: int.optional().describe('Of a stream, or of one partition.'),
   settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.array(z.unknown())]).optional()),
   clients: z
     .array(
@@ -53,22 +72,31 @@ const destinationDetails = destinationSummary.extend({
     .describe(`The first ${maxConsumers} consumers.`),
 })
 
-const groupSummary = z.object({
-  group: z.string(),
+const groupFields = {
   offset: int.describe('Of the oldest message that is not acknowledged.'),
   lag: int.describe('Messages from the offset on. In a compacted stream there can be fewer.'),
   ...deliveryFields,
+}
+
+const groupSummary = z.object({
+  group: z.string(),
+  ...groupFields,
+  partitions: z
+    .array(z.object({ partition: int, node: z.string(), ...groupFields }))
+    .optional()
+    .describe('If the stream has several: those in which the group has an offset. `offset` and `lag` are their sums.'),
 })
 
+export type PartitionSummary = z.output<typeof partitionSummary>
 export type SourceSummary = z.output<typeof destinationSummary>
 export type SourceDetails = z.output<typeof destinationDetails>
 export type GroupSummary = z.output<typeof groupSummary>
 
-export const peekQuery = z.object({
+export const peekQuery = partitionQuery.extend({
   limit: pageQuery.shape.limit,
   cursor: z
     .string()
-    .regex(/^[0-9]-[0-9]{1,15}$/, 'must be `next` of an earlier answer')
+    .regex(/^(?!$)(\d-\d{1,15})?(\.(\d-\d{1,15})?)*$/, 'must be `next` of an earlier answer')
     .optional()
     .describe('`next` of the previous page.'),
   payload: payloadFlag.describe('Include payloads and properties.'),
@@ -76,6 +104,7 @@ export const peekQuery = z.object({
 })
 
 const item = z.object({
+  partition: int.optional().describe('In a list of all partitions.'),
   offset: int.describe('Each priority of a queue has its own offsets.'),
   at: z.iso.datetime().describe('When it arrived.'),
   topic: z.string(),
@@ -116,8 +145,9 @@ export const rewind = z
   })
   .refine(({ messages, seconds }) => (messages === undefined) !== (seconds === undefined), 'give messages or seconds')
 
-const read = { parameters, nodes: 'first', scope: 'read' } as const
-const change = { parameters, nodes: 'first', scope: 'operate' } as const
+const read = { parameters, query: partitionQuery, nodes: 'first', scope: 'read' } as const
+const changeAll = { parameters, nodes: 'first', scope: 'operate' } as const
+const change = { ...changeAll, query: partitionQuery } as const
 const peek = { ...read, payloadScope: 'operate', answer: peekPage } as const
 
 /** The routes that queues and streams have in common. */
@@ -126,12 +156,12 @@ function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
     list: listOf({ summary: `All ${kind}s by name`, scope: 'read', query: naturalQuery, item: destinationSummary }),
     show: { ...read, summary: `A ${kind} with its settings and consumers`, answer: destinationDetails },
     set: {
-      ...change,
+      ...changeAll,
       summary: `Creates a ${kind}, or replaces all its settings`,
       body: definitionSchemas[kind],
       answer: destinationDetails,
     },
-    delete: { ...change, summary: `Deletes a ${kind} with its messages`, answer: removed },
+    delete: { ...changeAll, summary: `Deletes a ${kind} with its messages`, answer: removed },
     add: {
       ...change,
       summary: `Adds a message to a ${kind} without publishing it`,
@@ -155,7 +185,7 @@ export const streamContract = contractOf(paths.streams, () => ({
   groups: {
     ...read,
     summary: 'The consumer groups of a stream with offset and lag',
-    query: pageQuery.extend(naturalQuery),
+    query: pageQuery.extend(naturalQuery).extend(partitionQuery.shape),
     answer: pageSchema(groupSummary),
   },
   resetGroup: {
@@ -194,7 +224,7 @@ export const streamContract = contractOf(paths.streams, () => ({
     answer: removed,
   },
   replay: {
-    ...change,
+    ...changeAll,
     summary: 'Sends a session the messages again that match its subscriptions; answers at the end',
     slow: true,
     body: z.strictObject({
@@ -206,5 +236,14 @@ export const streamContract = contractOf(paths.streams, () => ({
       messages: int.describe('Messages that were sent or queued.'),
       problem: z.string().optional().describe('Why it has ended early.'),
     }),
+  },
+}))
+
+export const partitionContract = contractOf(paths.partitions, () => ({
+  rebalance: {
+    summary: 'Begins moves that spread partitions evenly over the nodes; repeat it until none remains',
+    scope: 'admin',
+    nodes: 'all',
+    answer: z.object({ moves: int.describe('Moves from this node that have not ended.') }),
   },
 }))

@@ -45,3 +45,12 @@ export const payloadFlag = z.stringbool().default(false)
 
 /** Answers have more than a hundred such fields, and each instance of a schema takes several kilobytes. */
 export const int = z.int()
+
+export const partitionQuery = z.object({
+  partition: z
+    .string()
+    .regex(/^[0-9]{1,5}$/, 'must be a whole number from 0')
+    .transform(Number)
+    .optional()
+    .describe('Only this partition, from 0.'),
+})

@@ -15,13 +15,15 @@ const remove = (path: string): RouteAddress => ({ method: 'DELETE', path })
 const post = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'POST', path, inQuery })
 const put = (path: string, inQuery = ['node']): RouteAddress => ({ method: 'PUT', path, inQuery })
 
+const ofPartition = ['node', 'partition']
+
 function destinationPaths(all: string) {
   return {
     list: get(all),
     show: get(`${all}/:name`),
     set: put(`${all}/:name`, []),
     delete: remove(`${all}/:name`),
-    add: post(`${all}/:name/messages`),
+    add: post(`${all}/:name/messages`, ofPartition),
     peek: get(`${all}/:name/messages`),
   }
 }
@@ -55,6 +57,7 @@ export const paths = {
     drain: post('/v1/cluster/drain'),
     evict: post('/v1/cluster/evict', []),
   },
+  partitions: { rebalance: post('/v1/cluster/rebalance') },
   config: { show: get('/v1/config'), reload: post('/v1/config/reload'), apply: post('/v1/config/apply') },
   logLevel: { show: get('/v1/log-level'), set: put('/v1/log-level') },
   deadLetters: {
@@ -138,10 +141,10 @@ export const paths = {
   streams: {
     ...destinationPaths('/v1/streams'),
     groups: get('/v1/streams/:name/groups'),
-    resetGroup: post('/v1/streams/:name/groups/reset'),
-    rewindGroup: post('/v1/streams/:name/groups/rewind'),
-    deleteGroup: post('/v1/streams/:name/groups/delete'),
-    trim: post('/v1/streams/:name/trim'),
+    resetGroup: post('/v1/streams/:name/groups/reset', ofPartition),
+    rewindGroup: post('/v1/streams/:name/groups/rewind', ofPartition),
+    deleteGroup: post('/v1/streams/:name/groups/delete', ofPartition),
+    trim: post('/v1/streams/:name/trim', ofPartition),
     replay: post('/v1/streams/:name/replay'),
   },
 }

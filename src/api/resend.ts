@@ -13,8 +13,9 @@ export interface LetterRecipient {
 
 /** @param toClient replaces the client, queue or consumer group that did not get it */
 export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: string | undefined): LetterRecipient {
+  // Its key selects the partition again.
   if (isOfSource && toClient === undefined)
-    return { name: client.replace(/^\$share\/[^/]+\//, ''), isDestination: true }
+    return { name: client.replace(/^\$share\/[^/]+\//, '').replace(/:\d+/, ''), isDestination: true }
   return { name: toClient ?? client, isDestination: false }
 }
 

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
-import { int, pageLimit, payloadFlag } from './fields.ts'
+import { int, pageLimit, payloadFlag, partitionQuery } from './fields.ts'
 import { shownContent } from './messages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -65,6 +65,7 @@ const recentValues = z.object({
 export type RecentValues = z.infer<typeof recentValues>
 
 const storedQuery = ofTopic.extend({
+  ...partitionQuery.shape,
   before: z.coerce.number().int().min(0).optional().describe('`next` of the previous answer.'),
 })
 export type StoredValuesQuery = z.output<typeof storedQuery>

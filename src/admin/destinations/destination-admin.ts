@@ -1,18 +1,33 @@
 import type { MessageContent } from '../../api/messages.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
-import type { SourceDetails, SourceSummary } from '../../api/destinations.ts'
+import type { GroupSummary, SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { topicPrefixOf, withTenantFilter } from '../../destinations/address.ts'
+import {
+  baseAddress,
+  partitionAddress,
+  partitionIndex,
+  topicPrefixOf,
+  withTenantFilter,
+} from '../../destinations/address.ts'
 import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { PendingStream } from '../../destinations/creation/pending-streams.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { addedMessage } from '../messages.ts'
 import { selectPage } from '../pages.ts'
-import { AdminProblem, missing, parseField } from '../problem.ts'
+import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
 import { whyFull } from '../../store/port.ts'
-import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf } from './stats.ts'
+import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf, partitionOf, withPartition } from './stats.ts'
+import { totalOf } from './totals.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
+
+export interface PartitionRequest {
+  readonly path: { readonly name: string }
+  readonly query: { readonly partition?: number | undefined }
+}
+
+/** Less than the time limit of the commands. */
+const spreadMs = 12_000
 
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class DestinationAdmin<Kind extends Destination = Destination> {
@@ -28,6 +43,70 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   addressOf(name: string): string {
     return `$${this.kind}/${name}`
+  }
+
+  countOf(name: string): number {
+    return this.broker.destinations.partitions.countOf(this.addressOf(name))
+  }
+
+  /** The name of the one partition that a request means, as the methods for messages and groups take it. */
+  nameOf({ path: { name }, query: { partition } }: PartitionRequest): string {
+    const count = this.countOf(name)
+    if (partition === undefined && count > 1)
+      throw malformed(`the ${this.kind} ${name} has partitions: a request to one node must name one`)
+    if (partition !== undefined && partition >= count) throw missing('partition', `${name}:${partition}`)
+    return partitionAddress(name, partition ?? 0)
+  }
+
+  nodeOf(name: string, partition: number): string | undefined {
+    return this.#knownNodes(partitionAddress(name, partition)).at(-1)
+  }
+
+  partitionFor(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): number {
+    const base = this.addressOf(name)
+    const message = addedMessage(this.broker, topic, topicPrefixOf(base)?.tenant, content)
+    return partitionIndex(this.broker.parts.partitionRoutes.of(base)!.targetOf(message).address)
+  }
+
+  /** @param topic with the prefix of its tenant */
+  partitionOfTopic(name: string, topic: string): number {
+    const base = this.addressOf(name)
+    if (this.broker.destinations.partitions.definitionOf(base)!.key.startsWith('property:'))
+      throw malformed('partition: it is needed, because the key of the stream is a property')
+    return this.partitionFor(name, {
+      topic: topic.slice(topicPrefixOf(base)?.text.length),
+      payload: '',
+      encoding: 'utf8',
+      qos: 0,
+    })
+  }
+
+  groupWithPartition({ address }: Kind, summary: GroupSummary): GroupSummary {
+    const partition = partitionOf(this.broker.destinations, address)
+    const { group: _, ...counts } = summary
+    return partition === undefined ? summary : { ...summary, partitions: [{ partition, node: this.#node, ...counts }] }
+  }
+
+  async untilPartitions(name: string, count: number): Promise<void> {
+    const { partitions, directory } = this.broker.destinations
+    const exist = (): boolean =>
+      this.countOf(name) >= count &&
+      partitions.addressesOf(this.addressOf(name)).every((one) => directory.takesMessages(one))
+    await this.#until(exist, `the settings of ${name} are stored, but some partitions do not exist yet`)
+  }
+
+  /** @param isConfigured in the file of another node */
+  async deletePartitions(name: string, isConfigured: boolean): Promise<void> {
+    this.#refuseConfigured(name, isConfigured)
+    refuseStalled(this.broker.parts.store)
+    const { partitions, directory, formerHosts } = this.broker.destinations
+    const addresses = partitions.addressesOf(this.addressOf(name))
+    partitions.delete(this.addressOf(name))
+    await new Promise<void>((resolve) => formerHosts.whenTried(resolve))
+    await this.#until(
+      () => addresses.every((one) => directory.nodesOf(one).length === 0),
+      `${name} is deleted, but some nodes have not removed their partitions yet`,
+    )
   }
 
   /** The nodes that have a part of it. The last one takes the new messages. */
@@ -52,22 +131,29 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   list(request: PageRequest): Page<SourceSummary> {
-    const { hosted, pending } = this.broker.destinations
+    const { destinations } = this.broker
+    const { hosted, pending, partitions } = destinations
     const order = {
       value: (address: string) => address,
-      id: (address: string) => `${address} ${this.#node}`,
+      id: (address: string) => (partitions.countOf(address) > 1 ? address : `${address} ${this.#node}`),
       where: (address: string) => address.startsWith(this.addressOf('')),
     }
-    return selectPage(new Set([...hosted.keys(), ...pending.own.keys()]), request, order, (address) =>
-      hosted.has(address)
-        ? summaryOf(hosted.get(address)!, this.#node)
-        : pendingSummaryOf(address.slice(this.addressOf('').length), pending.own.get(address)!, this.#node),
-    )
+    const own = [...new Set([...hosted.keys(), ...pending.own.keys()])].filter(order.where)
+    const byBase = new Map<string, HostedDestination[]>(own.map((address) => [baseAddress(address), []]))
+    for (const [address, one] of hosted) byBase.get(baseAddress(address))?.push(one)
+    const page = selectPage(byBase.keys(), request, order, (base) => {
+      const parts = byBase.get(base)!.map((one) => withPartition(destinations, one, summaryOf(one, this.#node)))
+      if (parts.length > 1) return totalOf(parts)
+      return parts[0] ?? pendingSummaryOf(base.slice(this.addressOf('').length), pending.own.get(base)!, this.#node)
+    })
+    return { ...page, total: own.filter((address) => partitionIndex(address) === 0).length }
   }
 
   show(name: string): SourceDetails {
     const pending = this.#pending(name)
-    return pending ? pendingDetailsOf(name, pending, this.#node) : detailsOf(this.#hosted(name), this.#node)
+    return pending
+      ? pendingDetailsOf(name, pending, this.#node)
+      : withPartition(this.broker.destinations, this.#hosted(name), detailsOf(this.#hosted(name), this.#node))
   }
 
   find(name: string): Kind {
@@ -81,6 +167,10 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     const address = this.addressOf(name)
     const stored = parseField('filter', () => withTenantFilter(address, definition))
     const { destinations, parts } = this.broker
+    const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
+    if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
+    if (wanted > count && destinations.partitions.hasEarlierRelease)
+      throw new AdminProblem(409, 'older-node', 'partitions cannot be added while a node has an earlier release')
     if (parts.cluster.alone || destinations.hosted.has(address)) destinations.declare(address, stored, 'api')
     else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
     await this.#effective(destinations.hosted.get(address))
@@ -91,7 +181,10 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async delete(name: string): Promise<number> {
     this.#refuseConfigured(name)
     const { destinations } = this.broker
+    if (this.countOf(name) > 1)
+      throw malformed(`the ${this.kind} ${name} has partitions, and cannot be deleted on one node`)
     const count = await this.change(name, ({ address, messages }) => {
+      if (!this.#hosted(name).state.isRetired) destinations.partitions.delete(address)
       destinations.delete(address)
       return messages
     })
@@ -122,6 +215,18 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     hosted.checkFull()
     await this.#effective(hosted)
     return result
+  }
+
+  async #until(isDone: () => boolean, otherwise: string): Promise<void> {
+    const { clock } = this.broker.parts
+    const endMs = clock.now() + spreadMs
+    while (!isDone()) {
+      if (clock.now() > endMs) throw new AdminProblem(504, 'incomplete', otherwise)
+      await new Promise<void>((resolve) => {
+        const stop = clock.every(50, () => resolve(stop()))
+      })
+    }
+    await this.#effective(undefined)
   }
 
   #effective(hosted: HostedDestination | undefined): Promise<void> {
@@ -155,8 +260,8 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     return nodes.map((node) => node || this.#node).reverse()
   }
 
-  #refuseConfigured(name: string): void {
-    if (!this.broker.destinations.configured.has(this.addressOf(name))) return
+  #refuseConfigured(name: string, isElsewhere = false): void {
+    if (!isElsewhere && !this.broker.destinations.isInFile(this.addressOf(name))) return
     const advice = 'change it there, or remove it there and reload first'
     throw new AdminProblem(409, 'configured', `the ${this.kind} ${name} is defined in the configuration: ${advice}`)
   }

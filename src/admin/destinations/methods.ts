@@ -8,6 +8,9 @@ import { unlessMissing } from '../requests.ts'
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
 export type GivenPosition = string | number
 
+/** Without `partition`, a method applies to all partitions. */
+type PartitionOption = { readonly partition?: number }
+
 type RemovalResult = Promise<{ readonly messages: number }>
 
 /** A message of a queue or stream. */
@@ -18,31 +21,40 @@ export interface SourceMessage extends Omit<DestinationItem, 'payload' | 'encodi
 interface DestinationMethods<Kind extends DestinationKind> {
   list(options?: PageOptions): Promise<ListPage<SourceSummary>>
   /** Undefined: there is none. */
-  get(name: string): Promise<SourceDetails | undefined>
+  get(name: string, options?: PartitionOption): Promise<SourceDetails | undefined>
   /** Creates it, or replaces all its settings. They are those of the configuration. */
   set(name: string, settings?: Settings<Kind>): Promise<SourceDetails>
   /** Deletes it with its messages. */
   delete(name: string): RemovalResult
-  peek(name: string, options?: PageOptions & { readonly newest?: boolean }): Promise<ListPage<SourceMessage>>
+  peek(
+    name: string,
+    options?: PageOptions & PartitionOption & { readonly newest?: boolean },
+  ): Promise<ListPage<SourceMessage>>
 }
 
 export interface WorkQueueMethods extends DestinationMethods<'queue'> {
   /** Deletes all messages, also those in flight. */
-  purge(name: string): RemovalResult
+  purge(name: string, options?: PartitionOption): RemovalResult
 }
 
 export interface StreamMethods extends DestinationMethods<'stream'> {
   /** Begins at `from`, or with the `last` so many messages. */
   peek(
     name: string,
-    options?: PageOptions & { readonly from?: GivenPosition; readonly last?: number; readonly newest?: boolean },
+    options?: PageOptions &
+      PartitionOption & { readonly from?: GivenPosition; readonly last?: number; readonly newest?: boolean },
   ): Promise<ListPage<SourceMessage>>
-  trim(name: string, before: GivenPosition): RemovalResult
-  offsets(name: string, options?: PageOptions): Promise<ListPage<GroupSummary>>
+  trim(name: string, before: GivenPosition, options?: PartitionOption): RemovalResult
+  offsets(name: string, options?: PageOptions & PartitionOption): Promise<ListPage<GroupSummary>>
   /** Creates the group if it does not exist. */
-  reset(name: string, group: string, to: GivenPosition): Promise<GroupSummary>
-  rewind(name: string, group: string, by: { messages: number } | { seconds: number }): Promise<GroupSummary>
-  deleteGroup(name: string, group: string): Promise<GroupSummary>
+  reset(name: string, group: string, to: GivenPosition, options?: PartitionOption): Promise<GroupSummary>
+  rewind(
+    name: string,
+    group: string,
+    by: { messages: number } | { seconds: number },
+    options?: PartitionOption,
+  ): Promise<GroupSummary>
+  deleteGroup(name: string, group: string, options?: PartitionOption): Promise<GroupSummary>
   /** Sends a session the messages again that match its subscriptions. With a `problem`, it has ended early. */
   replay(
     name: string,
@@ -55,7 +67,7 @@ export function workQueueMethods(call: ApiCall): WorkQueueMethods {
   return {
     ...destinationMethods(call, api.queues),
     set: (name, settings) => call(api.queues.set, { ...settings, name }),
-    purge: (name, options?: unknown) => dryRunRefusal(options) ?? call(api.queues.purge, { name }),
+    purge: (name, options) => dryRunRefusal(options) ?? call(api.queues.purge, { name, partition: options?.partition }),
   }
 }
 
@@ -64,11 +76,13 @@ export function streamMethods(call: ApiCall): StreamMethods {
   return {
     ...destinationMethods(call, streams),
     set: (name, settings) => call(streams.set, { ...settings, name }),
-    trim: (name, before, options?: unknown) => dryRunRefusal(options) ?? call(streams.trim, { name, before }),
+    trim: (name, before, options) =>
+      dryRunRefusal(options) ?? call(streams.trim, { name, before, partition: options?.partition }),
     offsets: (name, options) => call(streams.groups, { ...options, name }),
-    reset: (name, group, to) => call(streams.resetGroup, { name, group, to }),
-    rewind: (name, group, by) => call(streams.rewindGroup, { ...by, name, group }),
-    deleteGroup: (name, group) => call(streams.deleteGroup, { name, group }),
+    reset: (name, group, to, options) => call(streams.resetGroup, { name, group, to, partition: options?.partition }),
+    rewind: (name, group, by, options) =>
+      call(streams.rewindGroup, { ...by, name, group, partition: options?.partition }),
+    deleteGroup: (name, group, options) => call(streams.deleteGroup, { name, group, partition: options?.partition }),
     replay: (name, client, options) => call(streams.replay, { ...options, name, client }),
   }
 }
@@ -79,7 +93,7 @@ function destinationMethods(
 ): Omit<DestinationMethods<DestinationKind>, 'set'> {
   return {
     list: (options = {}) => call(routes.list, options),
-    get: (name) => unlessMissing(call(routes.show, { name })),
+    get: (name, options) => unlessMissing(call(routes.show, { name, partition: options?.partition })),
     delete: (name, options?: unknown) => dryRunRefusal(options) ?? call(routes.delete, { name }),
     async peek(name, options) {
       const page = await call(routes.peek, { ...options, name, payload: true })

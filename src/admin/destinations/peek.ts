@@ -9,6 +9,7 @@ import type { Destination } from '../../destinations/destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf, expiryField } from '../messages.ts'
+import { malformed } from '../problem.ts'
 import { partitionPoint } from '../../util/search.ts'
 
 /** A page ends when messages of this size were read. */
@@ -21,6 +22,7 @@ export async function peek(
   { limit, cursor, payload, last, newest }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
+  if (cursor?.includes('.')) throw malformed('cursor: it is that of all partitions')
   const slices = new Slices(broker.parts.clock, 1)
   const deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
   const items: DestinationItem[] = []

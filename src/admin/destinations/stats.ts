@@ -1,3 +1,5 @@
+import { baseAddress, partitionIndex } from '../../destinations/address.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
 import { settingsOf } from '../../api/destination-settings.ts'
 import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/destinations.ts'
 import { sum } from '../../api/units.ts'
@@ -15,11 +17,13 @@ export function summaryOf({ destination, state, isLeaving }: HostedDestination, 
   // Readers without a group are temporary. Counters that included them could decrease.
   const permanent = destination instanceof MessageStream ? groupsOf(destination).map((one) => one.dispatcher) : readers
   return {
-    name: address.slice(address.indexOf('/') + 1),
+    name: baseAddress(address).slice(address.indexOf('/') + 1),
     node,
     origin: state.origin,
     state: state.isRetired || isLeaving ? 'moved' : destination.rejects ? 'full' : 'active',
     ...{ filter: definition.filter, messages, bytes, received },
+    ...(definition.kind !== 'buffer' &&
+      definition.bindings && { filters: definition.bindings.map(({ filter }) => filter) }),
     consumers: sum(readers, ({ members }) => members.all.length),
     inFlight: sum(readers, ({ inFlight }) => inFlight),
     acknowledged: sum(permanent, ({ acknowledged }) => acknowledged),
@@ -65,4 +69,26 @@ export function groupSummaryOf({ log }: MessageStream, { group = '', offset, dis
   const { members, inFlight, acknowledged, redelivered } = dispatcher
   const lag = Math.min(log.end - offset, log.messages)
   return { group, offset, lag, consumers: members.all.length, inFlight, acknowledged, redelivered }
+}
+
+/** Undefined: it is the only one. */
+export function partitionOf({ partitions }: Destinations, address: string): number | undefined {
+  return partitions.countOf(baseAddress(address)) > 1 ? partitionIndex(address) : undefined
+}
+
+export function withPartition<Summary extends SourceSummary>(
+  all: Destinations,
+  hosted: HostedDestination,
+  summary: Summary,
+): Summary {
+  const { destination } = hosted
+  const partition = partitionOf(all, destination.address)
+  if (partition === undefined) return summary
+  const { name: _, origin: _origin, filter: _filter, filters: _filters, ...counts } = summaryOf(hosted, summary.node)
+  const lag =
+    destination instanceof MessageStream
+      ? groupsOf(destination).reduce((most, one) => Math.max(most, groupSummaryOf(destination, one).lag), 0)
+      : destination.messages
+  const partitionCount = all.partitions.countOf(baseAddress(destination.address))
+  return { ...summary, partitionCount, partitions: [{ partition, ...counts, lag }] }
 }

@@ -1,3 +1,4 @@
+import { bindingsOf } from '../../destinations/definition.ts'
 import type { Check } from '../../api/diagnostics.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import { parseFilter, topicMatches } from '../../message/topic.ts'
@@ -12,14 +13,20 @@ export function consumerCheck(destinations: Destinations, subscription: string, 
   if (node === undefined) return undefined
   const definition = destinations.hosted.get(address)?.state.definition ?? destinations.configured.get(address)
   const isDirect = topic === topicOfAddress(address)
-  const matches = isDirect || (definition?.filter !== undefined && topicMatches(definition.filter, topic))
+  const bindings =
+    definition && definition.kind !== 'buffer'
+      ? bindingsOf(definition).filter((one) => topicMatches(one.filter, topic))
+      : []
+  const matches = isDirect || bindings.length > 0
   if (!matches && definition !== undefined) return undefined
   if (routesByFilter && !isDirect && !topicMatches(filter!, topic)) {
     if (!matches) return undefined
     const found = `it is stored in ${address}, but does not match the filter in the subscription of this client`
     return { check: 'subscriptions', result: 'no', found, change: `subscribe with the filter of the ${kind}` }
   }
-  const condition = matches ? '' : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `
+  const demand =
+    isDirect || bindings.some(({ conditions }) => !conditions) ? '' : 'if it has the user properties of the filter, '
+  const condition = matches ? demand : `if it matches the filter on node ${node} (see godwit ${kind}s ls), `
   const reader = kind === 'queue' || group !== undefined ? 'this client or another consumer' : 'this client'
   return { check: 'subscriptions', result: 'waits', found: `${condition}it is stored in ${address} for ${reader}` }
 }

@@ -34,7 +34,18 @@ export function createHistory(node: ScrapedNode, delays: LoopDelays): HistoryRec
 }
 
 /** Nodes are asked by age, so their clocks need not agree. Only the node that got the request uses its wall clock. */
-export function historyRoutes(recorder: Pick<HistoryRecorder, 'read'>, clock: Pick<Clock, 'wall'>): readonly Route[] {
+export function historyRoutes(
+  recorder: Pick<HistoryRecorder, 'read'>,
+  clock: Pick<Clock, 'wall'>,
+  partitionsOf: (source: string) => readonly string[] = (source) => [source],
+): readonly Route[] {
+  const isPartitioned = (source: string | undefined): source is string =>
+    source !== undefined && partitionsOf(source).length > 1
+  // A consumer is attached to every partition.
+  const kinds = (source: string | undefined): FigureKinds => ({
+    ...kindsOf(source),
+    ...(isPartitioned(source) && { consumers: 'peak' }),
+  })
   return bind(historyContract, {
     async read({ query: { source, seconds, until }, call }) {
       const nowMs = Math.floor(clock.wall())
@@ -48,12 +59,14 @@ export function historyRoutes(recorder: Pick<HistoryRecorder, 'read'>, clock: Pi
       const start = Math.floor(from / stepSeconds) * stepSeconds
       const range = { source, ageMs: nowMs - start * 1000, seconds: end - start, stepSeconds }
       const { nodes, unreachable } = await call(api.history.nodes, range)
-      const series = merged(nodes, kindsOf(source), Math.ceil(range.seconds / stepSeconds))
+      const series = merged(nodes, kinds(source), Math.ceil(range.seconds / stepSeconds))
       return { start, end, stepSeconds, series, ...(unreachable && { unreachable }) }
     },
     nodes({ query }) {
       if (query.seconds > maxPoints * query.stepSeconds) throw malformed(`seconds: must be at most ${maxPoints} steps`)
-      return { series: recorder.read(query) }
+      if (!isPartitioned(query.source)) return { series: recorder.read(query) }
+      const parts = partitionsOf(query.source).map((source) => ({ series: recorder.read({ ...query, source }) }))
+      return { series: merged(parts, kinds(query.source), Math.ceil(query.seconds / query.stepSeconds)) }
     },
   })
 }

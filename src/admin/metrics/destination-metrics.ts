@@ -1,7 +1,9 @@
 import type { SourceSummary } from '../../api/destinations.ts'
+import { baseAddress } from '../../destinations/address.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { groupsOf, groupSummaryOf, summaryOf } from '../destinations/stats.ts'
+import { groupsOf, groupSummaryOf, partitionOf, summaryOf } from '../destinations/stats.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
@@ -9,25 +11,35 @@ const maxLabels = 200
 const maxGroupLength = 256
 
 interface DestinationStats {
-  readonly destinations: readonly (readonly [address: string, summary: SourceSummary])[]
-  readonly lags: readonly (readonly [group: string, lag: number])[]
+  readonly destinations: readonly (readonly [address: string, summary: SourceSummary, partition: number | undefined])[]
+  readonly lags: readonly (readonly [group: string, lag: number, partition: number | undefined])[]
 }
 
 /** Of the queues and streams with the most messages, and their groups with the largest lag. */
-export function destinationStats(hosted: Iterable<HostedDestination>): DestinationStats {
-  const largest = [...hosted].sort((a, b) => b.destination.messages - a.destination.messages).slice(0, maxLabels)
-  const lags = largest.flatMap(({ destination }) => (destination instanceof MessageStream ? lagsOf(destination) : []))
+export function destinationStats(hosted: Iterable<HostedDestination>, all: Destinations): DestinationStats {
+  const largest = [...hosted]
+    .sort((a, b) => b.destination.messages - a.destination.messages)
+    // Only operators define partitions, and a sum needs them all.
+    .filter(({ destination }, rank) => rank < maxLabels || partitionOf(all, destination.address) !== undefined)
+  const lags = largest.flatMap(({ destination }) =>
+    destination instanceof MessageStream ? lagsOf(destination, partitionOf(all, destination.address)) : [],
+  )
+  const groups = new Set([...new Set(lags.sort((a, b) => b[1] - a[1]).map(([group]) => group))].slice(0, maxLabels))
   return {
-    destinations: largest.map((one) => [one.destination.address, summaryOf(one, '')]),
-    lags: lags.sort((a, b) => b[1] - a[1]).slice(0, maxLabels),
+    destinations: largest.map((one) => [
+      baseAddress(one.destination.address),
+      summaryOf(one, ''),
+      partitionOf(all, one.destination.address),
+    ]),
+    lags: lags.filter(([group]) => groups.has(group)),
   }
 }
 
-function lagsOf(stream: MessageStream): DestinationStats['lags'] {
+function lagsOf(stream: MessageStream, partition: number | undefined): DestinationStats['lags'] {
   return groupsOf(stream)
     .map((reader) => groupSummaryOf(stream, reader))
     .filter(({ group }) => group.length <= maxGroupLength)
-    .map(({ group, lag }) => [`$share/${group}/${stream.address}`, lag])
+    .map(({ group, lag }) => [`$share/${group}/${baseAddress(stream.address)}`, lag, partition])
 }
 
 const { counter, gauge } = metricsFrom<DestinationStats>()
@@ -53,7 +65,7 @@ export const destinationMetrics: readonly Metric<DestinationStats>[] = [
     define(
       `godwit_source_${name}`,
       help,
-      ({ destinations }) => destinations.map(([address, summary]) => [address, summary[field]]),
+      ({ destinations }) => destinations.map(([address, summary, partition]) => [address, summary[field], partition]),
       'source',
     ),
   ),

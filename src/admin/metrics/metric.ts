@@ -29,8 +29,8 @@ export interface ClusterStats extends Pick<ClusterStatus, 'state' | 'nodes' | 'l
   readonly handovers: { readonly arrived: number; readonly left: number; readonly merged: number }
 }
 
-/** One value, or one for each value of the label. */
-type Values = number | Iterable<readonly [label: string, value: number]>
+/** One value, or one for each value of the label and partition. */
+type Values = number | Iterable<readonly [label: string, value: number, partition?: number | undefined]>
 
 /** A family of time series: one row of docs/reference/metrics.md. */
 export interface Metric<Stats> {

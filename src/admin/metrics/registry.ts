@@ -31,7 +31,10 @@ function samplesOf<Stats>({ name, label = '', read }: Metric<Stats>, stats: Stat
   const values = read(stats)
   if (typeof values === 'number') return [{ labels: {}, value: values }]
   if (values instanceof DurationHistogram) return bucketsOf(name, values)
-  return Array.from(values, ([text, value]) => ({ labels: { [label]: text }, value }))
+  return Array.from(values, ([text, value, partition]) => ({
+    labels: { [label]: text, ...(partition !== undefined && { partition: String(partition) }) },
+    value,
+  }))
 }
 
 /** Each bucket includes the smaller ones. */

@@ -55,7 +55,7 @@ export async function scrape(node: ScrapedNode): Promise<string> {
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
   const hosted = [...broker.destinations.hosted.values()].filter(({ state }) => state.definition.kind !== 'buffer')
-  if (hosted.length > 0) answer.add(destinationMetrics, destinationStats(hosted))
+  if (hosted.length > 0) answer.add(destinationMetrics, destinationStats(hosted, broker.destinations))
   const running = Array.from(outputs.hosted.values(), (output) => output.stats())
   if (running.length > 0) answer.add(outputMetrics, running)
   if (measured.store) answer.add(storeMetrics, measured.store())

@@ -1,35 +1,67 @@
-import { type CommonDestinationSpecs, type Removed, workQueueContract } from '../../api/destinations.ts'
+import {
+  type CommonDestinationSpecs,
+  type Removed,
+  type SourceDetails,
+  workQueueContract,
+} from '../../api/destinations.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { bind, type Handlers, type Route } from '../route.ts'
 import { peek } from '../destinations/peek.ts'
-import type { DestinationAdmin } from '../destinations/destination-admin.ts'
-
-type Named = { readonly path: { readonly name: string } }
+import { api, type ApiCall } from '../../api/index.ts'
+import { AllPartitions } from '../destinations/all-partitions.ts'
+import { mergedPeek } from '../destinations/merged-peek.ts'
+import { totalOf } from '../destinations/totals.ts'
+import type { DestinationAdmin, PartitionRequest } from '../destinations/destination-admin.ts'
 
 /** The hosts of a route that is answered by the node that stores new messages. */
-export function activeNode(admin: DestinationAdmin): (request: Named) => readonly string[] {
-  return ({ path }) => admin.nodesOf(path.name).slice(-1)
+export function activeNode(admin: DestinationAdmin): (request: PartitionRequest) => readonly string[] {
+  return (request) => admin.nodesOf(admin.nameOf(request)).slice(-1)
+}
+
+/** Undefined: there is only one partition, or the request names one. */
+export function allPartitions(
+  admin: DestinationAdmin,
+  { path, query, call }: PartitionRequest & { readonly call: ApiCall },
+): AllPartitions | undefined {
+  const isForAll = query.partition === undefined && admin.countOf(path.name) > 1
+  return isForAll ? new AllPartitions(admin, path.name, call) : undefined
 }
 
 /** For a route that also deletes the messages that a move has left on the old node. */
-function onAllParts(admin: DestinationAdmin) {
-  return {
-    hosts: ({ path }: Named) => admin.nodesOf(path.name),
-    merge: (a: Removed, b: Removed): Removed => ({ messages: a.messages + b.messages }),
-  }
-}
+const merge = (a: Removed, b: Removed): Removed => ({ messages: a.messages + b.messages })
 
 export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinationSpecs> {
   const hosts = activeNode(admin)
   return {
-    list: ({ query }) => admin.list(query),
-    show: { hosts, handle: ({ path }) => admin.show(path.name) },
+    list: { handle: ({ query }) => admin.list(query), mergeItems: (a, b) => totalOf([a, b]) },
+    show: {
+      hosts,
+      delegate: (request) => allPartitions(admin, request)?.show(),
+      handle: (request) => admin.show(admin.nameOf(request)),
+    },
     set: {
       hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node),
       handle: ({ path, body }) => admin.declare(path.name, body),
+      async complete(first: SourceDetails, { path, call }) {
+        if (first.partitionCount === undefined) return first
+        await admin.untilPartitions(path.name, first.partitionCount)
+        return new AllPartitions(admin, path.name, call).show()
+      },
     },
-    delete: { ...onAllParts(admin), handle: async ({ path }) => ({ messages: await admin.delete(path.name) }) },
-    add: { hosts, handle: ({ path, body }) => admin.add(path.name, body).then(() => ({})) },
+    delete: {
+      hosts: ({ path }) => admin.nodesOf(path.name),
+      merge,
+      delegate: (request) => allPartitions(admin, { ...request, query: {} })?.delete(),
+      handle: async ({ path }) => ({ messages: await admin.delete(path.name) }),
+    },
+    add: {
+      hosts,
+      delegate: (request) => {
+        const all = allPartitions(admin, request)
+        return all?.ask(all.routes.add, request.body, admin.partitionFor(request.path.name, request.body))
+      },
+      handle: (request) => admin.add(admin.nameOf(request), request.body).then(() => ({})),
+    },
   }
 }
 
@@ -37,10 +69,19 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
 export function workQueueRoutes(admin: DestinationAdmin<WorkQueue>): readonly Route[] {
   return bind(workQueueContract, {
     ...commonHandlers(admin),
-    peek: { hosts: activeNode(admin), handle: ({ path, query }) => peek(admin.broker, admin.find(path.name), query) },
+    peek: {
+      hosts: activeNode(admin),
+      delegate: (request) => {
+        const all = allPartitions(admin, request)
+        return all && mergedPeek(all, request.query)
+      },
+      handle: (request) => peek(admin.broker, admin.find(admin.nameOf(request)), request.query),
+    },
     purge: {
-      ...onAllParts(admin),
-      handle: ({ path }) => admin.change(path.name, (queue) => ({ messages: queue.purge() })),
+      hosts: (request) => admin.nodesOf(admin.nameOf(request)),
+      merge,
+      delegate: (request) => allPartitions(admin, request)?.remove(api.queues.purge, {}),
+      handle: (request) => admin.change(admin.nameOf(request), (queue) => ({ messages: queue.purge() })),
     },
   })
 }

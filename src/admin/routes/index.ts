@@ -1,3 +1,4 @@
+import { partitionContract } from '../../api/destinations.ts'
 import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
@@ -53,6 +54,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const routes = [
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.destinations.hosted.keys()]),
+    ...bind(partitionContract, { rebalance: () => ({ moves: broker.destinations.partitions.rebalance() }) }),
     ...eventRoutes(broker.parts.events, node.name),
     ...messageRoutes(node, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
@@ -77,7 +79,9 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...topicRoutes(new DestinationAdmin('stream', broker, node.name)),
     ...accessRoutes(node.access, broker.parts.clock, node.random),
-    ...historyRoutes(node.dashboard.history, broker.parts.clock),
+    ...historyRoutes(node.dashboard.history, broker.parts.clock, (source) =>
+      broker.destinations.partitions.addressesOf(source),
+    ),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),
   ]

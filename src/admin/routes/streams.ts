@@ -5,34 +5,50 @@ import type { StreamStart } from '../../destinations/consumer.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import { mergePages, selectPage, shortKey } from '../pages.ts'
-import { AdminProblem, missing, parseField } from '../problem.ts'
+import { AdminProblem, malformed, missing, parseField } from '../problem.ts'
 import { bind, type Route } from '../route.ts'
 import type { SessionAdmin } from '../sessions.ts'
 import { groupsOf, groupSummaryOf } from '../destinations/stats.ts'
 import { peek } from '../destinations/peek.ts'
-import type { DestinationAdmin } from '../destinations/destination-admin.ts'
-import { activeNode, commonHandlers } from './destinations.ts'
+import { api } from '../../api/index.ts'
+import { needsPartition } from '../destinations/all-partitions.ts'
+import { mergedPeek } from '../destinations/merged-peek.ts'
+import type { DestinationAdmin, PartitionRequest } from '../destinations/destination-admin.ts'
+import { activeNode, allPartitions, commonHandlers } from './destinations.ts'
 
 /** `$stream/NAME`. */
 export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: SessionAdmin): readonly Route[] {
   const hosts = activeNode(admin)
+  const changeGroup = (request: PartitionRequest, apply: (stream: MessageStream) => GroupSummary) =>
+    admin.change(admin.nameOf(request), (stream) => admin.groupWithPartition(stream, apply(stream)))
   return bind(streamContract, {
     ...commonHandlers(admin),
     peek: {
       hosts,
+      delegate: (request) => {
+        const all = allPartitions(admin, request)
+        const { from } = request.query
+        return all && mergedPeek(all, { ...request.query, from: from && commonPosition(from) })
+      },
       handle: ({ path, query }) => {
-        const stream = admin.find(path.name)
+        const stream = admin.find(admin.nameOf({ path, query }))
         return peek(admin.broker, stream, query, stream.offsetOf(query.from ?? 'earliest'))
       },
     },
     trim: {
       hosts,
-      handle: ({ path, body }) =>
-        admin.change(path.name, (stream) => ({ messages: stream.log.removeBefore(stream.offsetOf(body.before)) })),
+      delegate: (request) =>
+        allPartitions(admin, request)?.remove(api.streams.trim, { before: commonPosition(request.body.before) }),
+      handle: ({ body, ...request }) =>
+        admin.change(admin.nameOf(request), (stream) => ({
+          messages: stream.log.removeBefore(stream.offsetOf(body.before)),
+        })),
     },
     replay: ({ path: { name }, body: { client, user, since } }) => {
       // Throws if no node has the stream.
       admin.nodesOf(name)
+      if (admin.countOf(name) > 1 && typeof since === 'object' && 'offset' in since)
+        throw malformed('since: each partition has its own offsets, so give earliest or a time')
       const session = sessions.find({ id: client, user })
       return new Promise<ReplayResult>((done) =>
         admin.broker.consuming.replay(session, admin.addressOf(name), since, done),
@@ -40,26 +56,45 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
     },
     groups: {
       hosts,
+      delegate: (request) => allPartitions(admin, request)?.groups(request.query),
       handle: ({ path, query }) => {
-        const stream = admin.find(path.name)
+        const stream = admin.find(admin.nameOf({ path, query }))
         const order = { value: () => 0, id: (reader: StreamReader) => shortKey(reader.group!) }
-        const page = selectPage(groupsOf(stream), query, order, (reader) => groupSummaryOf(stream, reader))
+        const page = selectPage(groupsOf(stream), query, order, (reader) =>
+          admin.groupWithPartition(stream, groupSummaryOf(stream, reader)),
+        )
         return { ...mergePages([page], query.limit, query.natural), items: page.items }
       },
     },
     resetGroup: {
       hosts,
-      handle: ({ path, body }) => admin.change(path.name, (stream) => seek(stream, body.group, body.to)),
+      delegate: ({ body, ...request }) =>
+        allPartitions(admin, request)?.changeGroup(api.streams.resetGroup, { ...body, to: commonPosition(body.to) }),
+      handle: ({ body, ...request }) => changeGroup(request, (stream) => seek(stream, body.group, body.to)),
     },
     rewindGroup: {
       hosts,
-      handle: ({ path, body }) => admin.change(path.name, (stream) => seek(stream, body.group, earlier(stream, body))),
+      delegate: ({ body, ...request }) => {
+        const all = allPartitions(admin, request)
+        if (all && body.messages !== undefined) throw needsPartition('a number of messages')
+        return all?.changeGroup(api.streams.rewindGroup, body)
+      },
+      handle: ({ body, ...request }) =>
+        changeGroup(request, (stream) => seek(stream, body.group, earlier(stream, body))),
     },
     deleteGroup: {
       hosts,
-      handle: ({ path, body }) => admin.change(path.name, (stream) => deleteGroup(stream, body.group)),
+      delegate: ({ body, ...request }) => allPartitions(admin, request)?.changeGroup(api.streams.deleteGroup, body),
+      handle: ({ body, ...request }) => changeGroup(request, (stream) => deleteGroup(stream, body.group)),
     },
   })
+}
+
+/** A position that means the same in all partitions, as a request gives it. */
+function commonPosition(start: StreamStart): string {
+  if (typeof start === 'string') return start
+  if ('offset' in start) throw needsPartition('an offset, or a Unix time in seconds,')
+  return new Date(start.atMs).toISOString()
 }
 
 function findGroup(stream: MessageStream, name: string): StreamReader {

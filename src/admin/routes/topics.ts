@@ -1,10 +1,11 @@
+import { api } from '../../api/index.ts'
 import { topicContract } from '../../api/topics.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { bind, type Route } from '../route.ts'
 import { combineTopics, TopicTree } from '../topics/tree.ts'
 import { recentValues, storedValues } from '../topics/values.ts'
-import { activeNode } from './destinations.ts'
+import { activeNode, allPartitions } from './destinations.ts'
 
 /** The topic explorer. */
 export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly Route[] {
@@ -25,7 +26,14 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
     },
     stored: {
       hosts: activeNode(streams),
-      handle: ({ path, query }) => storedValues(streams.find(path.name).log, query, broker.parts.clock),
+      delegate: (request) =>
+        allPartitions(streams, request)?.ask(
+          api.topics.stored,
+          request.query,
+          streams.partitionOfTopic(request.path.name, request.query.topic),
+        ),
+      handle: ({ path, query }) =>
+        storedValues(streams.find(streams.nameOf({ path, query })).log, query, broker.parts.clock),
     },
   })
 }

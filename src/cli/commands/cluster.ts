@@ -1,5 +1,12 @@
 import type { Command } from 'commander'
-import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
+import {
+  drainCommand,
+  evictCommand,
+  leaveCommand,
+  rebalanceCommand,
+  routesCommand,
+  statusCommand,
+} from './cluster/nodes.ts'
 import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
 import { commandGroup } from '../support/flags.ts'
 import type { Io } from '../support/io.ts'
@@ -12,6 +19,7 @@ export function clusterCommand(io: Io): Command {
     .addCommand(joinCommand(io))
     .addCommand(statusCommand(io))
     .addCommand(drainCommand(io))
+    .addCommand(rebalanceCommand(io))
     .addCommand(leaveCommand(io))
     .addCommand(evictCommand(io))
     .addCommand(routesCommand(io))

@@ -6,6 +6,9 @@ import type { Io } from '../support/io.ts'
 import { addCommand } from '../support/destinations/add.ts'
 import {
   removalFlags,
+  partOf,
+  partitionFlag,
+  type PartitionFlags,
   destinationCommand,
   confirmedClient,
   noteRemoved,
@@ -36,8 +39,8 @@ function removeCommand(io: Io): Command {
 
 function purgeCommand(io: Io): Command {
   const command = destinationCommand('queue', 'purge', 'delete all messages, also those in flight', 'jobs --yes')
-  return removalFlags(command).action(async (name: string, flags: AdminFlags) => {
+  return removalFlags(partitionFlag(command)).action(async (name: string, flags: PartitionFlags) => {
     const client = await confirmedClient('queue', name, `Delete all messages of the queue ${name}?`, flags, io)
-    noteRemoved(await client.call(api.queues.purge, { name, node: flags.node }), io)
+    noteRemoved(await client.call(api.queues.purge, { name, ...partOf(flags) }), io)
   })
 }

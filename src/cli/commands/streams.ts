@@ -5,11 +5,14 @@ import { parseDuration } from '../../api/units.ts'
 import { AdminClient, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { commandGroup, integer } from '../support/flags.ts'
-import { type Column, numbers } from '../support/output.ts'
+import { type Column, numbers, rowsText, type ShowFlags } from '../support/output.ts'
 import { CliError, Exit, type Io, note } from '../support/io.ts'
 import { addCommand } from '../support/destinations/add.ts'
 import {
   partFlag,
+  partOf,
+  partitionFlag,
+  type PartitionFlags,
   removalFlags,
   destinationCommand,
   confirmedClient,
@@ -21,13 +24,23 @@ import { listCommand, peekCommand, showCommand } from '../support/destinations/s
 import { plural } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
 
-const groupColumns: readonly Column<GroupSummary>[] = [
+const groupColumns: readonly Column<Omit<GroupSummary, 'offset' | 'partitions'> & { offset: number | undefined }>[] = [
   'group',
   numbers('OFFSET', ({ offset }) => offset, String),
   numbers('LAG', ({ lag }) => lag),
   numbers('INFLIGHT', ({ inFlight }) => inFlight),
   numbers('MEMBERS', ({ consumers }) => consumers),
 ]
+
+/** With partitions, a line for each follows the total of a group. */
+function groupsText(groups: readonly GroupSummary[], flags: ShowFlags, io: Io): string {
+  if (!groups.some(({ partitions }) => partitions)) return rowsText(groups, groupColumns, flags, io)
+  const rows = groups.flatMap(({ partitions = [], ...total }) => [
+    ...(partitions.length > 1 ? [{ ...total, offset: undefined, partition: 'all', node: '-' }] : []),
+    ...partitions.map((one) => ({ group: total.group, ...one })),
+  ])
+  return rowsText(rows, [...groupColumns, 'partition', 'node'], flags, io)
+}
 
 // Commander passes the previous value as a second argument.
 const position = (text: string): string => parsePosition(text)
@@ -38,7 +51,7 @@ export function streamsCommand(io: Io): Command {
     .addCommand(listCommand('stream', io))
     .addCommand(showCommand('stream', io))
     .addCommand(addCommand('stream', io))
-    .addCommand(removeCommand(io))
+    .addCommand(partitionFlag(removeCommand(io)))
     .addCommand(
       peekCommand('stream', io)
         .option('--from <position>', positionRule, position)
@@ -46,10 +59,10 @@ export function streamsCommand(io: Io): Command {
           new Option('--last <count>', 'only the last so many messages').argParser(integer(1, 1e9)).conflicts('from'),
         ),
     )
-    .addCommand(trimCommand(io))
-    .addCommand(offsetsCommand(io))
-    .addCommand(resetCommand(io))
-    .addCommand(rewindCommand(io))
+    .addCommand(partitionFlag(trimCommand(io)))
+    .addCommand(partitionFlag(offsetsCommand(io)))
+    .addCommand(partitionFlag(resetCommand(io)))
+    .addCommand(partitionFlag(rewindCommand(io)))
     .addCommand(replayCommand(io))
 }
 
@@ -57,10 +70,10 @@ function removeCommand(io: Io): Command {
   const description = 'delete a stream with its messages, or one of its consumer groups'
   return removalFlags(destinationCommand('stream', 'rm', description, 'history --yes', 'history --group billing'))
     .option('--group <name>', 'delete only this consumer group')
-    .action(async (name: string, { group, ...flags }: AdminFlags & { readonly group?: string }) => {
+    .action(async (name: string, { group, ...flags }: PartitionFlags & { readonly group?: string }) => {
       if (group === undefined) return removeDestination('stream', name, flags, io)
       const client = await confirmedClient('stream', name, `Delete the group ${escapeControls(group)}?`, flags, io)
-      await client.call(api.streams.deleteGroup, { name, node: flags.node, group })
+      await client.call(api.streams.deleteGroup, { name, ...partOf(flags), group })
       note(io, `group ${escapeControls(group)} was deleted`)
     })
 }
@@ -69,10 +82,10 @@ function trimCommand(io: Io): Command {
   const examples = ['history --before 7d', 'history --before latest --yes']
   return removalFlags(destinationCommand('stream', 'trim', 'delete the messages before a position', ...examples))
     .requiredOption('--before <position>', positionRule, position)
-    .action(async (name: string, { before, ...flags }: AdminFlags & { readonly before: string }) => {
+    .action(async (name: string, { before, ...flags }: PartitionFlags & { readonly before: string }) => {
       const question = `Delete the messages of the stream ${name} before ${before}?`
       const client = await confirmedClient('stream', name, question, flags, io)
-      noteRemoved(await client.call(api.streams.trim, { name, node: flags.node, before }), io)
+      noteRemoved(await client.call(api.streams.trim, { name, ...partOf(flags), before }), io)
     })
 }
 
@@ -83,8 +96,14 @@ function offsetsCommand(io: Io): Command {
     'list the consumer groups with offset, lag and members',
     'history',
   )
-  return listFlags(command).action((name: string, flags: ListFlags) =>
-    showList(api.streams.groups, { name }, groupColumns, flags, io),
+  return listFlags(command).action((name: string, flags: ListFlags & PartitionFlags) =>
+    showList(
+      api.streams.groups,
+      { name, partition: flags.partition },
+      (groups, how) => groupsText(groups, how, io),
+      flags,
+      io,
+    ),
   )
 }
 
@@ -118,11 +137,12 @@ function distance(text: string): { messages: number } | { seconds: number } {
 async function moveGroup<Input extends object>(
   route: ApiRoute<Input, GroupSummary>,
   input: NoInfer<Input>,
-  flags: AdminFlags,
+  flags: PartitionFlags,
   io: Io,
 ): Promise<void> {
-  const { group, offset, lag } = await callAdmin(flags, io, route, { ...input, node: flags.node })
-  note(io, `group ${escapeControls(group)} continues at offset ${offset}, with a lag of ${plural(lag, 'message')}`)
+  const { group, offset, lag, partitions = [] } = await callAdmin(flags, io, route, { ...input, ...partOf(flags) })
+  const place = partitions.length > 1 ? `in ${partitions.length} partitions` : `at offset ${offset}`
+  note(io, `group ${escapeControls(group)} continues ${place}, with a lag of ${plural(lag, 'message')}`)
 }
 
 function replayCommand(io: Io): Command {

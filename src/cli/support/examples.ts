@@ -39,6 +39,7 @@ godwit cluster token --cluster ./my-cluster --expires 10m
 godwit cluster status
 godwit cluster status --admin 10.0.0.7:18083 --token-file admin-token --json
 godwit cluster drain --rate 500
+godwit cluster rebalance
 godwit cluster leave --data ./a
 godwit cluster leave --data ./a --yes
 godwit cluster evict b

@@ -31,6 +31,7 @@ const settings: Readonly<Record<string, Setting>> = {
     only: 'queue',
     options: ['least-in-flight', 'round-robin', 'key', 'single-active'],
   },
+  partitions: { label: 'Partitions', isNumber: true },
   key: { label: 'Message key', example: 'level:2' },
   priorities: { label: 'Priorities', only: 'queue', options: flag },
   lastValue: { label: 'Only the last value of a key', only: 'queue', options: flag },
@@ -50,7 +51,8 @@ function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?
   const fields = Object.entries(settings)
     .filter(([, { only = kind }]) => only === kind)
     .map(([name, { label, example, isNumber, options }]) => {
-      const field = { label, name, defaultValue: String(current[name] ?? '') }
+      const value = current[name] ?? ''
+      const field = { label, name, defaultValue: Array.isArray(value) ? JSON.stringify(value) : String(value) }
       if (!options)
         return <Field {...field} type={isNumber ? 'number' : 'text'} placeholder={example && `e.g. ${example}`} />
       const all = ['', ...options]
@@ -74,9 +76,12 @@ function SettingFields({ kind, current = {} }: { kind: DestinationKind; current?
 }
 
 function save(kind: DestinationKind, name: string, values: Values, filterBefore?: unknown): Promise<SourceDetails> {
-  if (values.filter && values.filter !== filterBefore) singleFilter(values.filter, `A ${kind} has only one.`)
+  const isList = /^\[\s*["{]/.test(values.filter ?? '')
+  if (!isList && values.filter && values.filter !== filterBefore)
+    singleFilter(values.filter, 'Write several as ["a/#", "b/#"].')
   const given = Object.entries(settings).map(([key, { isNumber, options }]): [string, unknown] => {
     const text = values[key]
+    if (key === 'filter' && isList) return [key, JSON.parse(text!)]
     return [key, text && (isNumber ? Number(text) : options === flag ? text === 'true' : text)]
   })
   return call(api[`${kind}s`].set, { ...Object.fromEntries(given), name }).catch(({ message }: Error) => {

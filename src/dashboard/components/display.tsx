@@ -68,7 +68,7 @@ const destination = /^(?:\$share\/[^/]+\/)?\$(queue|stream|output)\/([\w.@-]+)$/
 
 /** Queues, streams and outputs appear in lists of clients, and have pages of their own. */
 export function ClientLink({ client, tenant, user }: { client: string; tenant?: string; user?: string }): VNode {
-  const [, kind, name] = destination.exec(client) ?? []
+  const [, kind, name] = destination.exec(client.replace(/:\d+(?=@|$)/, '')) ?? []
   const href = kind ? linkTo(kind, { name }) : linkTo('client', { id: client, tenant, user })
   return client === '' ? <>–</> : <a href={href}>{visible(client, 120)}</a>
 }

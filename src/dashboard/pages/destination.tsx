@@ -1,7 +1,13 @@
 import type { VNode } from 'preact'
 import { api } from '../../api/index.ts'
 import type { DestinationKind } from '../../api/destination-settings.ts'
-import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
+import type {
+  GroupSummary,
+  SourceDetails,
+  DestinationItem,
+  PartitionSummary,
+  SourceSummary,
+} from '../../api/destinations.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { DestinationActions, positions } from '../components/destination-actions.tsx'
@@ -21,8 +27,20 @@ const consumerColumns: Column<SourceDetails['clients'][number]>[] = [
   { head: 'In flight', cell: (row) => row.inFlight, right: true },
 ]
 
+const partitionColumns: Column<Partial<PartitionSummary>>[] = [
+  { head: 'Partition', cell: (row) => String(row.partition) },
+  { head: 'State', cell: (row) => <Badge state={row.state ?? 'unreachable'} /> },
+  { head: 'Node', cell: (row) => row.node },
+  { head: 'Messages', cell: (row) => row.messages, right: true },
+  { head: 'Lag', cell: (row) => row.lag, right: true },
+]
+
+function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {
+  return partition === undefined ? String(offset) : `${partition}:${offset}`
+}
+
 const messageColumns: Column<DestinationItem>[] = [
-  { head: 'Offset', cell: (row) => String(row.offset) },
+  { head: 'Offset', cell: offsetText },
   { head: 'Time', cell: (row) => time(row.at) },
   { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
   { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
@@ -51,6 +69,13 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
           >
             <Summary kind={kind} {...destination} />
           </Card>
+          {destination.partitions && (
+            <Card title="Partitions">
+              <Table columns={partitionColumns} rows={[...destination.partitions, ...(destination.unavailable ?? [])]}>
+                No partitions.
+              </Table>
+            </Card>
+          )}
           <SourceCharts kind={kind} name={name} />
           {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
@@ -73,7 +98,7 @@ function Summary({ kind, ...destination }: SourceSummary & { kind: DestinationKi
   const facts = {
     State: <Badge state={destination.state} />,
     Node: destination.node,
-    Filter: <Code text={destination.filter} />,
+    Filter: <Code text={destination.filters?.join(' ') ?? destination.filter} />,
     'Defined by': origins[destination.origin],
     Messages: destination.messages,
     Size: bytes(destination.bytes),
@@ -106,13 +131,13 @@ function Replay({ name }: { name: string }): VNode {
 
 function Groups({ name, address }: { name: string; address: string }): VNode {
   const reset = async (group: string, { to = '' }: Values): Promise<string> => {
-    const { offset } = await call(api.streams.resetGroup, { name, group, to: withLocalZone(to) })
-    return `${group} continues at offset ${offset}.`
+    const { offset, partitions } = await call(api.streams.resetGroup, { name, group, to: withLocalZone(to) })
+    return partitions ? `${group} was moved in all partitions.` : `${group} continues at offset ${offset}.`
   }
   const columns: Column<GroupSummary>[] = [
     { head: 'Group', cell: (row) => row.group },
     { head: 'Members', cell: (row) => row.consumers, right: true },
-    { head: 'Offset', cell: (row) => String(row.offset), right: true },
+    { head: 'Offset', cell: (row) => (row.partitions ?? [row]).map(offsetText).join(' '), right: true },
     { head: 'Lag', cell: (row) => row.lag, right: true },
     {
       head: 'Actions',

@@ -11,7 +11,7 @@ import { DeadLetters } from './dead-letters.tsx'
 const destinationColumns = (kind: string): Column<SourceSummary>[] => [
   { head: 'Name', cell: ({ name }) => <a href={linkTo(kind, { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
-  { head: 'Filter', cell: (row) => <Code text={row.filter} /> },
+  { head: 'Filter', cell: (row) => <Code text={row.filters?.join(' ') ?? row.filter} /> },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Consumers', cell: (row) => row.consumers, right: true },
   { head: 'In flight', cell: (row) => row.inFlight, right: true, wide: true },

@@ -124,6 +124,25 @@ function failureText({ remaining, waiting, unmoved = [] }: DrainReport): string 
   return undefined
 }
 
+/** `godwit cluster rebalance`. A request begins only the next moves, so it is repeated. */
+export function rebalanceCommand(io: Io): Command {
+  return adminCommand('rebalance', 'spread partitions evenly over the nodes, and wait until they have moved').action(
+    async (flags: AdminFlags) => {
+      const client = await AdminClient.of(flags, io.env)
+      // Two answers must agree, because a node may not have heard of the last move yet.
+      for (let before = -1; ; await interruptible(io, wait(pauseMs))) {
+        const { nodes, unreachable } = await client.call(api.partitions.rebalance, {})
+        if (unreachable)
+          throw new CliError(Exit.failure, `node ${escapeControls(unreachable.join(', '))} did not answer`)
+        const left = nodes.reduce((sum, { moves }) => sum + moves, 0)
+        if (left === 0 && before === 0) return note(io, 'the partitions are balanced')
+        if (left > 0 && left !== before) note(io, `${plural(left, 'partition')} to move`)
+        before = left
+      }
+    },
+  )
+}
+
 const leaveHelp = `
 The other nodes forget this node, and it ends. What it stores is not available until it is started again, and messages
 that wait on it for other nodes may never be delivered. The command lists all of this before it asks. To move it first,

@@ -13,6 +13,9 @@ export interface ListFlags extends AdminFlags, ShowFlags {
   readonly limit?: number
 }
 
+/** For a list whose lines or columns depend on its items. */
+type ListText<Row> = (items: readonly Row[], flags: ShowFlags) => string
+
 /** Most items that the API returns at once. */
 const pageItems = 1000
 const shownOnTerminal = 100
@@ -34,12 +37,14 @@ export function listFlags(command: Command): Command {
 export async function showList<Input extends object, Row extends object>(
   route: ApiRoute<Input, Omit<ListPage<Row>, 'total'> & { readonly total?: number }>,
   query: NoInfer<Input>,
-  columns: readonly Column<NoInfer<Row>>[],
+  columns: readonly Column<NoInfer<Row>>[] | ListText<NoInfer<Row>>,
   flags: ListFlags,
   io: Io,
   afterTable?: (rows: readonly NoInfer<Row>[]) => void,
 ): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
+  const textOf: ListText<Row> =
+    typeof columns === 'function' ? columns : (rows, how) => rowsText(rows, columns, how, io)
   const isTable = isForScreen(flags, io)
   // The columns of a table depend on all of its rows.
   const tableRows: Row[] = []
@@ -55,8 +60,7 @@ export async function showList<Input extends object, Row extends object>(
     const page = await client.call(route, pageQuery)
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0 && (page.items.length > 0 || page.next === undefined)
-    const lines = (): string =>
-      flags.json ? jsonLines(page.items) : rowsText(page.items, columns, { ...flags, headers }, io)
+    const lines = (): string => (flags.json ? jsonLines(page.items) : textOf(page.items, { ...flags, headers }))
     if (isTable) tableRows.push(...page.items)
     else if (!io.stdout.write(lines()) && (await Promise.race([closed, drained(io)]))) return
     for (const node of page.unreachable ?? []) missing.add(node)
@@ -65,7 +69,7 @@ export async function showList<Input extends object, Row extends object>(
     if (cursor === undefined) isPartial = page.isPartial === true
     cursor = page.next
   } while (cursor !== undefined && shown < limit)
-  if (isTable) io.stdout.write(rowsText(tableRows, columns, flags, io))
+  if (isTable) io.stdout.write(textOf(tableRows, flags))
   if (isPartial && cursor !== undefined && io.stdout.isTTY)
     note(io, `the first ${countText(shown)}; --limit shows more`)
   else if (shown < total && cursor !== undefined && io.stdout.isTTY)

@@ -1,3 +1,4 @@
+import { parseJson } from '../../../platform/attempt.ts'
 import { type Command, Option } from 'commander'
 import { z } from 'zod'
 import { api } from '../../../api/index.ts'
@@ -46,9 +47,11 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
-  const warning = typeof flags.filter === 'string' ? filterWarning(flags.filter, false) : undefined
-  if (warning !== undefined) note(io, `warning: --filter: ${warning}`)
-  const { node, state } = await client.call(routes.set, { ...settings, name })
+  for (const filter of [flags.filter].flat()) {
+    const warning = typeof filter === 'string' ? filterWarning(filter, false) : undefined
+    if (warning !== undefined) note(io, `warning: --filter: ${warning}`)
+  }
+  const { node, state, partitions } = await client.call(routes.set, { ...settings, name })
   if (state === 'pending')
     return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
   note(
@@ -58,7 +61,7 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   // A queue that a client has created has this policy, although no operator has chosen it.
   if (kind === 'queue' && flags.overflow === undefined && settings.overflow === 'drop-oldest')
     note(io, 'it still drops its oldest messages when it is full; --unset overflow max-bytes gives it the defaults')
-  if (before && before.node !== node)
+  if (before && !partitions && before.node !== node)
     note(io, `new messages go to node ${escapeControls(node)}; the earlier ones stay on ${escapeControls(before.node)}`)
   else if (typeof settings.node === 'string' && settings.node !== node)
     note(io, `it moves with its messages from node ${escapeControls(node)} to ${escapeControls(settings.node)}`)
@@ -66,6 +69,13 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
 
 /** Without defaults for commander, because a flag that is left out keeps the current value. */
 function optionsOf(key: string, field: z.ZodType): readonly Option[] {
+  if (key === 'filter')
+    return [
+      new Option(
+        '--filter <filter>',
+        'adds the messages that match it; repeat it for several, or give {"topic":…,"match":{…}}',
+      ).argParser(withFilter),
+    ]
   const { type, description = '', default: preset, enum: choices } = z.toJSONSchema(field, { io: 'input' })
   const name = flagName(key)
   const sentence = description
@@ -77,4 +87,10 @@ function optionsOf(key: string, field: z.ZodType): readonly Option[] {
   if (type === 'integer') return [new Option(`--${name} <number>`, text).argParser((given) => Number(given || NaN))]
   const option = new Option(`--${name} <${placeholders[key] ?? name}>`, text)
   return [choices ? option.choices(choices.map(String)) : option]
+}
+
+/** One filter stays a text, which earlier releases accept. */
+function withFilter(text: string, before: unknown): unknown {
+  const isObject = text.startsWith('{"')
+  return before === undefined && !isObject ? text : [before ?? [], isObject ? parseJson(text) : text].flat()
 }

@@ -2,11 +2,11 @@ import type { Command } from 'commander'
 import type { DestinationKind } from '../../../api/destination-settings.ts'
 import { isDestinationName, destinationNameRule } from '../../../destinations/address.ts'
 import { adminCommand, AdminClient, type AdminFlags } from '../admin/client.ts'
-import { flagParser } from '../flags.ts'
+import { flagParser, integer } from '../flags.ts'
 import { api } from '../../../api/index.ts'
 import { type Removed } from '../../../api/destinations.ts'
 import { confirm } from '../confirm.ts'
-import { type Io, note } from '../io.ts'
+import { type Io, note, usageError } from '../io.ts'
 import { plural } from '../text.ts'
 
 /** A command for one queue or stream. @param examples arguments */
@@ -28,6 +28,22 @@ export function destinationCommand(
 
 export const exampleNames = { queue: 'jobs', stream: 'history' }
 
+export interface PartitionFlags extends AdminFlags {
+  readonly partition?: number
+}
+
+export function partitionFlag(command: Command): Command {
+  return command.option('--partition <number>', 'only this partition, from 0', integer(0, 99_999))
+}
+
+/** The fields of a request that select a part of a queue or stream. */
+export function partOf({ node, partition }: PartitionFlags): {
+  node: string | undefined
+  partition: number | undefined
+} {
+  return { node, partition }
+}
+
 export function partFlag(command: Command): Command {
   return command.option('--node <name>', 'only the part on this node, after a move')
 }
@@ -41,16 +57,22 @@ export async function confirmedClient(
   kind: DestinationKind,
   name: string,
   question: string,
-  flags: AdminFlags,
+  flags: PartitionFlags,
   io: Io,
 ): Promise<AdminClient> {
   const client = await AdminClient.of(flags, io.env)
-  await client.call(api[`${kind}s`].show, { name, node: flags.node })
-  await confirm(io, question, flags.yes)
+  await client.call(api[`${kind}s`].show, { name, ...partOf(flags) })
+  await confirm(io, flags.partition === undefined ? question : `Partition ${flags.partition}: ${question}`, flags.yes)
   return client
 }
 
-export async function removeDestination(kind: DestinationKind, name: string, flags: AdminFlags, io: Io): Promise<void> {
+export async function removeDestination(
+  kind: DestinationKind,
+  name: string,
+  flags: PartitionFlags,
+  io: Io,
+): Promise<void> {
+  if (flags.partition !== undefined) throw usageError('--partition needs --group: a partition cannot be deleted')
   const client = await confirmedClient(kind, name, `Delete the ${kind} ${name} with all its messages?`, flags, io)
   const { messages } = await client.call(api[`${kind}s`].delete, { name, node: flags.node })
   note(io, `${kind} ${name} was deleted with ${plural(messages, 'message')}`)

@@ -1,24 +1,38 @@
 import type { Command } from 'commander'
 import { api } from '../../../api/index.ts'
 import type { DestinationKind } from '../../../api/destination-settings.ts'
-import type { SourceDetails, DestinationItem, SourceSummary } from '../../../api/destinations.ts'
-import { adminCommand, callAdmin, type AdminFlags } from '../admin/client.ts'
+import type { SourceDetails, DestinationItem, PartitionSummary, SourceSummary } from '../../../api/destinations.ts'
+import { adminCommand, callAdmin } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
-import { type Column, jsonLines, numbers, rowsText, shortened, pairColumns } from '../output.ts'
+import { type Column, jsonLines, numbers, rowsText, shortened, pairColumns, type ShowFlags } from '../output.ts'
 import type { Io } from '../io.ts'
 import { bytesText } from '../text.ts'
-import { exampleNames, partFlag, destinationCommand } from './command.ts'
+import { exampleNames, partFlag, partitionFlag, type PartitionFlags, partOf, destinationCommand } from './command.ts'
 
-const columns: readonly Column<SourceSummary>[] = [
-  'name',
-  shortened('FILTER', ({ filter }) => filter),
+const countColumns: readonly Column<Partial<Pick<SourceSummary, 'messages' | 'bytes' | 'inFlight' | 'consumers'>>>[] = [
   numbers('MESSAGES', ({ messages }) => messages),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
   numbers('INFLIGHT', ({ inFlight }) => inFlight),
   numbers('CONSUMERS', ({ consumers }) => consumers),
+]
+
+const columns: readonly Column<SourceSummary>[] = [
+  'name',
+  shortened('FILTER', ({ filter, filters }) => filters?.join(' ') ?? filter),
+  ...countColumns,
   'state',
   'origin',
+  { head: 'NODE', plain: ({ node }) => node, shown: (row) => row.node + partitionsText(row) },
+]
+
+type PartitionRow = Partial<Omit<PartitionSummary, 'node'>> & { node?: string | undefined }
+
+const partitionColumns: readonly Column<PartitionRow>[] = [
+  'partition',
   'node',
+  ...countColumns,
+  numbers('LAG', ({ lag }) => lag),
+  { head: 'STATE', plain: ({ state = 'unavailable' }) => state },
 ]
 
 const consumerColumns: readonly Column<SourceDetails['clients'][number]>[] = [
@@ -45,21 +59,30 @@ const deliveryColumns: readonly Column<DestinationItem>[] = [
 export function listCommand(kind: DestinationKind, io: Io): Command {
   return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
-    .action((flags: ListFlags) => showList(api[`${kind}s`].list, {}, columns, flags, io))
+    .option('--partitions', 'a line for each partition, with its node and lag')
+    .action((flags: ListFlags & { readonly partitions?: true }) => {
+      const text = (all: readonly SourceSummary[], how: ShowFlags): string => {
+        const rows = all.flatMap((one) => (one.partitions ?? [{ partition: 0 }]).map((part) => ({ ...one, ...part })))
+        return rowsText<PartitionRow & { name: string }>(rows, ['name', ...partitionColumns], how, io)
+      }
+      return showList(api[`${kind}s`].list, {}, flags.partitions ? text : columns, flags, io)
+    })
 }
 
 export function showCommand(kind: DestinationKind, io: Io): Command {
   return partFlag(
-    destinationCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]),
+    partitionFlag(
+      destinationCommand(kind, 'show', `print a ${kind} with its settings and consumers`, exampleNames[kind]),
+    ),
   )
     .option('--json', 'print JSON')
-    .action(async (name: string, flags: AdminFlags) => {
-      const details = await callAdmin(flags, io, api[`${kind}s`].show, { name, node: flags.node })
+    .action(async (name: string, flags: PartitionFlags) => {
+      const details = await callAdmin(flags, io, api[`${kind}s`].show, { name, ...partOf(flags) })
       io.stdout.write(flags.json ? jsonLines([details]) : detailsText(details, io))
     })
 }
 
-interface PeekMessageFlags extends ListFlags {
+interface PeekMessageFlags extends ListFlags, PartitionFlags {
   readonly payload?: true
   readonly from?: string
   readonly last?: number
@@ -67,20 +90,34 @@ interface PeekMessageFlags extends ListFlags {
 
 export function peekCommand(kind: DestinationKind, io: Io): Command {
   const example = `${exampleNames[kind]} --payload --limit 10`
-  return listFlags(destinationCommand(kind, 'peek', 'list messages without consuming them', example))
+  return listFlags(partitionFlag(destinationCommand(kind, 'peek', 'list messages without consuming them', example)))
     .option('--payload', 'also show the payloads')
     .action((name: string, flags: PeekMessageFlags) => {
       const { payload, from, last, limit = last } = flags
       const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
-      const query = { name, payload, ...(kind === 'stream' && { from, last }) }
-      return showList(api[`${kind}s`].peek, query, shown, { ...flags, ...(limit !== undefined && { limit }) }, io)
+      const query = { name, payload, partition: flags.partition, ...(kind === 'stream' && { from, last }) }
+      const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
+        rowsText(items, items[0]?.partition === undefined ? shown : ['partition', ...shown], how, io)
+      return showList(api[`${kind}s`].peek, query, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
 
-function detailsText({ settings, clients, ...stats }: SourceDetails, io: Io): string {
-  const shown = Object.entries(stats).filter(([name]) => name !== 'schemaVersion' && name !== 'filter')
-  const parts = [shown, Object.entries(settings)].map((rows) => rowsText(rows, pairColumns(), { headers: false }, io))
+function partitionsText({ partitions, partitionCount }: SourceSummary): string {
+  if (partitions === undefined) return ''
+  return ` (${partitions.length === partitionCount ? '' : `${partitions.length} of `}${partitionCount} partitions)`
+}
+
+function detailsText({ settings, clients, partitions, unavailable = [], ...stats }: SourceDetails, io: Io): string {
+  const shown = Object.entries(stats).filter(
+    ([name]) => !['schemaVersion', 'filter', 'filters', 'partitionCount'].includes(name),
+  )
+  const given = Object.entries(settings).flatMap(([name, value]) =>
+    [value].flat().map((one): [string, unknown] => [name, typeof one === 'object' ? JSON.stringify(one) : one]),
+  )
+  const parts = [shown, given].map((rows) => rowsText(rows, pairColumns(), { headers: false }, io))
+  if (partitions)
+    parts.push(rowsText<PartitionRow>([...partitions, ...unavailable], partitionColumns, { headers: true }, io))
   if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
   return parts.join('\n')
 }
