@@ -10,7 +10,7 @@ test('commands cover the partitions on all nodes', { timeout: 120_000 }, async (
   const broker = { port: cluster.node('b').ports.client } as TestBroker
   await run('streams add log --filter a/# --filter b/# --partitions 4')
   await run('queues add jobs --filter a/# --partitions 2')
-  expect(await run('streams add log --partitions 2', 2)).toContain('cannot shrink')
+  expect(await run('streams add log --partitions 2', 5)).toContain('cannot shrink')
   expect(await run('cluster rebalance')).toContain('balanced')
   for (const key of '123456') await publish(broker, `a/${key}`, key)
   expect(await run('streams ls --no-headers')).toMatch(/^log\ta\/# b\/#\t6\t.*\ta,b\n$/)
@@ -18,7 +18,7 @@ test('commands cover the partitions on all nodes', { timeout: 120_000 }, async (
   expect(await run('subs match b/1')).toContain('$stream/log')
   expect(lastColumn(await run('streams peek log --payload'))).toBe('PAYLOAD,1,2,3,4,5,6')
   expect(lastColumn(await run('streams peek log --payload --last 2'))).toBe('PAYLOAD,5,6')
-  expect(await run('streams reset log g --to 1', 2)).toContain('--partition')
+  expect(await run('streams reset log g --to 1', 5)).toContain('--partition')
   expect(await run('streams reset log g --to earliest')).toContain('in 4 partitions, with a lag of 6')
   expect(await run('streams reset log g --to 0 --partition 3')).toContain('at offset 0')
   expect(await run('streams offsets log')).toContain('g\t-\t6\t0\t0\tall')
