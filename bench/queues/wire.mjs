@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto'
 import net from 'node:net'
 
-export const payloadBytes = 64
+export const payloadBytes = Number(process.env.PAYLOAD_BYTES ?? 64)
 // Hexadecimal digits compress to about half. Equal payloads would favor a broker that compresses.
 const texts = Array.from({ length: 8192 }, () => Buffer.from(randomBytes(payloadBytes / 2).toString('hex')))
 
