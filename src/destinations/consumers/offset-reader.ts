@@ -58,11 +58,12 @@ export class OffsetReader {
     const session = this.#peer.session!
     const end = Math.min(log.durable, range.end)
     const nowMs = now()
+    const read = log.scanner()
     for (let steps = 0; range.next < end; steps++, range.next++) {
-      if (steps === stepsPerRun) return 'slice'
+      if (steps === 4 * stepsPerRun) return 'slice'
       range.next = Math.min(log.seek(range.next), end)
       if (range.next === end) break
-      const entry = log.read(range.next)
+      const entry = read(range.next)
       if (entry === undefined) return 'disk'
       const { message } = entry
       if (message.expiresAtMs <= nowMs) continue

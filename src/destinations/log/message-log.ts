@@ -215,7 +215,22 @@ export class MessageLog {
     if (offset >= this.tail.head) return this.#readTail(offset, blocks)
     const segment = this.#segmentOf(offset)!
     const content = segment.content ?? this.#load(segment, blocks)
-    if (content === undefined) return undefined
+    return content && this.#entryOf(segment, content, offset)
+  }
+
+  /** As `read`, for many messages without another use of the store between them. It copies no segment that the store has in memory. */
+  scanner(): (offset: number) => LogEntry | undefined {
+    let last: LogSegment | undefined
+    let content: SegmentContent | undefined
+    return (offset) => {
+      const segment = this.segmentAt(offset)
+      if (segment !== last) content = segment?.content ?? (this.#owner.definition.compress ? undefined : segment?.peek())
+      last = segment
+      return content ? this.#entryOf(segment!, content, offset) : this.read(offset)
+    }
+  }
+
+  #entryOf(segment: LogSegment, content: SegmentContent, offset: number): LogEntry {
     const index = offset - segment.summary.first
     const message = content.message(index, this.#context.topics, this.#store.offsetMs)
     return { offset, atMs: content.atMs(index), message }

@@ -30,7 +30,7 @@ export function isRecord({ topic, properties }: Message): boolean {
   return (
     properties !== undefined &&
     hasPropertyAt(properties, 0, RecordProperty.timestamp) &&
-    hasTextAt(topic.shown, '$stream/', 0)
+    hasTextAt(topic.name, '$stream/', topic.hiddenBytes)
   )
 }
 

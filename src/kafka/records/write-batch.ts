@@ -24,6 +24,8 @@ const topicHeader = Buffer.from('mqtt-topic')
 const omittedNames = [topicHeader, ...streamNames]
 /** -1 as a zigzag varint. */
 const nullLength = 1
+/** Room for the record that turns out not to fit. */
+const slackBytes = 1024
 const payloads = new RepeatedCopy()
 
 /** The most offsets that one batch can cover. */
@@ -32,7 +34,11 @@ export const batchOffsets = 2 ** 30
 /** Writes messages of a stream as one batch without compression. */
 export class BatchWriter {
   count = 0
-  readonly #writer = new RecordWriter(BatchField.records, (bytes) => Buffer.allocUnsafe(bytes))
+  #maxBytes = 0
+  /** It grows in few steps, because large buffers that are given up cause major garbage collections. */
+  readonly #writer = new RecordWriter(BatchField.records, (bytes) =>
+    Buffer.allocUnsafe(Math.max(bytes, Math.min(4 * bytes, this.#maxBytes + slackBytes))),
+  )
   readonly #baseOffset: number
   readonly #keyOf: KeyOf
   #baseMs = -1
@@ -55,6 +61,7 @@ export class BatchWriter {
     const writer = this.#writer
     const start = writer.at
     if (start + message.payloadLength > maxBytes) return false
+    if (maxBytes !== Infinity) this.#maxBytes = maxBytes
     const block = isRecord(message) ? message.properties : undefined
     const timestamp = block ? recordTimestamp(block) : atMs
     if (this.count === 0) this.#baseMs = timestamp
