@@ -25,6 +25,7 @@ export interface OpenRequest {
 
 export interface KafkaConnectionEvents {
   request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void
+  beginsLarge(peer: KafkaConnection, head: Buffer): void
   challenge(peer: KafkaConnection, data: Uint8Array | undefined): void
   /** The last chance to answer. */
   failing(peer: KafkaConnection, error: Error): void
@@ -193,6 +194,13 @@ export class KafkaConnection implements Peer, StreamEvents {
     const sinceMs = now()
     const maxBytes = Math.max(limits.packetBytes, requestBytes.least) + requestBytes.headers
     while (!this.#mustWait) {
+      // Without SASL, the first request can be a full batch. The client is logged in before the rest of it is kept.
+      const head = this.state === 'opened' && this.#frames.largeProduce(limits.packetBytesBeforeConnect, maxBytes)
+      if (head) {
+        if (head.length < limits.packetBytesBeforeConnect) return
+        this.#events.beginsLarge(this, head)
+        continue
+      }
       const frame = this.#frames.next(this.state === 'connected' ? maxBytes : limits.packetBytesBeforeConnect)
       if (frame === undefined) return
       const open = { bytes: frame.length, isPipelined: false }

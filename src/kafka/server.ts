@@ -89,6 +89,12 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     else this.#logIns.withoutSasl(peer, begin)
   }
 
+  beginsLarge(peer: KafkaConnection, head: Buffer): void {
+    peer.clientId = requestHeader.read(new KafkaReader(head)).clientId
+    peer.hold()
+    this.#logIns.withoutSasl(peer, () => peer.release())
+  }
+
   challenge(peer: KafkaConnection, data: Uint8Array | undefined): void {
     this.#logIns.challenge(peer, data)
   }

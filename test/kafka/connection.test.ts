@@ -53,6 +53,8 @@ test('a large request needs a log-in, and takes memory only as it arrives', () =
   const unknown = open()
   client.call(metadata, {})
   for (const { connection } of [client, unknown]) connection.data(hex('00100000'))
+  // Only Produce, which has the key 0, can be large as the first request.
+  unknown.connection.data(hex('0003'))
   client.connection.data(Buffer.alloc(100))
   expect([client.connection.state, unknown.connection.state]).toEqual(['connected', 'closed'])
   expect(client.connection.heldBytes).toBeLessThan(1000)

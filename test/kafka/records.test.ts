@@ -102,6 +102,8 @@ describe('Produce', () => {
       full.mockReturnValue(isFull)
       expect(produced(client, numbered(sequence, epoch))).toMatchObject({ errorCode: ErrorCode[error], baseOffset })
     }
+    let drawn = 0
+    server.broker.parts.host.random.below = () => drawn++
     expect(client.call(initProducerId, {}).producerId).not.toBe(client.call(initProducerId, {}).producerId)
     server.broker.destinations.delete(stream)
     expect(produced(client, one).errorCode).toBe(ErrorCode.unknownTopicOrPartition)

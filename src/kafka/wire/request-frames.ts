@@ -49,6 +49,14 @@ export class RequestFrames {
     return frame
   }
 
+  /** What has arrived of the next request, if it is a Produce request with more than `least` and at most `most` bytes. */
+  largeProduce(least: number, most: number): Buffer | undefined {
+    if (this.unreadBytes < sizeBytes) return undefined
+    const size = this.#buffer.readUInt32BE(this.#start)
+    const head = this.#buffer.subarray(this.#start + sizeBytes, this.#end)
+    return size > least && size <= most && !head[0] && !head[1] ? head : undefined
+  }
+
   clear(): void {
     this.#use(noBytes, 0)
   }
