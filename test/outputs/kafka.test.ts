@@ -40,6 +40,17 @@ test.each<[object, string, string, string]>([
   expect(batch.preview()).toEqual([`key ${key}\na: 0\na: 2\nmqtt-topic: plant/7\ngodwit-id: ${id}\n\n${value}`])
 })
 
+test.each<[Record<string, string>, string, string]>([
+  [{}, 'key null', ''],
+  [{ 'kafka-null': '', 'kafka-key': 'k', a: 'b' }, 'key k\na: b', 'null'],
+  [{ 'kafka-key-base64': 'AGs=', 'kafka-header': 'YQ==' }, 'key \0k\na: null', ''],
+])('a record of a Kafka producer with %j is unchanged', async (stored, head, value) => {
+  const userProperties = Object.entries({ 'kafka-ts': '5', ...stored })
+  const properties = encodeMessageProperties({ userProperties }, noPropertyLimits)
+  const batch = batchOf(await closedSinkOf({ to }), [recordOf('', { topic: '$stream/s', properties })])
+  expect(batch.preview()).toEqual([`${head}\ngodwit-id: m_1\n\n${value}`])
+})
+
 test('a message without the field of the key is refused', async () => {
   const sink = await closedSinkOf({ to, key: 'payload.id' })
   expect(() => batchOf(sink, [recordOf('{}')])).toThrow('key: payload.id reads a field')

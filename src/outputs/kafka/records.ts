@@ -1,3 +1,5 @@
+import { isRecord, isTombstone, keyPosition, recordKeyOf, timestampOf } from '../../destinations/log/record-form.ts'
+import type { Message } from '../../message/message.ts'
 import { decodeMessageProperties } from '../../message/message-properties.ts'
 import type { Splitter } from '../each.ts'
 import { type Expression, type Value, whyNoValue } from '../expression.ts'
@@ -24,6 +26,16 @@ export interface OutgoingRecord {
   readonly bytes: number
 }
 
+type Header = readonly [name: Buffer, value: Buffer | null]
+
+interface DefaultParts {
+  readonly key: Value
+  readonly value: Value
+  readonly headers: readonly Header[]
+}
+
+const idName = Buffer.from('godwit-id')
+
 /** @throws RecordError */
 export function outgoingRecord(record: OutputRecord, settings: RecordSettings): OutgoingRecord {
   const { message, element, offset, atMs } = record
@@ -36,20 +48,45 @@ export function outgoingRecord(record: OutputRecord, settings: RecordSettings): 
     return Buffer.from(encodeText(typeof result === 'string' ? result : toJson(result)))
   }
   const id = record.id()
-  const key = bytesOf('key', message.topic.shown)
-  const value = bytesOf('value', element ? element.item : message.payload())
-  const own = new Map([
-    ['mqtt-topic', message.topic.shown],
-    ['godwit-id', id],
-  ])
-  // Consumers trust these headers, so a publisher cannot set them.
-  const given = decodeMessageProperties(message.properties)?.userProperties?.filter(([name]) => !own.has(name)) ?? []
-  const headers = new Map([...given, ...own].map(([name, text]) => [Buffer.from(name), Buffer.from(text)]))
+  const given = isRecord(message) ? producedParts(message) : publishedParts(message)
+  const key = bytesOf('key', given.key)
+  const value = bytesOf('value', element ? element.item : given.value)
+  // Consumers drop records by this header, so a publisher cannot set it.
+  const headers = new Map(given.headers.filter(([name]) => !name.equals(idName))).set(idName, Buffer.from(id))
   const bytes = [key, value, ...headers].flat().reduce((sum, field) => sum + (field?.length ?? 0) + 5, 0)
-  return { id, offset, key, value, headers, timestamp: BigInt(Math.floor(atMs)), bytes }
+  return { id, offset, key, value, headers, timestamp: BigInt(Math.floor(timestampOf(message, atMs))), bytes }
 }
 
 export function describeRecord({ key, value, headers }: OutgoingRecord): string {
   const lines = [...headers].map(([name, text]) => `${String(name)}: ${String(text)}`)
   return [`key ${String(key)}`, ...lines, '', String(value)].join('\n')
+}
+
+function publishedParts(message: Message): DefaultParts {
+  const topic = message.topic.shown
+  const properties = userPropertiesOf(message.properties).filter(([name]) => name !== 'mqtt-topic')
+  properties.push(['mqtt-topic', topic])
+  const headers = properties.map(([name, text]): Header => [Buffer.from(name), Buffer.from(text)])
+  return { key: topic, value: message.payload(), headers }
+}
+
+/** Of a record that a Kafka client has written to a stream. */
+function producedParts(message: Message): DefaultParts {
+  const block = message.properties!
+  const key = recordKeyOf(message) ?? null
+  const properties = userPropertiesOf(block.subarray(keyPosition(block))).slice(key === null ? 0 : 1)
+  const headers = properties.map(([name, text]): Header => {
+    if (name !== 'kafka-header') return [Buffer.from(name), Buffer.from(text)]
+    const [binaryName, value = null] = text.split(':', 2).map((part) => Buffer.from(part, 'base64'))
+    return [binaryName!, value]
+  })
+  return {
+    key: key?.startsWith('\0') ? Buffer.from(key.slice(1), 'base64') : key,
+    value: isTombstone(message) ? null : message.payload(),
+    headers,
+  }
+}
+
+function userPropertiesOf(block: Uint8Array | undefined): readonly (readonly [string, string])[] {
+  return decodeMessageProperties(block)?.userProperties ?? []
 }

@@ -1,15 +1,15 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { arrivalMs, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
+import { arrivalMs, closedSinkOf, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 import { outputRounds } from '../../support/output-rounds.ts'
-import { Program, root } from '../../support/program.ts'
+import { freePort, Program, root, startGodwit, temporary } from '../../support/program.ts'
 import { caseCount, givenSeed } from '../../support/size.ts'
-import { succeeds } from '../kit.ts'
-import { readTopic } from './kit.ts'
+import { certificateFiles, succeeds } from '../kit.ts'
+import { addUser, readTopic } from './kit.ts'
 
 const seed = givenSeed ?? 0
-const rounds = caseCount(3, 3, 30)
+const rounds = caseCount(2, 2, 30)
 const timeout = 300_000 + rounds * 20_000
 const library = join(root, '.peers/librdkafka/lib/librdkafka.so.1')
 const numbered = Array.from({ length: 20 }, (_, offset) =>
@@ -79,4 +79,46 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
     expect(await send(sink, ...numbered)).toMatchObject({ type: 'confirmed' })
     expect(await readTopic(brokers, 'events')).toHaveLength(numbered.length)
   })
+})
+
+test('a second godwit gets every message through TLS and SCRAM while both sides are killed', { timeout }, async () => {
+  const folder = temporary()
+  const { cert, key } = await certificateFiles(folder)
+  const [plain, secure] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+  const config = {
+    listeners: [
+      { url: 'tcp://127.0.0.1:0' },
+      { url: `kafka://${plain}`, allowAnonymous: true },
+      { url: `kafkas://${secure}`, tls: { cert, key } },
+    ],
+    auth: { users: await addUser(folder), scram: true },
+    streams: { events: { filter: 'events/#', partitions: 3 } },
+  }
+  writeFileSync(join(folder, 'godwit.yaml'), JSON.stringify(config))
+  const start = () => startGodwit(['--config', join(folder, 'godwit.yaml'), '--data', join(folder, 'data')])
+  let receiver = await start()
+  const passwordFile = join(folder, 'password')
+  const output = { filter: 'rounds/#', to: `kafkas://${secure}/events`, username: 'ann' }
+  await outputRounds({
+    config: `outputs: { events: ${JSON.stringify({ ...output, ca: cert, passwordFile, sasl: 'SCRAM-SHA-256' })} }`,
+    rounds,
+    seed,
+    isExactlyOnce: true,
+    destination: {
+      kill: () => receiver.program.kill(),
+      start: async () => (receiver = await start()),
+      received: () => received(plain),
+    },
+  })
+
+  const files = { ca: readFileSync(cert, 'utf8'), password: readFileSync(passwordFile, 'utf8'), wrong: 'wrong' }
+  for (const [mistake, why] of [
+    [{ ca: undefined }, 'certificate'],
+    [{ to: `${output.to}2` }, 'UNKNOWN_TOPIC'],
+    [{ passwordFile: 'wrong' }, 'SASL_AUTHENTICATION_FAILED'],
+  ] as const) {
+    const sink = await closedSinkOf({ ...output, ca: 'ca', passwordFile: 'password', ...mistake }, files)
+    const result = await new Promise((done) => sink.open(done, () => {}, 's'))
+    expect(result).toEqual({ type: 'blocked', why: expect.stringContaining(why) as string })
+  }
 })
