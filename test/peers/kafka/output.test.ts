@@ -1,6 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
 import { arrivalMs, closedSinkOf, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 import { outputRounds } from '../../support/output-rounds.ts'
 import { freePort, Program, root, startGodwit, temporary } from '../../support/program.ts'
@@ -56,6 +57,14 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
     const records = await readTopic(brokers, 'events')
     expect(records).toHaveLength(100)
     expect(new Set(records.map(({ key, payload, partition }) => `${key} ${payload} ${partition}`)).size).toBe(20)
+  })
+
+  test('gets the records of the example in the guide', async () => {
+    const { brokers, to } = await mockCluster()
+    const guide = readFileSync(join(root, 'docs/guides/kafka-output.md'), 'utf8')
+    const { outputs } = parse(/```yaml\n([^`]+)/.exec(guide)![1]!) as { outputs: { telemetry: object } }
+    await send(await sinkOf({ ...outputs.telemetry, to }), recordOf('21.5', { topic: 'plant/7/telemetry' }))
+    expect(await readTopic(brokers, 'events')).toMatchObject([{ key: '7', payload: '21.5' }])
   })
 
   test('gets nulls, headers and the time', async () => {
