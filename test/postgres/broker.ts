@@ -18,7 +18,7 @@ export class Broker {
     replica: object,
     more: object = {},
   ) {
-    const config = { replica, limits, ...more }
+    const config = { listeners: [{ url: 'tcp://127.0.0.1:0' }], replica, limits, ...more }
     writeFileSync(join(this.#folder, 'godwit.yaml'), JSON.stringify(config))
     onTestFailed(() => {
       const lines = this.#runs
@@ -33,7 +33,7 @@ export class Broker {
   }
 
   async start(): Promise<void> {
-    const args = ['start', '--listen', 'tcp://127.0.0.1:0', '--data', 'data', '--config', 'godwit.yaml']
+    const args = ['start', '--data', 'data', '--config', 'godwit.yaml']
     this.#runs.push(godwit(args, { cwd: this.#folder }))
     void this.program.code.then(() => (this.port = 0))
     this.port = (await readListeners(this.program)).port
@@ -43,6 +43,11 @@ export class Broker {
   async startFirst(): Promise<void> {
     await this.start()
     await this.program.err.until('the replica is current')
+  }
+
+  /** Runs an admin command on this broker. */
+  command(...args: string[]): ReturnType<Program['ended']> {
+    return godwit([...args, '--data', 'data'], { cwd: this.#folder }).ended()
   }
 
   async kill(losesDisk: boolean): Promise<void> {

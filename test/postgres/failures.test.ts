@@ -1,24 +1,16 @@
 // Three brokers and three PostgreSQL servers under load. TEST_SEED selects the failures, TEST_CASES their number.
 import { randomInt } from 'node:crypto'
-import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { freePort, godwit, temporary } from '../support/program.ts'
 import { SeededRandom } from '../support/random.ts'
-import { Broker } from './broker.ts'
-import { Link } from './link.ts'
+import type { Broker } from './broker.ts'
 import { Load, patience } from './load.ts'
+import { type Node, startNodes } from './nodes.ts'
 import { Patroni } from './patroni.ts'
 import { caseCount, givenSeed } from '../support/size.ts'
 
 const rounds = caseCount(8, 8, 200)
 const seed = givenSeed ?? randomInt(1_000_000)
-
-interface Node {
-  readonly broker: Broker
-  readonly fromNodes: Link
-  readonly toDatabase: readonly Link[]
-}
 
 interface Round extends Node {
   readonly others: readonly Node[]
@@ -104,25 +96,6 @@ async function isolate({ broker, fromNodes, toDatabase, others, load, random }: 
   await expect.poll(() => broker.port, patience).toBe(0)
   await broker.start()
   load.avoid(undefined)
-}
-
-async function startNodes(databasePorts: readonly number[]): Promise<Node[]> {
-  const directory = join(temporary(), 'cluster')
-  expect(await godwit(['cluster', 'init', directory]).code).toBe(0)
-  const ports = [await freePort(), await freePort(), await freePort()]
-  const links = await Promise.all(ports.map((port) => Link.to(port)))
-  const addresses = links.map(({ address }) => address)
-  return Promise.all(
-    ['a', 'b', 'c'].map(async (node, at) => {
-      const toDatabase = await Promise.all(databasePorts.map((port) => Link.to(port)))
-      const url = `postgres://godwit@${toDatabase.map(({ address }) => address).join()}/postgres`
-      const cluster = { directory, node, listen: `127.0.0.1:${ports[at]}`, advertise: addresses[at], join: addresses }
-      // A start must outlast a failover of the database.
-      const broker = new Broker(node, { url, timeoutSeconds: 30 }, { cluster })
-      await broker.startFirst()
-      return { broker, fromNodes: links[at]!, toDatabase }
-    }),
-  )
 }
 
 function print(line: string): void {

@@ -47,6 +47,11 @@ export class Link {
     for (const connection of this.#connections) connection.isCut ||= this.#cuts(connection.near)
   }
 
+  /** The current connections still carry requests, but no answers. */
+  dropAnswers(): void {
+    for (const { far } of this.#connections) far.removeAllListeners('data')
+  }
+
   /** Closes the connections that were cut. New ones work. */
   restore(): void {
     this.#cuts = () => false
