@@ -86,12 +86,22 @@ describe('Produce', () => {
     expect(() => produced(start().client, batch)).toThrow('closed')
   })
 
+  test('batches in flight behind one that a move has refused get the same error', () => {
+    const { client, server } = start()
+    produced(client, numbered(0))
+    vi.spyOn(server.broker.destinations.directory, 'isCopied').mockReturnValueOnce(true)
+    for (const sequence of [2, 4, 6, 8, 10])
+      expect(produced(client, numbered(sequence)).errorCode).toBe(ErrorCode.notLeaderOrFollower)
+    expect(produced(client, numbered(4)).errorCode).toBe(ErrorCode.outOfOrderSequenceNumber)
+    expect(produced(client, numbered(2)).baseOffset).toBe(2)
+  })
+
   test('checks sequences and epochs, also on a full disk', () => {
     const { client, server } = start()
     const full = vi.spyOn(server.broker.parts.store, 'full', 'get')
     for (const [sequence, epoch, isFull, error, baseOffset] of [
       [0, 0, true, 'notEnoughReplicas', -1],
-      [2, 0, false, 'outOfOrderSequenceNumber', -1],
+      [2, 0, false, 'notEnoughReplicas', -1],
       [0, 0, false, 'none', 0],
       [2, 0, false, 'none', 2],
       [0, 0, true, 'none', 0],

@@ -25,6 +25,7 @@ import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
 import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
 import { readBatch, RefusedBatch } from './read-batch.ts'
+import { TemporaryRefusals } from './temporary-refusals.ts'
 
 const partitionAnswer = struct({
   index: int32,
@@ -105,6 +106,7 @@ export class Producers implements KafkaService {
   readonly #context: KafkaContext
   /** The first batch of their producer was refused. Batches behind it are out of order: the producer was not forgotten. */
   readonly #unstarted = new WeakSet<Peer>()
+  readonly #refusals = new TemporaryRefusals()
 
   constructor(context: KafkaContext) {
     this.#context = context
@@ -162,7 +164,9 @@ export class Producers implements KafkaService {
   #append(peer: Peer, partition: ProducedPartition, budget: Budget, then: (log?: MessageLog) => void): void {
     const { name, answer, records } = partition
     const { broker, topics } = this.#context
-    const refuse = (errorCode: ErrorCode, why?: string): void => {
+    const address = topics.addressOf(peer, name, answer.index)
+    const refuse = (cause: ErrorCode, why?: string): void => {
+      const errorCode = address === undefined ? cause : this.#refusals.errorFor(peer, address, cause)
       if (beginsSequence(asBuffer(records))) this.#unstarted.add(peer)
       const isBehindFirst = errorCode === ErrorCode.unknownProducerId && this.#unstarted.has(peer)
       answer.errorCode = isBehindFirst ? ErrorCode.outOfOrderSequenceNumber : errorCode
@@ -186,6 +190,7 @@ export class Producers implements KafkaService {
       { ...batch, target: () => (find() === hosted ? hosted : undefined) },
       (result) => {
         if ('refusal' in result) return refuse(errorCodes[result.refusal], result.why)
+        this.#refusals.end(peer, result.stream.address)
         answer.baseOffset = result.offset
         then(result.stream.log)
       },
