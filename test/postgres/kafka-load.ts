@@ -109,8 +109,9 @@ export class KafkaLoad {
   }
 
   async #publish(client: MqttClient, key: string): Promise<void> {
-    for (let number = 0; this.#isLoading; number++) {
-      const value = `${key} ${number}`
+    let number = 0
+    while (this.#isLoading) {
+      const value = `${key} ${number++}`
       const isAccepted = await client.publishAsync(`events/${key}`, value, { qos: 2 }).then(
         () => true,
         () => false,
