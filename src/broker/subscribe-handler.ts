@@ -6,11 +6,12 @@ import { maxTopicBytes, parseFilter } from '../message/topic.ts'
 import { parseDestinationFilter, shownAddress, whyNoDestination } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
+import { maxPartitions } from '../destinations/definition.ts'
 import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
 import { type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
-import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
+import { type Conditions, conditionsOf, partitionCondition, selectedPartition } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import { type Lsn, whyFull } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
@@ -52,6 +53,7 @@ interface RequestedFilter extends FilterToCheck {
   readonly filter: string
   readonly conditions?: Conditions | undefined
   readonly start?: StreamStart | undefined
+  readonly starts?: readonly StreamStart[] | undefined
   readonly fixedPrefetch?: number | undefined
   readonly closesOnDelete?: boolean
 }
@@ -145,7 +147,7 @@ export class SubscribeHandler {
     const denied =
       request.denied ??
       this.#limitRefusal(session, request) ??
-      (destination && this.#consuming.port.replacementRefusal(from))
+      (destination && this.#consuming.port.memoryRefusal(from, filter, selectedPartition(request.conditions)))
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
@@ -171,7 +173,7 @@ export class SubscribeHandler {
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
   #consume(
     from: Client,
-    { entry, filter, destination, start, fixedPrefetch, closesOnDelete, mayCreate }: RequestedFilter,
+    { entry, filter, destination, start, starts, fixedPrefetch, closesOnDelete, mayCreate }: RequestedFilter,
     existed: boolean,
     answer: SubscribeAnswer,
   ): void {
@@ -180,6 +182,7 @@ export class SubscribeHandler {
     const { address, filter: named, routesByFilter } = destination!
     const options = {
       start,
+      starts,
       fixedPrefetch,
       closesOnDelete,
       // The stored offset may be that of the client's other session.
@@ -187,11 +190,13 @@ export class SubscribeHandler {
       create: mayCreate ? named : undefined,
       expects: named === undefined ? undefined : { filter: named, mustCover: routesByFilter },
     }
-    const opened = (refusal: MqttError | undefined, offset?: number, warning?: string): void => {
+    const opened = (refusal: MqttError | undefined, offset?: number, warning?: string, offsets?: number[]): void => {
       if (warning !== undefined) answer.userProperties = { ...answer.userProperties, 'filter-warning': warning }
       // With it, a reader that loses its connection before the first message can continue without a gap.
       if (start === 'latest' && offset !== undefined && answer.codes.length === 1)
         answer.userProperties = { ...answer.userProperties, 'stream-offset': String(offset) }
+      if (start === 'latest' && offsets !== undefined && answer.codes.length === 1)
+        answer.userProperties = { ...answer.userProperties, 'stream-offsets': offsets.join() }
       if (refusal) {
         answer.why ??= refusal.message.replaceAll(address, () => shownAddress(address))
         answer.codes[at] = this.#refuse(from, entry.filter, refusal)
@@ -243,6 +248,8 @@ export class SubscribeHandler {
   }
 }
 
+/** The last one is for partitions that are added later. */
+const maxStarts = maxPartitions + 1
 const groupTooLong = new MqttError(
   Reason.topicFilterInvalid,
   'MQTT-3.9.3',
@@ -272,7 +279,7 @@ function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): Req
 /** Adds what the user properties of SUBSCRIBE and the address of a queue or stream ask for. */
 function withOptions(
   request: RequestedFilter,
-  { userProperties = [] }: SubscribePacket,
+  { entries, userProperties = [] }: SubscribePacket,
   conditions: Conditions | undefined,
 ): RequestedFilter {
   const { filter, parsed } = request
@@ -297,14 +304,21 @@ function withOptions(
     return invalid('the filter is too long')
   if (create?.startsWith('$share')) return invalid('the filter of a queue or stream cannot be a shared subscription')
   const offset = userProperties.find(([name]) => name === 'stream-offset')?.[1]
-  const start = offset === undefined ? undefined : parseStart(offset)
+  const list = userProperties.find(([name]) => name === 'stream-offsets')?.[1].split(',', maxStarts + 1)
+  if (list !== undefined && entries.length > 1) return invalid('stream-offsets needs a SUBSCRIBE with one filter')
+  const starts = list?.slice(0, maxStarts).flatMap((text) => parseStart(text) ?? [])
+  if (starts?.length !== list?.length) return invalid(`stream-offsets must have for each partition ${startRule}`)
+  const partition = userProperties.find(([name]) => name === 'stream-partition')?.[1]
+  if (partition !== undefined && !/^\d{1,5}$/.test(partition)) return invalid('stream-partition must be a number')
+  if (partition !== undefined) conditions = [...(conditions ?? []), [partitionCondition, partition]]
+  const start = offset === undefined ? starts?.[0] : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
   const prefetch = userProperties.find(([name]) => name === 'consumer-prefetch')?.[1]
   if (prefetch !== undefined && !/^[1-9]\d{0,4}$/.test(prefetch))
     return invalid('consumer-prefetch must be from 1 to 99999')
   const fixedPrefetch = prefetch === undefined ? undefined : Number(prefetch)
   const closesOnDelete = userProperties.some(([name, value]) => name === 'consumer-on-delete' && value === 'disconnect')
-  return { ...request, conditions, destination, start, fixedPrefetch, closesOnDelete, mayCreate: true }
+  return { ...request, conditions, destination, start, starts, fixedPrefetch, closesOnDelete, mayCreate: true }
 }
 
 /** A filter with the topic prefix of the client's tenant; undefined: it is invalid. */

@@ -13,6 +13,8 @@ import {
 } from './subscription.ts'
 
 export interface StreamedMessage extends ConsumedMessage {
+  /** 0 in a stream without partitions. Each has its own offsets. */
+  readonly partition: number
   readonly offset: number
   /** When it arrived in the stream. */
   readonly time: Date
@@ -23,6 +25,8 @@ export interface StreamedMessage extends ConsumedMessage {
 export interface ReadStreamOptions {
   /** Default: `latest`. */
   readonly from?: ReadFrom
+  /** Reads only this partition. A stream with several needs it for an offset in `from`. */
+  readonly partition?: number
   /** Most messages that wait in this process. Default: 100. */
   readonly prefetch?: number
   /** Creates the stream with this topic filter, if it does not exist. */
@@ -35,7 +39,7 @@ export interface StreamIterator extends AsyncIterableIterator<StreamedMessage> {
 }
 
 /**
- * Reads a stream in order. After a reconnect it continues with the next message. It ends with the client, and throws if it cannot go on.
+ * Reads each partition of a stream in order. After a reconnect it continues with the next message. It ends with the client, and throws if it cannot go on.
  * Resolves when the broker has granted the subscription.
  * @throws RefusedError
  */
@@ -44,10 +48,20 @@ export async function readStream(
   name: string,
   options: ReadStreamOptions = {},
 ): Promise<StreamIterator> {
-  checkKeys('the options of readStream', options, ['from', 'prefetch', 'filter'])
+  checkKeys('the options of readStream', options, ['from', 'partition', 'prefetch', 'filter'])
   const iterator = new PrefetchingIterator(usable(client), name, options)
   await iterator.subscription.opened
   return iterator
+}
+
+interface PartitionPlace {
+  /** Where the next subscription begins. Undefined: the broker has not said which offset `latest` was. */
+  position: string | undefined
+  /** The last message that the program has taken. The next subscription begins with it, to see whether its offset was reused. */
+  last?: { readonly offset: number; readonly timeMs: number } | undefined
+  /** The current subscription has brought a message. */
+  isCompared?: boolean
+  isAfterRestart?: boolean
 }
 
 /** A message is acknowledged when the program takes it, so the broker sends only as fast as the program reads. */
@@ -55,33 +69,46 @@ class PrefetchingIterator implements StreamIterator {
   readonly subscription: RenewedSubscription
   readonly #buffer: UnansweredMessage[] = []
   readonly #waiters: (() => void)[] = []
-  /** Where the next subscription begins. Undefined: the broker has not said which offset `latest` was. */
-  #position: string | undefined
-  /** The last message that the program has taken. The next subscription begins with it, to see whether its offset was reused. */
-  #last: { readonly offset: number; readonly timeMs: number } | undefined = undefined
-  #nextMessage: 'compare' | 'keep' | 'discard' = 'keep'
-  #isAfterRestart = false
+  /** By partition. */
+  readonly #places: PartitionPlace[] = []
+  /** Where partitions begin of which nothing is known. */
+  readonly #otherPosition: string
+  #isGranted = false
+  #isDiscarding = false
   #state: 'reading' | 'stopping' | 'ended' = 'reading'
   #error: Error | undefined = undefined
 
-  constructor(client: MqttClient, name: string, { from = 'latest', prefetch = 100, filter }: ReadStreamOptions) {
+  constructor(
+    client: MqttClient,
+    name: string,
+    { from = 'latest', partition, prefetch = 100, filter }: ReadStreamOptions,
+  ) {
     checkCount('prefetch', prefetch, 65_535)
-    this.#position = offsetText(from)
+    if (partition !== undefined) checkCount('partition + 1', partition + 1, 65_535)
+    this.#otherPosition = from instanceof Date ? offsetText(from) : 'earliest'
+    const first = this.#placeOf(partition ?? 0)
+    first.position = offsetText(from)
     this.subscription = new RenewedSubscription(client, filterOf('stream', name, filter), {
       userProperties: () => {
-        if (this.#position === undefined)
+        if (first.position === undefined)
           return new Error(`the connection was lost before the position in ${name} was known`)
-        this.#nextMessage = 'compare'
-        return { ...consumerProperties(prefetch, filter), 'stream-offset': this.#position }
+        this.#isDiscarding = false
+        for (const place of this.#places) place.isCompared = false
+        const properties = { ...consumerProperties(prefetch, filter), 'stream-offset': first.position }
+        if (partition !== undefined) return { ...properties, 'stream-partition': String(partition) }
+        const positions = [...this.#places.map(({ position }) => position), this.#otherPosition]
+        return this.#isGranted ? { ...properties, 'stream-offsets': positions.join() } : properties
       },
       granted: ({ properties }) => {
-        if (this.#position === 'latest') this.#position = properties?.userProperties?.['stream-offset']?.toString()
+        this.#isGranted = true
+        if (first.position !== 'latest') return
+        const { 'stream-offset': one, 'stream-offsets': all } = properties?.userProperties ?? {}
+        first.position = one?.toString()
+        for (const [index, position] of all?.toString().split(',').entries() ?? [])
+          this.#placeOf(index).position = position
       },
       receive: (message) => this.#receive(message),
-      interrupted: () => {
-        const [first] = this.#buffer.splice(0)
-        this.#position ??= first && String(streamMessageOf(first).offset)
-      },
+      interrupted: () => this.#emptyBuffer(),
       ended: (error) => this.#ended(error),
     })
   }
@@ -95,10 +122,11 @@ class PrefetchingIterator implements StreamIterator {
     if (this.#error) throw this.#error
     const message = this.#state === 'reading' ? this.#buffer.shift() : undefined
     if (message === undefined) return { done: true, value: undefined }
-    const value = streamMessageOf(message, this.#isAfterRestart)
-    this.#isAfterRestart = false
-    this.#last = { offset: value.offset, timeMs: value.time.getTime() }
-    this.#position = String(value.offset)
+    const place = this.#placeOf(partitionOf(message))
+    const value = streamMessageOf(message, place.isAfterRestart)
+    place.isAfterRestart = false
+    place.last = { offset: value.offset, timeMs: value.time.getTime() }
+    place.position = String(value.offset)
     message.answer(0)
     return { done: false, value }
   }
@@ -114,15 +142,27 @@ class PrefetchingIterator implements StreamIterator {
     while (this.#state !== 'ended') await this.#change()
   }
 
+  #placeOf(partition: number): PartitionPlace {
+    while (this.#places.length <= partition) this.#places.push({ position: this.#otherPosition })
+    return this.#places[partition]!
+  }
+
+  /** The next subscription brings these messages again. */
+  #emptyBuffer(): void {
+    for (const message of this.#buffer.splice(0))
+      this.#placeOf(partitionOf(message)).position ??= String(streamMessageOf(message).offset)
+  }
+
   #receive(message: UnansweredMessage): void {
-    if (this.#nextMessage === 'discard') return message.answer(0)
-    const last = this.#nextMessage === 'compare' ? this.#last : undefined
-    this.#nextMessage = 'keep'
+    if (this.#isDiscarding) return message.answer(0)
+    const place = this.#placeOf(partitionOf(message))
+    const last = place.isCompared ? undefined : place.last
+    place.isCompared = true
     if (last !== undefined) {
       const { offset, time } = streamMessageOf(message)
       const isNewer = time.getTime() > last.timeMs
       if (offset === last.offset && !isNewer) return message.answer(0)
-      this.#isAfterRestart ||= offset <= last.offset
+      place.isAfterRestart ||= offset <= last.offset
       // The stream has reused offsets, so only the time tells which messages are new.
       if (offset <= last.offset && isNewer) return this.#seek(new Date(last.timeMs + 1), message)
       // The broker does not tell a reader that asks for offset 0 of a new stream.
@@ -133,10 +173,12 @@ class PrefetchingIterator implements StreamIterator {
   }
 
   #seek(from: ReadFrom, discarded: UnansweredMessage): void {
-    discarded.answer(0)
-    this.#position = offsetText(from)
-    this.#last = undefined
-    this.#nextMessage = 'discard'
+    for (const message of [...this.#buffer, discarded]) message.answer(0)
+    this.#emptyBuffer()
+    const place = this.#placeOf(partitionOf(discarded))
+    place.position = offsetText(from)
+    place.last = undefined
+    this.#isDiscarding = true
     this.subscription.renew()
   }
 
@@ -158,10 +200,17 @@ class PrefetchingIterator implements StreamIterator {
   }
 }
 
+/** An earlier release passes on what a publisher has put in this property. */
+function partitionOf({ packet }: UnansweredMessage): number {
+  const text = String(packet.properties?.userProperties?.['stream-partition'])
+  return /^\d{1,4}$/.test(text) ? Number(text) : 0
+}
+
 function streamMessageOf(message: UnansweredMessage, isAfterRestart = false): StreamedMessage {
   const added = message.packet.properties?.userProperties ?? {}
   return {
     ...contentOf(message),
+    partition: partitionOf(message),
     offset: Number(added['stream-offset']),
     time: new Date(Number(added['ts']) / 1000),
     isAfterRestart: isAfterRestart || 'stream-restarted' in added,

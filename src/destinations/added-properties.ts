@@ -12,6 +12,7 @@ const queueNames = [Buffer.from('delivery-count')]
 export const streamNames = [
   ...queueNames,
   Buffer.from('stream-offset'),
+  Buffer.from('stream-partition'),
   Buffer.from('ts'),
   Buffer.from('stream-restarted'),
 ]

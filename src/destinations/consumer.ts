@@ -36,8 +36,8 @@ export interface Consumer {
 export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
 export type Detached = (typeof Detached)[keyof typeof Detached]
 
-/** With `returned`, `notAllowed` and `tooLarge`, the client did not get the message. The numbers are on the wire. */
-export const Outcome = { acknowledged: 0, failed: 1, returned: 2, notAllowed: 3, tooLarge: 4 } as const
+/** From `returned` on, the client did not get the message. `unsent` does not count as a delivery. The numbers are on the wire. */
+export const Outcome = { acknowledged: 0, failed: 1, returned: 2, notAllowed: 3, tooLarge: 4, unsent: 5 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
 /** The connection of a consumer to its destination. */
@@ -52,6 +52,10 @@ export interface Attachment {
   extend(seconds: number): void
   /** Whether the client has an earlier message of another subscription, behind which those of this one may wait. */
   setBehind(isBehind: boolean): void
+  /** On another node: gives back messages that have waited since the last call, and then takes none until `resume`. */
+  returnWaiting?(): void
+  /** False: it has not given back any. @param answered called after the messages that the destination has at hand */
+  resume?(answered: () => void): boolean
   /** The client has unsubscribed. It may still settle what it has. */
   cancel(): void
   /** Returns the messages that are not settled. @param hasCrashed one of them may have caused the end */

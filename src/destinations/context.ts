@@ -1,3 +1,5 @@
+import type { Channel } from '../cluster-port/channel.ts'
+import { GroupStarts } from './stream/group-starts.ts'
 import { AddedProperties } from './added-properties.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
@@ -34,13 +36,15 @@ export function spaceQuota({ sessions: { quotas, queueQuotas }, store, limits }:
   return quota
 }
 
-export function destinationContext(parts: DestinationParts): StreamContext {
+export function destinationContext(parts: DestinationParts, channel: Channel): StreamContext {
   const { sessions, stored, topics, clock, deadLetters, limits, memory } = parts
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
+  const tables = openDestinationTables(store)
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
-    tables: openDestinationTables(store),
+    tables,
+    groupStarts: new GroupStarts(tables.groupStarts, channel),
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
     ),

@@ -99,12 +99,14 @@ export class Destinations {
       frame: (from, reader) => {
         const type = reader.u8()
         if (type === Frame.readers) this.#context.knownReaders.frame(reader)
-        else if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader)
+        else if (type === Frame.groupStarts) this.#context.destinations.groupStarts.rows.frame(reader)
+        else if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader, this.tasks)
         else this.#remote.frame(type, reader.varint(), reader)
       },
       linked: (node) => {
         this.directory.version++
         this.#context.knownReaders.linked(node)
+        this.#context.destinations.groupStarts.rows.linked(node)
       },
       unlinked: (node) => {
         consumers.unlinked(node)
@@ -124,7 +126,7 @@ export class Destinations {
     this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
     this.partitions = new Partitions(parts, this, () => this.#configure())
     this.#configure(configured)
-    const destinations = destinationContext(parts)
+    const destinations = destinationContext(parts, channel)
     this.tasks = destinations.tasks
     this.#context = {
       parts,

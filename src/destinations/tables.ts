@@ -204,6 +204,7 @@ export interface DestinationTables {
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
   readonly knownReaders: Table<number>
+  readonly groupStarts: Table<number>
   readonly outputs: Table<OutputRow>
   readonly producers: Table<ProducerRow>
 }
@@ -214,6 +215,7 @@ export function openDestinationTables(store: Store): DestinationTables {
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
+    groupStarts: store.table('group-starts', numberCodec),
     knownReaders: store.table('known-readers', numberCodec),
     outputs: store.table('output-positions', jsonCodec<OutputRow>()),
     producers: store.table('producer-sequences', jsonCodec<ProducerRow>()),

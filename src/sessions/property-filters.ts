@@ -17,6 +17,14 @@ export function conditionsOf(userProperties: Conditions): Conditions | undefined
   return conditions.length === 0 ? undefined : conditions
 }
 
+/** The partition that a subscription selects is stored and moved with its conditions, under a name that no client can send. */
+export const partitionCondition = '\0partition'
+
+export function selectedPartition(conditions: Conditions | undefined): number | undefined {
+  const selection = conditions?.find(([name]) => name === partitionCondition)
+  return selection && Number(selection[1])
+}
+
 /** The subscriptions of a session that has conditions on the user properties of messages. */
 export class PropertyFilters {
   /** The size of the conditions in `limits.sessionBytes`. */
@@ -85,7 +93,8 @@ const noValues: PropertyValues = new Map()
 
 function valuesOf(conditions: Conditions | undefined): PropertyValues {
   if (conditions === undefined) return noValues
-  return propertiesOf(conditions.map(([name, value]) => [rawText(name), rawText(value)] as const))
+  const onProperties = conditions.filter(([name]) => name !== partitionCondition)
+  return propertiesOf(onProperties.map(([name, value]) => [rawText(name), rawText(value)] as const))
 }
 
 /** Each name must have one of its values. */

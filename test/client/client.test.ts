@@ -327,6 +327,32 @@ describe('consume', () => {
 })
 
 describe('readStream', () => {
+  test.each([undefined, 3])('continues in each partition after a reconnect and growth from %s', async (partitions) => {
+    const { broker, own, other, client } = await start({ reconnectPeriod: 1e6 })
+    const define = (partitions: number | undefined) =>
+      broker.node.broker.destinations.declare('$stream/p', { ...streamDefaults, filter: 'p/#', partitions }, 'api')
+    const publish = async (round: string) => {
+      const texts = Array.from({ length: 12 }, (_, key) => round + key)
+      await Promise.all(texts.map((text, key) => other.mqtt.publishAsync(`p/${key}`, text, { qos: 1 })))
+      return texts
+    }
+    define(partitions)
+    await publish('old')
+    const stream = await readStream(client, 'p')
+    const sent = await publish('a')
+    const got = await take(stream, 1)
+    await own.cut()
+    define(5)
+    sent.push(...(await publish('b')))
+    client.reconnect()
+    got.push(...(await take(stream, 23)))
+    expect(got.map((text) => text.split('=')[1]!).sort()).toEqual(sent.sort())
+    await stream.stop()
+    await expect(readStream(client, 'p', { from: 0 })).rejects.toThrow('stream-partition')
+    const one = await readStream(client, 'p', { from: 0, partition: 1 })
+    expect((await one.next()).value).toMatchObject({ partition: 1, offset: 0 })
+  })
+
   test.each([1, 2, 5])('misses nothing when a stream reuses its first %i offsets', async (count) => {
     const { own, client, publish } = await start()
     const stream = await readStream(client, 'history')

@@ -7,7 +7,7 @@ import { feedSize } from '../../sessions/session-size.ts'
 import { destinationOf, isDestinationName, isShared, shownAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
 import type { Destinations } from '../destinations.ts'
-import { Feed, type FeedOpened } from './feed.ts'
+import { Feed, type FeedOpened, type FeedRequest } from './feed.ts'
 import { OffsetReader } from './offset-reader.ts'
 import { CheckedTarget, type PeerFeedParts, PeerFeeds, type ProtocolConsumer } from './peer-feeds.ts'
 import {
@@ -19,7 +19,7 @@ import {
 } from './subscribe-checks.ts'
 
 export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits' | 'gate' | 'now'>
-export type FeedOptions = Omit<AttachRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
+export type FeedOptions = Omit<FeedRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
 
 /** A queue or stream of the peer's tenant, with the unchecked names that its client has sent. */
 export interface ConsumeRequest extends Pick<AttachRequest, 'group' | 'start' | 'prefetch'> {
@@ -59,7 +59,7 @@ export class ConsumePort {
     if (filter === undefined) return void answer(invalidName)
     const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(filter), denied: undefined }
     authorizeFilters(this.#parts, peer, [check], () => {
-      const denied = check.denied ?? this.#overLimit(peer, filter) ?? this.replacementRefusal(peer)
+      const denied = check.denied ?? this.#overLimit(peer, filter) ?? this.memoryRefusal(peer, filter)
       if (denied) answer(denied)
       else
         this.open(peer, filter, { start, prefetch }, consumer, (refusal, offset) => {
@@ -82,10 +82,12 @@ export class ConsumePort {
   }
 
   /** A replaced feed stays in memory for a while. Without room, a peer can still repeat each subscription once, as after a reconnect. */
-  replacementRefusal(peer: Peer): MqttError | undefined {
+  memoryRefusal(peer: Peer, filter: string, partition?: number): MqttError | undefined {
     const own = this.#peers.get(peer)
-    if (own === undefined || own.cancelled.size < Math.max(1, own.feeds.size)) return undefined
-    const why = this.#parts.sessions.sessionQuota.refuse(peer.session!.owner, feedSize)
+    const count = partition === undefined ? this.#destinations.partitions.countOf(destinationOf(filter)!.address) : 1
+    const isCounted = count <= (own?.feeds.get(filter)?.size ?? 1)
+    if (isCounted && (own === undefined || own.cancelled.size < Math.max(1, own.feeds.size))) return undefined
+    const why = this.#parts.sessions.sessionQuota.refuse(peer.session!.owner, feedSize * count)
     return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
   }
 
@@ -112,6 +114,7 @@ export class ConsumePort {
     this.#parts.sessions.sessionQuota.take(owner, feedSize)
     // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
     feed.open(opened, options.start === undefined ? before : undefined)
+    this.#countGrowth(feed, 1)
     return feed
   }
 
@@ -150,8 +153,12 @@ export class ConsumePort {
     this.#destinations.tasks.create(() => feeds.forEach((feed) => this.#uncount(feed)))()
   }
 
-  #uncount({ request }: Feed): void {
-    this.#parts.sessions.sessionQuota.release(request.owner!, feedSize)
+  #countGrowth({ request, size }: Feed, sizeBefore: number): void {
+    if (size > sizeBefore) this.#parts.sessions.sessionQuota.take(request.owner!, feedSize * (size - sizeBefore))
+  }
+
+  #uncount({ request, size }: Feed): void {
+    this.#parts.sessions.sessionQuota.release(request.owner!, feedSize * size)
   }
 
   /** Waiting tasks and SUBACKs refer to feeds that have ended, so these count until both are done. */
@@ -170,7 +177,9 @@ export class ConsumePort {
     for (const own of this.#peers.values()) {
       own.wake()
       for (const feed of own.feeds.values()) {
+        const { size } = feed
         feed.refresh()
+        this.#countGrowth(feed, size)
         if (feed.noticeDeletion()) this.#deleted(own.peer, feed.request)
       }
       if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)

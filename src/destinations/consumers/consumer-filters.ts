@@ -8,12 +8,13 @@ import type { BrokerServices } from '../../broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type DestinationFilter, shownAddress, topicOfAddress, topicPrefixOf } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
-import type { Definition } from '../definition.ts'
+import { bindingsOf, type Definition } from '../definition.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { anonymous, shareUsedUp } from '../../store/quotas.ts'
 
 export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics' | 'tenants' | 'sessions'>
 
+const maxListedChars = 1000
 /** It tests for "#" before it removes the group. Other libraries can use the filter, so it is not refused. */
 const nodeRedDiscards = 'Node-RED discards all messages of a shared subscription to "#" alone: write "+/#" there'
 
@@ -32,13 +33,15 @@ export class ConsumerFilters {
 
   /** Checks a new subscription on the node of its destination. @returns a warning for the client @throws MqttError 0x8F */
   check({ address, client, expects }: AttachRequest, definition: Definition): string | undefined {
-    if (expects === undefined || expects.filter === definition.filter) return undefined
+    if (expects === undefined || definition.kind === 'buffer') return undefined
     const given = shown(expects.filter)
-    const own = definition.filter === undefined ? undefined : shown(definition.filter)
-    const has = `${shownAddress(address)} has ${own === undefined ? 'no filter' : `the filter ${own}`}`
+    const own = [...new Set(bindingsOf(definition).map(({ filter }) => shown(filter)))]
+    if (own.length === 1 && own[0] === given) return undefined
+    const listed = `the filter${own.length > 1 ? 's' : ''} ${own.join(', ').slice(0, maxListedChars)}`
+    const has = `${shownAddress(address)} has ${own.length === 0 ? 'no filter' : listed}`
     if (!expects.mustCover)
       return this.#warn(client, address, given, `${has}, and the one in the subscription has no effect`)
-    if (own !== undefined && !filterCovers(given, own))
+    if (!own.every((filter) => filterCovers(given, filter)))
       throw new MqttError(
         Reason.topicFilterInvalid,
         'MQTT-3.9.3',

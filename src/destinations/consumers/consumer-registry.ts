@@ -2,6 +2,7 @@ import type { QoS } from '../../message/topic.ts'
 import { destinationOf, isShared } from '../address.ts'
 import type { StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
+import { selectedPartition } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Client } from '../../clients/client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
@@ -56,7 +57,14 @@ export class ConsumerRegistry {
     if (destination.routesByFilter)
       target.adapt = this.#destinations.consumerFilters.adapterFor(session.clientId, destination)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
-    const feed = this.port.open(client, filter, { ...options, prefetch: session.window, keepSeconds }, target, opened)
+    const partition = selectedPartition(session.propertyFilters?.conditions.get(filter))
+    const feed = this.port.open(
+      client,
+      filter,
+      { ...options, partition, prefetch: session.window, keepSeconds },
+      target,
+      opened,
+    )
     return () => {
       target.isStarted = true
       feed?.wake()

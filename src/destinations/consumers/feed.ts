@@ -7,10 +7,13 @@ import {
   Detached,
   type Outcome,
   type PacketRun,
+  type StreamStart,
   type Ticket,
 } from '../consumer.ts'
-import { noSuchDestination } from '../address.ts'
+import { noSuchDestination, partitionAddress } from '../address.ts'
 import type { Destinations } from '../destinations.ts'
+import { resolvedStart } from '../stream/start.ts'
+import { PartitionTurns } from './partition-turns.ts'
 
 /** Where the messages of a feed go. */
 export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'takesRuns' | 'takeRun'> {
@@ -20,11 +23,160 @@ export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'ta
   isBehind?(link: FeedLink): boolean
 }
 
-/** @param offset where reading begins, if exactly one node has the stream and has answered */
-export type FeedOpened = (refusal: MqttError | undefined, offset?: number, warning?: string) => void
+/**
+ * @param offset where reading begins, if exactly one node has the stream and has answered
+ * @param starts the same for each of several partitions. One that has not answered has the Unix time in milliseconds
+ */
+export type FeedOpened = (refusal: MqttError | undefined, offset?: number, warning?: string, starts?: number[]) => void
 
-/** A subscription to a destination. It attaches to each node that has it, and again when such a node returns. */
+export interface FeedRequest extends AttachRequest {
+  /** Reads only this one. */
+  readonly partition?: number | undefined
+  /** Replaces `start`, by partition. The last one is for all further partitions. */
+  readonly starts?: readonly StreamStart[] | undefined
+}
+
+/** A subscription to a destination:  Feed ─▶ a PartitionFeed for each partition ─▶ a FeedLink for each node that has it. */
 export class Feed {
+  readonly request: FeedRequest
+  readonly #destinations: Destinations
+  readonly #target: FeedTarget
+  readonly #turns: PartitionTurns
+  /** By index. */
+  readonly #partitions = new Map<number, PartitionFeed>()
+  #wasGone = false
+  /** `FeedLink.settled` of all links at the last refresh. */
+  #settled = 0
+
+  constructor(destinations: Destinations, target: FeedTarget, request: FeedRequest) {
+    this.#destinations = destinations
+    this.#target = target
+    this.request = request
+    this.#turns = new PartitionTurns(target, destinations.tasks)
+  }
+
+  /** The number of its partitions. It grows only in `open` and `refresh`. */
+  get size(): number {
+    return Math.max(1, this.#partitions.size)
+  }
+
+  get links(): FeedLink[] {
+    return [...this.#partitions.values()].flatMap(({ links }) => links)
+  }
+
+  get isAttached(): boolean {
+    return this.links.some(({ attachment }) => attachment !== undefined)
+  }
+
+  /**
+   * @param opened called once, perhaps at once: all reachable nodes have answered
+   * @param before the feed whose positions it continues
+   */
+  open(opened: FeedOpened, before?: Feed): void {
+    const { address, partition } = this.request
+    const count = this.#destinations.partitions.countOf(address)
+    const why = whyInvalid(this.request, count)
+    if (why !== undefined) return opened(new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why))
+    if (partition === undefined) this.#grow(count)
+    else this.#add(partition)
+    const answerOf = this.size === 1 ? () => opened : this.#collect(opened)
+    for (const [index, feed] of this.#partitions) {
+      const earlier = before && before.#partitions.get(index)
+      // The earlier feed has not noticed this partition yet.
+      const isNew = before !== undefined && before.request.partition === undefined && earlier === undefined
+      feed.open(answerOf(index), isNew ? feed : earlier, count > 1)
+    }
+  }
+
+  /** Attaches to new partitions, and to nodes that have become reachable or have got the destination. Call it regularly. */
+  refresh(): void {
+    const { address, partition } = this.request
+    const { partitions, clock } = this.#destinations
+    if (partition === undefined) this.#grow(partitions.countOf(address))
+    else if (this.#partitions.size === 0) this.#add(partition)
+    for (const feed of this.#partitions.values()) feed.refresh()
+    if (!this.#turns.isActive) return
+    this.#turns.tick(clock.now())
+    if (!this.#competes) return
+    const { links } = this
+    const settled = links.reduce((sum, link) => sum + link.settled, 0)
+    for (const link of links) {
+      link.attachment?.returnWaiting?.()
+      if (settled !== this.#settled) link.extendIfBehind()
+    }
+    this.#settled = settled
+  }
+
+  /** True once after its destination was deleted or lost, unless the configuration creates it again. */
+  noticeDeletion(): boolean {
+    const wasGone = this.#wasGone
+    this.#wasGone = this.#partitions.get(this.request.partition ?? 0)?.isGone === true && !this.isAttached
+    return this.#wasGone && !wasGone
+  }
+
+  wake(): void {
+    if (this.#turns.isActive) this.#turns.wake()
+    else this.#partitions.get(this.request.partition ?? 0)?.wake()
+  }
+
+  cancel(): void {
+    for (const feed of this.#partitions.values()) feed.cancel()
+  }
+
+  close(hasCrashed = false): void {
+    for (const feed of this.#partitions.values()) feed.close(hasCrashed)
+  }
+
+  get #competes(): boolean {
+    return this.request.group !== undefined || this.request.address.startsWith('$queue/')
+  }
+
+  #grow(count: number): void {
+    while (this.#partitions.size < Math.max(1, count)) this.#add(this.#partitions.size)
+    if (count <= 1) return
+    // A link that already waits must ask for its turn.
+    if (!this.#turns.isActive) this.wake()
+    this.#turns.isActive = true
+    const { address, prefetch, fixedPrefetch } = this.request
+    const most = this.#competes ? this.#destinations.partitions.definitionOf(address)?.prefetch : Math.max(1, prefetch)
+    this.#turns.window.fixed = fixedPrefetch === undefined ? most : Math.min(fixedPrefetch, most ?? Infinity)
+  }
+
+  #add(index: number): void {
+    const { starts, partition: _, ...request } = this.request
+    const own = {
+      ...request,
+      address: partitionAddress(request.address, index),
+      start: starts?.[index] ?? starts?.at(-1) ?? request.start,
+    }
+    this.#partitions.set(index, new PartitionFeed(this.#destinations, this.#target, own, this.#turns))
+  }
+
+  /** Joins the answers of all partitions. One that cannot be read for now is tried again later. */
+  #collect(opened: FeedOpened): (index: number) => FeedOpened {
+    const starts = new Array<number>(this.size).fill(Math.floor(this.#destinations.clock.wall()))
+    let missing = this.size
+    let firstRefusal: MqttError | undefined
+    let firstWarning: string | undefined
+    return (index) => (refusal, offset, warning) => {
+      if (refusal?.reason !== Reason.unspecifiedError) firstRefusal ??= refusal
+      firstWarning ??= warning
+      if (offset !== undefined) starts[index] = offset
+      if (--missing === 0) opened(firstRefusal, undefined, firstWarning, starts)
+    }
+  }
+}
+
+function whyInvalid({ address, partition, start = 'latest', starts }: FeedRequest, count: number): string | undefined {
+  if (partition !== undefined) return partition < count ? undefined : `${address} has no partition ${partition}`
+  if (count <= 1 || starts !== undefined || address.startsWith('$queue/')) return undefined
+  const place = resolvedStart(start, 0)
+  if (typeof place === 'string' || !('offset' in place)) return undefined
+  return `each partition of ${address} has its own offsets: give a time, or select one with stream-partition`
+}
+
+/** It attaches to each node that has the partition, and again when such a node returns. */
+class PartitionFeed {
   readonly links: FeedLink[] = []
   readonly #destinations: Destinations
   readonly #target: FeedTarget
@@ -33,25 +185,28 @@ export class Feed {
   #version = -1
   /** A node has accepted it. */
   #hasBegun = false
-  #wasGone = false
+  readonly #turns: PartitionTurns
   /** See `AttachRequest.positions`. */
   readonly #positions: Record<string, number> = {}
   #opened: FeedOpened | undefined = undefined
 
-  constructor(destinations: Destinations, target: FeedTarget, request: AttachRequest) {
+  constructor(destinations: Destinations, target: FeedTarget, request: AttachRequest, turns: PartitionTurns) {
+    this.#turns = turns
     this.#destinations = destinations
     this.#target = target
     this.request = request
   }
 
-  /**
-   * @param opened called once, perhaps at once: all reachable nodes have answered
-   * @param before the feed whose positions it continues
-   */
-  open(opened: FeedOpened, before?: Feed): void {
+  /** As `Feed.open`. @param isAwaited it is one of several partitions, which no subscription creates */
+  open(opened: FeedOpened, before: PartitionFeed | undefined, isAwaited: boolean): void {
     const destinations = this.#destinations
     const { address, create } = this.request
     const nodes = destinations.directory.nodesOf(address)
+    if (nodes.length === 0 && isAwaited) {
+      // A link to no node keeps the start.
+      this.#linkTo(undefined, before ? before.#resumptionAt(undefined) : this.request)
+      return opened(undefined)
+    }
     if (nodes.length === 0 && create === undefined && !destinations.configured.has(address))
       return opened(noSuchDestination(address))
     if (nodes.length === 0) this.#linkTo(destinations.creatorOf(address), this.request)
@@ -63,11 +218,11 @@ export class Feed {
     this.#answered()
   }
 
-  /** Attaches to nodes that have become reachable, or have got the destination. Call it regularly. */
   refresh(): void {
     for (const link of this.links) link.reportBehind()
     const { directory } = this.#destinations
-    if (this.#version === directory.version) return
+    const isRefused = this.#turns.isActive && this.links.every(({ refusal }) => refusal !== undefined)
+    if (this.#version === directory.version && !isRefused) return
     this.#version = directory.version
     for (const node of directory.nodesOf(this.request.address)) {
       const link = this.links.find((known) => known.node === node)
@@ -76,18 +231,11 @@ export class Feed {
     }
   }
 
-  /** True once after its destination was deleted or lost, unless the configuration creates it again. */
-  noticeDeletion(): boolean {
+  get isGone(): boolean {
     const { directory, configured } = this.#destinations
     const { address } = this.request
-    const wasGone = this.#wasGone
-    this.#wasGone =
-      this.#hasBegun && !this.isAttached && !configured.has(address) && directory.nodesOf(address).length === 0
-    return this.#wasGone && !wasGone
-  }
-
-  get isAttached(): boolean {
-    return this.links.some(({ attachment }) => attachment !== undefined)
+    if (!this.#hasBegun || this.links.some(({ attachment }) => attachment !== undefined)) return false
+    return !configured.has(address) && directory.nodesOf(address).length === 0
   }
 
   wake(): void {
@@ -104,7 +252,7 @@ export class Feed {
     this.#report(undefined)
   }
 
-  #resumptionAt(node: string): AttachRequest {
+  #resumptionAt(node: string | undefined): AttachRequest {
     const { links } = this
     // A subscription that began during a move has its start from the old node.
     const same = links.find((link) => link.node === node) ?? (this.#hasBegun ? undefined : links[0])
@@ -113,17 +261,17 @@ export class Feed {
     // All messages of a new destination were published after the subscription.
     return {
       ...(same?.resumption(this.#destinations.clock.now()) ?? { ...this.request, start: 'earliest' }),
-      positions: { ...this.#positions },
+      positions: { ...(same?.node === undefined && same?.request.positions), ...this.#positions },
     }
   }
 
-  #linkTo(node: string, request: AttachRequest): void {
-    const link: FeedLink = new FeedLink(node, request, this.#target, (isDetached) => {
+  #linkTo(node: string | undefined, request: AttachRequest): void {
+    const link: FeedLink = new FeedLink(node, request, this.#target, this.#turns, (isDetached) => {
       if (isDetached) this.#version = -1
       else this.#hasBegun ||= link.next >= 0
       this.#answered()
     })
-    const at = this.links.findIndex((known) => known.node === node)
+    const at = this.links.findIndex((known) => (known.node ?? node) === node)
     this.links[at < 0 ? this.links.length : at] = link
     link.attach(this.#destinations)
   }
@@ -149,6 +297,9 @@ export class FeedLink implements Consumer {
   refusal: MqttError | undefined = undefined
   warning: string | undefined = undefined
   isComplete = false
+  lastTurn = 0
+  /** Messages that the client has answered. */
+  settled = 0
   /** Undefined for a queue. */
   streamId: string | undefined = undefined
   /** The offset after the last message; -1: the destination has not answered yet. */
@@ -159,11 +310,13 @@ export class FeedLink implements Consumer {
   #unsettled = 0
   #isCancelled = false
   #isBehind = false
+  #wasBehind = false
 
   constructor(
-    readonly node: string,
+    readonly node: string | undefined,
     readonly request: AttachRequest,
     readonly target: FeedTarget,
+    readonly turns: PartitionTurns,
     readonly changed: (isDetached: boolean) => void,
   ) {}
 
@@ -176,14 +329,16 @@ export class FeedLink implements Consumer {
   }
 
   get ready(): boolean {
-    return this.#next >= 0 && this.target.ready
+    return this.#next >= 0 && this.turns.allows(this)
   }
 
   attach(destinations: Destinations): void {
     this.#requestedMs = Math.floor(destinations.clock.wall())
     this.#requestedMonotonicMs = destinations.clock.now()
+    const { node } = this
+    if (node === undefined) return
     const result = orRefusal(() =>
-      destinations.attach(this.node, this, this.request, (...answer) => this.#attached(...answer)),
+      destinations.attach(node, this, this.request, (...answer) => this.#attached(...answer)),
     )
     if (result instanceof MqttError) this.refusal = result
     else this.attachment = result
@@ -202,12 +357,17 @@ export class FeedLink implements Consumer {
   take(message: Message, ticket: Ticket): Outcome | undefined {
     this.#next = ticket.offset + 1
     const outcome = this.target.take(message, ticket, this)
-    if (outcome === undefined) this.#unsettled++
-    return outcome
+    this.turns.served(this)
+    if (outcome !== undefined || this.attachment === undefined) return outcome
+    this.#unsettled++
+    this.turns.unsettled++
+    return undefined
   }
 
   admitsLarge(): boolean {
-    return this.target.admitsLarge?.() !== false
+    if (this.target.admitsLarge?.() !== false) return true
+    this.turns.wait(this)
+    return false
   }
 
   get takesRuns(): boolean {
@@ -222,8 +382,11 @@ export class FeedLink implements Consumer {
 
   settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void): void {
     if (this.attachment === undefined) return confirmed?.(false)
+    this.settled++
+    this.#unsettled--
+    this.turns.settled()
     this.attachment.settle(ticket, outcome, confirmed)
-    if (--this.#unsettled === 0 && this.#isCancelled) this.close()
+    if (this.#unsettled === 0 && this.#isCancelled) this.close()
   }
 
   detached(why: Detached): void {
@@ -245,9 +408,15 @@ export class FeedLink implements Consumer {
     if (this.#unsettled === 0) this.close()
   }
 
+  /** The client is making progress with messages of other partitions, so the time for those behind them has not begun. */
+  extendIfBehind(): void {
+    if (this.#unsettled > 0 && this.#wasBehind) this.attachment?.extend(0)
+  }
+
   reportBehind(): void {
     const isBehind = this.target.isBehind?.(this) === true
     if (isBehind !== this.#isBehind) this.attachment?.setBehind(isBehind)
+    this.#wasBehind = this.#isBehind
     this.#isBehind = isBehind
   }
 
@@ -256,6 +425,7 @@ export class FeedLink implements Consumer {
     const { attachment } = this
     this.attachment = undefined
     attachment?.close(hasCrashed)
+    if (attachment) this.turns.closed(this, this.#unsettled)
   }
 
   #attached(result: number | MqttError, streamId?: string, warning?: string): void {

@@ -474,6 +474,7 @@ export class Dispatcher {
   }
 
   #notAcknowledged(member: Member, open: OpenMessage, outcome: Outcome): void {
+    if (outcome === Outcome.unsent) return this.#putBack(open, 0)
     if (outcome === Outcome.returned) return this.#return(open)
     if (outcome === Outcome.notAllowed) return this.#refused(member, open, 'not-allowed')
     if (outcome === Outcome.tooLarge) return this.#refused(member, open, 'too-large')
@@ -510,6 +511,10 @@ export class Dispatcher {
   /** Takes a message from its member, and delivers it again after a delay. */
   #return(open: OpenMessage, seconds = 0): void {
     open.lastFailedMember = open.member!.hash
+    this.#putBack(open, seconds)
+  }
+
+  #putBack(open: OpenMessage, seconds: number): void {
     this.#release(open)
     if (!this.#setAside.has(open)) open.keyQueue?.putBack(open)
     // An earlier message of the key queue may have waited for this one to return.

@@ -24,6 +24,11 @@ export const Frame = {
   readers: 7,
   /** tag of a large message that no longer waits at the consumer's node varint. Older releases only settle it */
   taken: 8,
+  /** As `readers`, for `GroupStarts` */
+  groupStarts: 9,
+  /** tag of the last message that the consumer has taken varint. It gives back the later ones, and wants none until `resume` */
+  pause: 10,
+  resume: 11,
   // To the consumer.
   /** first offset varint · [identity of the stream, or empty text · [warning text]] */
   attached: 16,
@@ -35,6 +40,9 @@ export const Frame = {
   confirmed: 19,
   /** `Detached` u8 */
   detached: 20,
+  paused: 21,
+  /** Follows the first messages after `resume` */
+  resumed: 22,
 } as const
 
 export type SendFrame = (type: number, fields?: (writer: RecordWriter) => void) => boolean

@@ -7,6 +7,7 @@ import { writeBody } from '../../store/records/message.ts'
 import { type Attach, Frame, frameSender, type SendFrame } from './frames.ts'
 import { largeMessageBytes, MessageRoom, RoomAccount } from '../../sessions/message-room.ts'
 import { anonymous } from '../../store/quotas.ts'
+import type { Tasks } from '../../util/tasks.ts'
 
 /** A consumer gets no further message while it has so many bytes that are not settled. */
 const consumerBytes = 4 * 1024 * 1024
@@ -85,12 +86,14 @@ export class RemoteConsumers {
     this.#roomBytes = roomBytes
   }
 
-  frame(from: string, type: number, id: number, reader: RecordReader): void {
+  frame(from: string, type: number, id: number, reader: RecordReader, tasks: Tasks): void {
     if (type === Frame.attach) return this.#add(from, id, JSON.parse(reader.text()) as AttachRequest)
     const consumers = this.#nodes.get(from)?.byId
     const consumer = consumers?.get(id)
     if (type === Frame.settle) consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1)
     else if (type === Frame.taken) consumer?.account?.reached(reader.varint())
+    else if (type === Frame.pause) consumer?.pause(reader.varint())
+    else if (type === Frame.resume) consumer?.resume(tasks)
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
     else if (type === Frame.extend) consumer?.attachment?.extend(reader.varint())
     else if (type === Frame.behind) consumer?.attachment?.setBehind(reader.u8() === 1)
@@ -130,6 +133,7 @@ class RemoteConsumer implements Consumer {
   #tag = 0
   #bytes = 0
   #isAttached = false
+  #isPaused = false
 
   constructor(
     readonly send: SendFrame,
@@ -139,6 +143,7 @@ class RemoteConsumer implements Consumer {
   ) {}
 
   get ready(): boolean {
+    if (this.#isPaused) return false
     const { size } = this.#unsettled
     const { node, isFull, isReduced } = this.client
     if (isFull) node.waiting.add(this.client)
@@ -199,6 +204,18 @@ class RemoteConsumer implements Consumer {
       confirms ? (isAccepted) => this.#confirm(tag, isAccepted) : undefined,
     )
     this.attachment!.wake()
+  }
+
+  pause(takenTag: number): void {
+    this.#isPaused = true
+    for (const tag of this.#unsettled.keys()) if (tag > takenTag) this.settle(tag, Outcome.unsent, false)
+    this.send(Frame.paused)
+  }
+
+  resume(tasks: Tasks): void {
+    this.#isPaused = false
+    this.attachment?.wake()
+    tasks.create(() => this.send(Frame.resumed))()
   }
 
   /** @param takenTag later messages have not reached the client */

@@ -45,6 +45,8 @@ export class RemoteDestinations {
     else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
     else if (type === Frame.attached) attached(reader.varint(), optionalText(reader), optionalText(reader))
     else if (type === Frame.refused) attached(new MqttError(reader.u8() as Reason, 'MQTT-3.9.3', reader.text()))
+    else if (type === Frame.paused) attachment.isReturning = false
+    else if (type === Frame.resumed) attachment.resumed?.()
     else if (type === Frame.detached) consumer.detached(reader.u8() as Detached)
   }
 
@@ -69,6 +71,12 @@ interface RemoteAttachmentOptions {
 
 class RemoteAttachment implements Attachment {
   readonly wake: () => void
+  /** The other node takes back the messages that arrive before it confirms the pause. */
+  isReturning = false
+  resumed: (() => void) | undefined = undefined
+  #isPaused = false
+  /** The first of `#waiting` at the last `returnWaiting`. */
+  #waitingTag: number | undefined = undefined
   /** Messages that came while the consumer was not ready. The other node limits them. */
   readonly #waiting: (readonly [RemoteTicket, Message])[] = []
   readonly #confirmations = new Map<number, (isAccepted: boolean) => void>()
@@ -105,6 +113,23 @@ class RemoteAttachment implements Attachment {
     this.options.send(Frame.behind, (writer) => writer.u8(isBehind ? 1 : 0))
   }
 
+  returnWaiting(): void {
+    const before = this.#waitingTag
+    this.#waitingTag = this.#waiting[0]?.[0].tag
+    // Asking also makes sure that the consumer calls `resume`.
+    if (before === undefined || before !== this.#waitingTag || this.#isReady(this.#waiting[0]![1])) return
+    this.#waiting.length = 0
+    this.#isPaused = this.isReturning = true
+    this.options.send(Frame.pause, (writer) => writer.varint(this.#takenTag))
+  }
+
+  resume(answered: () => void): boolean {
+    if (!this.#isPaused) return false
+    this.#isPaused = false
+    this.resumed = answered
+    return this.options.send(Frame.resume)
+  }
+
   cancel(): void {
     this.#isCancelled = true
     this.options.send(Frame.cancel)
@@ -123,7 +148,7 @@ class RemoteAttachment implements Attachment {
   }
 
   deliver(ticket: RemoteTicket, message: Message): void {
-    if (this.#isClosed) return
+    if (this.#isClosed || this.isReturning) return
     if (this.#waiting.length === 0 && this.#isReady(message)) this.#passToConsumer(ticket, message)
     else this.#waiting.push([ticket, message.keep()])
   }

@@ -5,8 +5,6 @@ import { hashOf } from '../../util/hash.ts'
 import { Frame, frameSender } from '../remote/frames.ts'
 import { addressOfKey } from '../tables.ts'
 
-/** Then the oldest rows are dropped. */
-const maxRows = 10_000
 const rowsPerFrame = 500
 /** Instead of the mark of a stream: the offset was removed on purpose. */
 const removed = 0
@@ -21,20 +19,35 @@ export class KnownReaders {
   readonly #rows: Table<number>
   readonly #channel: Channel
 
-  constructor(rows: Table<number>, channel: Channel) {
+  /** @param maxRows then the oldest rows are dropped */
+  constructor(
+    rows: Table<number>,
+    channel: Channel,
+    readonly frameType: number = Frame.readers,
+    readonly maxRows = 10_000,
+  ) {
     this.#rows = rows
     this.#channel = channel
   }
 
   /** @param key of a stored offset */
   hasReadOther(key: string, streamId: string): boolean {
-    const mark = this.#rows.get(rowOf(key))
+    const mark = this.get(key)
     return mark !== undefined && mark !== markOf(streamId)
   }
 
   /** @param streamId undefined: the offset was removed from a stream that stays */
   record(key: string, streamId: string | undefined): void {
-    const row: ReaderRow = [rowOf(key), streamId === undefined ? removed : markOf(streamId)]
+    this.set(key, streamId === undefined ? undefined : markOf(streamId))
+  }
+
+  get(key: string): number | undefined {
+    return this.#rows.get(rowOf(key))
+  }
+
+  /** @param mark a whole number above 0 */
+  set(key: string, mark: number | undefined): void {
+    const row: ReaderRow = [rowOf(key), mark ?? removed]
     if (this.#set(...row)) for (const node of this.#channel.nodes()) this.#send(node, [row], true)
   }
 
@@ -48,7 +61,7 @@ export class KnownReaders {
     const isChange = reader.u8() === 1
     while (reader.left > 0) {
       const [row, mark] = [reader.text(), reader.varint()]
-      if (isChange || (!this.#rows.has(row) && this.#rows.size < maxRows)) this.#set(row, mark)
+      if (isChange || (!this.#rows.has(row) && this.#rows.size < this.maxRows)) this.#set(row, mark)
     }
   }
 
@@ -59,7 +72,7 @@ export class KnownReaders {
     if (mark === removed) rows.delete(row)
     else rows.set(row, mark)
     for (const oldest of rows.keys()) {
-      if (rows.size <= maxRows) break
+      if (rows.size <= this.maxRows) break
       rows.delete(oldest)
     }
     return true
@@ -67,7 +80,7 @@ export class KnownReaders {
 
   #send(node: string, rows: readonly ReaderRow[], isChange: boolean): void {
     const send = frameSender(this.#channel, node, 0)
-    send(Frame.readers, (writer) => {
+    send(this.frameType, (writer) => {
       writer.u8(isChange ? 1 : 0)
       for (const [row, mark] of rows) {
         writer.text(row)

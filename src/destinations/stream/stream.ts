@@ -16,10 +16,13 @@ import { stepsPerRun } from '../../util/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
+import { partitionIndex } from '../address.ts'
+import type { GroupStarts } from './group-starts.ts'
 import { StreamReader } from './reader.ts'
 import { offsetOf } from './start.ts'
 
 const offsetName = propertyName('stream-offset')
+const partitionName = propertyName('stream-partition')
 /** In microseconds, as in EMQX. */
 const timeName = propertyName('ts')
 
@@ -29,6 +32,7 @@ const maxStoredOffsets = 10_000
 export interface StreamContext extends DestinationContext {
   readonly limits: { readonly unusedSeconds: number }
   readonly quotas: Quotas
+  readonly groupStarts: GroupStarts
   /** Counts the memory of stored offsets. */
   readonly sessionQuota: Quota
 }
@@ -42,6 +46,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   override readonly producers: ProducerSequences
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
+  /** Its index. Undefined: the stream has only one. */
+  partition: number | undefined = undefined
   /** Called when a stored offset is added or removed, but not when the stream is deleted. */
   storedChanged = (_key: string, _isStored: boolean): void => {}
   /** Readers whose offset is stored, by the key of the row. */
@@ -86,6 +92,10 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   configure(definition: StreamDefinition): void {
     const { key, compact, compactAfterSeconds } = (this.definition = definition)
+    const index = partitionIndex(this.address)
+    this.partition = index > 0 || (definition.partitions ?? 1) > 1 ? index : undefined
+    for (const { group } of this.readers)
+      if (group !== undefined) this.#context.groupStarts.begin(this, group, 'earliest')
     this.keyOf = keyFunction(key)
     this.#compaction?.forgetKeys()
     this.#compaction = compact ? new KeyCompaction(this.log, this, compactAfterSeconds * 1000) : undefined
@@ -99,8 +109,11 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
     const { group, start = 'latest', owner = anonymous } = request
+    const { groupStarts } = this.#context
     const reader =
-      group === undefined ? this.#readerOf(request) : (this.group(group) ?? this.seekGroup(group, start, owner))
+      group === undefined
+        ? this.#readerOf(request)
+        : (this.group(group) ?? this.seekGroup(group, groupStarts.startIn(this, group, start), owner))
     reader.usedMs = this.context.clock.now()
     if (group === undefined) return [reader.attachAlone(consumer, request), reader.offset]
     return [reader.dispatcher.attach(consumer, request), reader.offset]
@@ -135,6 +148,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.seek(this.offsetOf(start))
     // The higher epoch makes Kafka members join again and read this offset, instead of overwriting it.
     if (reader.commit) this.setCommit(reader, { epoch: reader.commit.epoch + 1, metadata: '' })
+    this.#context.groupStarts.begin(this, name, start)
     return reader
   }
 
@@ -158,6 +172,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#stored.delete(key)
     this.setCommit(reader, undefined)
     if (why !== Detached.deleted) this.storedChanged(key, false)
+    if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
@@ -170,7 +185,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   addProperties(offset: number, atMs: number): AddedProperties {
-    return this.context.properties.add(offsetName, offset).add(timeName, atMs * 1000)
+    const added = this.context.properties.add(offsetName, offset).add(timeName, atMs * 1000)
+    return this.partition === undefined ? added : added.add(partitionName, this.partition)
   }
 
   readable(): void {

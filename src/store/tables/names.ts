@@ -47,6 +47,8 @@ export const tableNumbers = {
   'transfer-receipts': 41,
   /** Which stream each group and persistent reader of the cluster has read. */
   'known-readers': 35,
+  /** Where each group of a partitioned stream has begun. */
+  'group-starts': 136,
   /** Up to where each stream of the cluster may have used offsets, also after it was deleted or lost. */
   'stream-ranges': 110,
   /** Streams that the admin API has defined, and that wait for a majority. */
