@@ -70,12 +70,13 @@ export class AcrossNodes {
         return route.ofOlderNode(input, { name: other, get })
       })
     const known = [self, ...this.#nodes.names()]
-    const asked = node === undefined ? (route.hosts?.(input) ?? known) : [node]
+    const hosts = node === undefined ? route.hosts?.(input) : route.hosts && [node]
+    const asked = hosts ?? (node === undefined ? known : [node])
     const unknown = asked.find((name) => !known.includes(name))
     if (unknown !== undefined)
       throw new AdminProblem(404, 'no-such-node', `no node is named ${JSON.stringify(unknown)}`)
     const answerOf = (name: string): Promise<unknown> => (name === self ? local() : ask(name))
-    if (route.hosts)
+    if (hosts)
       return inOrder(asked, answerOf, route.merge).then((answer) => route.complete?.(answer as never, input) ?? answer)
     if (nodes === 'this') return answerOf(node ?? self)
     if (nodes === 'first') return firstOf(asked, answerOf)

@@ -55,7 +55,7 @@ export interface OlderNode {
 
 interface Handling<Request, Answer> {
   /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
-  readonly hosts?: (request: Request) => readonly string[]
+  readonly hosts?: (request: Request) => readonly string[] | undefined
   /** Combines the answers of `hosts`. Default: the last one counts. */
   readonly merge?: (a: never, b: never) => Answer
   /** With `pages`: combines the parts of an item that several nodes have. Only one of them counts it in `total`. */

@@ -50,6 +50,10 @@ const summary = z.object({
     .optional(),
   failingSeconds: int.describe('Since the first of the attempts that have failed in a row.'),
   offset: int.describe('Of the oldest message that is not confirmed.'),
+  partitions: z
+    .array(z.object({ partition: int, state: z.enum(outputStates), offset: int, lagMessages: int }))
+    .optional()
+    .describe('If its stream has several. The other figures are their sums.'),
   lagMessages: int.describe('Messages that are not confirmed.'),
   lagBytes: int,
   lagSeconds: int.describe('Age of the oldest message that is not confirmed.'),

@@ -1,4 +1,4 @@
-import { bufferAddress } from '../destinations/address.ts'
+import { bufferAddress, partitionIndex } from '../destinations/address.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { hashOf } from '../util/hash.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
@@ -11,6 +11,7 @@ import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../message/message.ts'
 import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../message/sender-note.ts'
 import type { OutputStats } from './control.ts'
+import { outputOfInstance } from './instances.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from './resume.ts'
 import type { OutputRecord } from './sink.ts'
@@ -43,7 +44,10 @@ const noOtherSources: OtherSources = { give: () => false, gaps: () => 0, obstacl
 
 /** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
 export class OutputBuffer implements OutputSource, PositionHolder {
+  /** Of the instance. */
   readonly name: string
+  readonly output: string
+  readonly partition: number
   readonly hosted: HostedDestination
   /** Called when `read` may have more. Do not read during the call, but schedule it. */
   onReadable = (): void => {}
@@ -70,6 +74,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   constructor(name: string, hosted: HostedDestination, others = noOtherSources) {
     this.others = others
     this.name = name
+    this.output = outputOfInstance(name)
+    this.partition = partitionIndex(hosted.destination.address)
     this.hosted = hosted
     this.#stream = hosted.destination as BufferStream | MessageStream
     this.#log = this.#stream.log
@@ -138,7 +144,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
         const message = this.#letterAt(offset)
         if (message === undefined) continue
         stream.lose('output-rejected', message)
-        deadLetters.add('output-rejected', bufferAddress(this.name), message, 1, why)
+        deadLetters.add('output-rejected', bufferAddress(this.output), message, 1, why)
       }
       const offsets = rejections.map(({ offset }) => offset)
       if (periodStart(progress) !== undefined)
@@ -152,7 +158,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       const message = this.#letterAt(offset)
       return message ? [[message, message.bytes + message.topic.bytes.length + why.length + letterBytes] as const] : []
     })
-    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.name), letters)
+    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.output), letters)
   }
 
   whenDurable(then: () => void): void {
@@ -263,7 +269,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
       message.sender = note
     }
-    return new StoredRecord(message, offset, atMs, this.#idPrefix)
+    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition)
   }
 }
 
@@ -277,7 +283,13 @@ class StoredRecord implements OutputRecord {
   readonly #idPrefix: string
   #sender: Sender | undefined = undefined
 
-  constructor(message: Message, offset: number, storedMs: number, idPrefix: string) {
+  constructor(
+    message: Message,
+    offset: number,
+    storedMs: number,
+    idPrefix: string,
+    readonly partition: number,
+  ) {
     const first = firstArrivalOf(message.sender)
     this.message = message
     this.offset = offset

@@ -8,6 +8,7 @@ import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
 import { OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
+import { instancesOf, outputOfInstance, streamOfAddress } from './instances.ts'
 import { intakesKey, isGivenByOther } from './intakes.ts'
 import { lettersKey } from './letter-offsets.ts'
 import { gapsKey, SourceLosses } from './losses.ts'
@@ -18,11 +19,13 @@ import { type OutputState, OutputStates } from './states.ts'
 const closeAfterMs = 2000
 /** The state of a deleted output is removed after one to two of these periods. */
 const forgetMs = 10_000
+/** In the state of the first instance of an output: whether it is paused. The instance for a new partition begins likewise. */
+const pausedKey = 'paused'
 /**
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, lettersKey, gapsKey, 'published']
+const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, 'published']
 
 export interface BufferListener {
   /** The output must run on this node now. */
@@ -49,6 +52,12 @@ export class OutputBuffers {
   readonly #sources: SourceChanges
   /** By name. */
   readonly #running = new Map<string, OutputBuffer>()
+  #configured: readonly BufferDefinition[] = []
+  /** Describes the sources and partitions from which `#definitions` were made. */
+  #layout = ''
+  /** By output: why it keeps its former source. */
+  #refusals = new Map<string, string>()
+  /** Of all instances. */
   #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
   /** The first tick of the current risk of a replacement. */
   #riskSinceMs: number | undefined = undefined
@@ -76,22 +85,23 @@ export class OutputBuffers {
   /** Call it before the first client connects, and after each reload. Outputs start with the next tick of the broker. */
   configure(definitions: readonly BufferDefinition[]): void {
     const destinations = this.#destinations
-    const before = this.#definitions
-    this.#definitions = new Map(definitions.map((definition) => [definition.name, definition]))
-    for (const name of before.keys())
-      if (!this.#definitions.has(name)) destinations.outputNodes.announce(name, OutputClaim.none)
-    for (const { name } of definitions)
-      if (!before.has(name)) destinations.outputNodes.announce(name, OutputClaim.configured)
+    this.#configured = definitions
+    this.#updateInstances(true)
     destinations.onConfigured = () => this.#followSources()
     this.#configureBuffers(true)
     for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
     destinations.onTick = () => this.#tick()
   }
 
+  /** The names of the instances of all outputs. */
+  get names(): string[] {
+    return [...this.#definitions.keys()]
+  }
+
   /** The node that has the buffer or stream of an output, reachable or not; empty without a cluster. */
   nodeOf(name: string): string | undefined {
     const { outputNodes, directory } = this.#destinations
-    return outputNodes.finisherOf(name) ?? directory.nodesOf(this.#addressOf(name))[0]
+    return outputNodes.finisherOf(name) ?? directory.nodesOf(this.addressOf(name))[0]
   }
 
   /** The buffer of a configured output if it is on this node, also while the output does not run. */
@@ -116,6 +126,46 @@ export class OutputBuffers {
     for (const buffer of this.#running.values()) this.#stop(buffer)
   }
 
+  /** True: they have changed. */
+  #updateInstances(isReload: boolean): boolean {
+    const { outputNodes, partitions } = this.#destinations
+    const outputs = this.#configured.map((one) => this.#withAllowedSource(one))
+    const counts = outputs.map((one) => partitions.countOf(sourceOf(one)))
+    const layout = [...counts, ...outputs.map(sourceOf)].join()
+    if (!isReload && layout === this.#layout) return false
+    this.#layout = layout
+    const before = this.#definitions
+    const instances = outputs.flatMap((one, at) => instancesOf(one, counts[at]!))
+    this.#definitions = new Map(instances.map((one) => [one.name, one]))
+    for (const name of before.keys()) if (!this.#definitions.has(name)) outputNodes.announce(name, OutputClaim.none)
+    for (const { name } of instances) if (!before.has(name)) outputNodes.announce(name, OutputClaim.configured)
+    return true
+  }
+
+  /** A source changes exactly only within one turn of one node. With partitions, that would lose or repeat messages. */
+  #withAllowedSource(output: BufferDefinition): BufferDefinition {
+    const { configured, directory, hosted } = this.#destinations
+    const { name } = output
+    const wasRefused = this.#refusals.delete(name)
+    if (!this.#sources.isBoundElsewhere(name, sourceOf(output))) return output
+    const { address, filters } = this.#sources.intakesOf(name).at(-1)!
+    const exists = directory.nodesOf(address).length > 0
+    const hasPartitions = (source: string): boolean => configured.get(source)?.partitions !== undefined
+    if (!hasPartitions(address) && !(exists && hasPartitions(sourceOf(output)))) return output
+    const reason = `it still reads ${address}, because an output cannot change to or from a stream with partitions. Give it a new name`
+    this.#refusals.set(name, reason)
+    if (!wasRefused) this.#broker.parts.host.log.warn({ output: name, reason }, 'the output has not changed its source')
+    if (address !== bufferAddress(name)) return { ...output, filters: [], stream: streamOfAddress(address) }
+    const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
+    return { ...output, ...buffer, filters, stream: undefined }
+  }
+
+  /** See `pausedKey`. */
+  #sharePause({ name, state, isPaused }: OutputBuffer): void {
+    if (this.#definitions.get(name)?.stream !== undefined && isPaused !== (state.get(pausedKey) ?? false))
+      state.set(pausedKey, isPaused || undefined)
+  }
+
   #tick(): void {
     const { cluster } = this.#broker.parts
     if (!cluster.ready) return
@@ -130,6 +180,7 @@ export class OutputBuffers {
       if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.leases.awaitsEvicted())
         this.#start(this.#bufferOf(name, hosted))
     }
+    for (const buffer of this.#running.values()) this.#sharePause(buffer)
     if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
     if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
   }
@@ -169,12 +220,16 @@ export class OutputBuffers {
   #followSources(): void {
     const { cluster } = this.#broker.parts
     if (this.#isFollowing || this.#definitions.size === 0) return
+    if (this.#updateInstances(false)) {
+      for (const buffer of this.#running.values()) if (!this.#definitions.has(buffer.name)) this.#stop(buffer)
+      this.#configureBuffers(true)
+    }
     if (!cluster.ready || cluster.leases.awaitsEvicted() || this.#risk() !== undefined) return
     // A change of the buffers calls this again.
     this.#isFollowing = true
     try {
       this.#configureBuffers()
-      for (const name of this.#definitions.keys()) this.#sources.leave(name, this.#addressOf(name))
+      for (const name of this.#definitions.keys()) this.#sources.leave(name, this.addressOf(name))
       this.#configureBuffers()
     } finally {
       this.#isFollowing = false
@@ -182,14 +237,14 @@ export class OutputBuffers {
     for (const name of this.#definitions.keys()) {
       this.#sources.noteSent(name)
       this.#claim(name, this.#hostedOf(name))
-      this.#sources.enter(name, this.#addressOf(name))
+      this.#sources.enter(name, this.addressOf(name))
     }
     for (const buffer of this.#running.values()) this.#limit(buffer)
   }
 
   #claim(name: string, hosted: HostedDestination | undefined): void {
     const isLeft =
-      hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.#addressOf(name))
+      hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.addressOf(name))
     const isFinishing = isLeft && this.#sources.hasWork(name, hosted)
     this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
   }
@@ -210,7 +265,7 @@ export class OutputBuffers {
     const buffer = new OutputBuffer(name, hosted, {
       give: (record) => isGivenByOther(sources.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
       gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
-      obstacle: () => sources.obstacleOf(name, this.#addressOf(name)),
+      obstacle: () => this.#refusals.get(name) ?? sources.obstacleOf(name, this.addressOf(name)),
     })
     this.#limit(buffer)
     return buffer
@@ -277,7 +332,7 @@ export class OutputBuffers {
     const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
     if (isWanted || hosted.isMoving) return
     if (!this.#definitions.has(name)) this.#sources.leave(name, undefined)
-    else if (this.#sources.isBoundElsewhere(name, this.#addressOf(name)) && definition.filters.length > 0) return
+    else if (this.#sources.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
     const { log, outputs, hasUnsent } = destination as BufferStream
     // A database may lose the confirmed messages, so they stay for `keep`.
     const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
@@ -310,6 +365,7 @@ export class OutputBuffers {
     buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
     // The row tells moves and retention that the stream has this output.
     if (isNew) buffer.save(buffer.progress)
+    if (isNew && buffer.partition > 0) buffer.isPaused = this.#states.get(outputOfInstance(name), pausedKey) === true
     this.#listener.start(buffer)
   }
 
@@ -321,19 +377,22 @@ export class OutputBuffers {
 
   #hostedOf(name: string): HostedDestination | undefined {
     if (!this.#definitions.has(name)) return undefined
-    return this.#sources.dueOf(name, this.#addressOf(name))
+    return this.#sources.dueOf(name, this.addressOf(name))
   }
 
   #sourceInUse(name: string | undefined): HostedDestination | undefined {
     if (name === undefined) return undefined
     const last = this.#sources.intakesOf(name).at(-1)
-    return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.#addressOf(name))
+    return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.addressOf(name))
   }
 
-  #addressOf(name: string): string {
-    const stream = this.#definitions.get(name)?.stream
-    return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
+  addressOf(name: string): string {
+    return sourceOf({ name, stream: this.#definitions.get(name)?.stream })
   }
+}
+
+function sourceOf({ name, stream }: Pick<BufferDefinition, 'name' | 'stream'>): string {
+  return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
 }
 
 export function streamDefinition({

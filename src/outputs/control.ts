@@ -11,6 +11,8 @@ import type { OutputRecord, Sink } from './sink.ts'
 /** `degraded`: it skips or rejects most messages. `removed`: it is no longer in the configuration, and its buffer still has messages. */
 export const outputStates = ['running', 'degraded', 'connecting', 'retrying', 'blocked', 'paused', 'removed'] as const
 
+type PartitionStats = Pick<OutputStats, 'state' | 'offset' | 'lagMessages'> & { readonly partition: number }
+
 export interface OutputStats {
   readonly name: string
   /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. Empty for a removed one, like `to`. */
@@ -36,6 +38,8 @@ export interface OutputStats {
   readonly failingMs: number
   /** Of the oldest message that is not confirmed. */
   readonly offset: number
+  /** Only if its stream has several. `offset` is then their sum. */
+  readonly partitions?: PartitionStats[] | undefined
   /** Of the messages that are not confirmed. */
   readonly lagMessages: number
   readonly lagBytes: number

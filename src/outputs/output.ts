@@ -25,7 +25,7 @@ export class LocalOutput implements HostedOutput {
     this.buffer = buffer
     this.#definition = definition
     this.#broker = broker
-    this.#host = hostOf(broker.parts.host, buffer.name)
+    this.#host = hostOf(broker.parts.host, buffer.output)
     this.#buffers = buffers
   }
 
@@ -111,7 +111,7 @@ export class LocalOutput implements HostedOutput {
   }
 
   stats(): OutputStats {
-    const { name, progress } = this.buffer
+    const { output: name, progress } = this.buffer
     const { kind = '', to = '', filters = [], stream } = this.#definition ?? {}
     const { reader, target } = this.#running ?? {}
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}

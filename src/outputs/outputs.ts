@@ -2,9 +2,11 @@ import type { Broker } from '../broker/broker.ts'
 import { bufferAddress, destinationKey } from '../destinations/address.ts'
 import type { OutputBuffer } from './buffer.ts'
 import { OutputBuffers } from './buffers.ts'
-import type { OutputControl } from './control.ts'
+import type { HostedOutput, OutputControl } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
+import { outputOfInstance } from './instances.ts'
 import { LocalOutput } from './output.ts'
+import { PartitionedOutput } from './partitioned.ts'
 import type { Sink } from './sink.ts'
 
 /** The outputs and bridges of a node. */
@@ -23,15 +25,21 @@ export class Outputs implements OutputControl {
     })
   }
 
-  get hosted(): ReadonlyMap<string, LocalOutput> {
+  get hosted(): ReadonlyMap<string, HostedOutput> {
     const buffers = this.#buffers
-    const here = [...this.configured.keys()].filter(
+    const here = buffers.names.filter(
       (name) => this.#outputs.get(name)?.isRunning === true || buffers.nodeOf(name) === this.#broker.destinations.self,
     )
     const stored = [...buffers.removed(), ...here.flatMap((name) => buffers.stored(name) ?? [])]
     const hosted = new Map(stored.map((buffer) => [buffer.name, this.#outputOf(buffer)]))
     for (const name of this.#outputs.keys()) if (!hosted.has(name)) this.#outputs.delete(name)
-    return hosted
+    const { partitions } = this.#broker.destinations
+    const outputs = new Map<string, HostedOutput>()
+    const byOutput = new Map<string, LocalOutput[]>()
+    for (const one of hosted.values()) byOutput.set(one.buffer.output, [...(byOutput.get(one.buffer.output) ?? []), one])
+    for (const [name, instances] of byOutput)
+      outputs.set(name, partitions.countOf(this.addressOf(name)) > 1 ? new PartitionedOutput(instances) : instances[0]!)
+    return outputs
   }
 
   /** Call it before the first client connects, and at each reload. */
@@ -43,12 +51,11 @@ export class Outputs implements OutputControl {
     this.#broker.parts.mesh.configure(new Map(bridges))
     // This stops those that are removed, or have another stream now.
     this.#buffers.configure(definitions)
-    for (const [name, output] of this.#outputs) output.configure(this.configured.get(name))
+    for (const [name, output] of this.#outputs) output.configure(this.configured.get(outputOfInstance(name)))
   }
 
   addressOf(name: string): string {
-    const stream = this.configured.get(name)?.stream
-    return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
+    return this.#buffers.addressOf(name)
   }
 
   previewSink(name: string): Promise<Sink> {
@@ -68,7 +75,7 @@ export class Outputs implements OutputControl {
   #outputOf(buffer: OutputBuffer): LocalOutput {
     const { name } = buffer
     const buffers = this.#buffers
-    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(name), this.#broker, buffers)
+    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(buffer.output), this.#broker, buffers)
     this.#outputs.set(name, output)
     if (!output.isRunning) output.buffer = buffer
     return output

@@ -13,6 +13,8 @@ export interface OutputRecord {
   /** `retain` is as it was published. */
   readonly message: Message
   readonly offset: number
+  /** Each has its own offsets. Default: 0. */
+  readonly partition?: number
   /** Arrival time, in Unix milliseconds. */
   readonly atMs: number
   /** Client id and user name of the publisher; empty if there is none. */

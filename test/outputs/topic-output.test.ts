@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { loadConfig } from '../../src/config/config.ts'
+import { streamDefaults } from '../../src/destinations/definition.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
 import { Outputs } from '../../src/outputs/outputs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -86,6 +87,26 @@ async function startCluster(entries: object) {
   cluster.run(10_000)
   return { cluster, nodes }
 }
+
+test('each message of all partitions is published once, also after growth and a drain', async () => {
+  const { cluster, nodes } = await startCluster({ o: { stream: 's', to: 'topic', topic: "'out'" } })
+  const subscriber = cluster.persistentSubscriber('b', 's', 'out')
+  const publisher = cluster.client('b', 'p')
+  const texts: string[] = []
+  for (const partitions of [2, 5]) {
+    const streams = new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions }]])
+    for (const { broker, process } of cluster.machines.values()) process.enter(() => broker.destinations.configure(streams))
+    cluster.run(6000)
+    if (partitions === 5) cluster.machine('a').process.enter(() => cluster.node('a').drain(1000, () => {}))
+    for (let key = 0; key < 30; key++) {
+      texts.push(`${partitions}-${key}`)
+      cluster.publish(publisher, `in/${key}`, texts.slice(-1))
+    }
+  }
+  cluster.run(8000)
+  expect(subscriber.texts.sort()).toEqual(texts.sort())
+  expect(nodes[1]!.hosted.get('o')!.stats().partitions).toHaveLength(5)
+})
 
 test('a loop across two nodes ends', async () => {
   const { cluster, nodes } = await startCluster({

@@ -8,6 +8,8 @@ import { replayNote, senderNote } from '../../message/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../outputs/fields.ts'
+import { instanceName } from '../../outputs/instances.ts'
+import { joinStats } from '../../outputs/partitioned.ts'
 import type { OutputRecord } from '../../outputs/sink.ts'
 import { addedMessage } from '../messages.ts'
 import { selectPage } from '../pages.ts'
@@ -39,6 +41,18 @@ export class OutputAdmin {
     return selectPage(hosted.keys(), request, order, (name) => summaryOf(hosted.get(name)!.stats(), this.#node))
   }
 
+  /** The nodes that run an output whose stream has partitions. Undefined: it runs on one node. */
+  nodesOf(name: string): string[] | undefined {
+    const { outputNodes, partitions, directory, self } = this.#broker.destinations
+    const [knowing] = outputNodes.nodesOf(instanceName(name, 1))
+    if (knowing === undefined || self === '') return undefined
+    if (!this.#outputs.configured.has(name))
+      throw new AdminProblem(409, 'not-configured', `this node does not have the output ${name}: ask node ${knowing}`)
+    const addresses = partitions.addressesOf(this.#outputs.addressOf(name))
+    const nodes = new Set(addresses.flatMap((address) => directory.nodesOf(address).slice(0, 1)))
+    return nodes.size === 0 ? undefined : [...nodes]
+  }
+
   show(name: string): OutputSummary {
     return summaryOf(this.#hosted(name).stats(), this.#node)
   }
@@ -56,6 +70,8 @@ export class OutputAdmin {
     const summary = await this.change(name, (output) => {
       const { end } = output
       const to = resolvedStart(given, end)
+      if (typeof to === 'object' && 'offset' in to && output.stats().partitions !== undefined)
+        throw malformed('to: each partition has its own offsets; give a time, earliest or latest')
       if (typeof to === 'object' && 'offset' in to && to.offset > end)
         throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
       skippedUnsent = output.rewind(to)
@@ -163,12 +179,16 @@ export class OutputAdmin {
 
   async #durably(name: string, apply: () => void): Promise<void> {
     const { destinations } = this.#broker
-    const stream = destinations.hosted.get(this.#outputs.addressOf(name))
-    if (stream?.isLeaving)
+    const addresses = destinations.partitions.addressesOf(this.#outputs.addressOf(name))
+    const streams = addresses.flatMap((address) => destinations.hosted.get(address) ?? [])
+    // A partition could otherwise pass from a node that has not got the change to one that already has.
+    const isCopied = addresses.length > 1 && addresses.some((address) => destinations.directory.isCopied(address))
+    if (isCopied || streams.some(({ isLeaving }) => isLeaving))
       throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node: try again afterwards`)
     refuseStalled(this.#broker.parts.store)
     apply()
-    if (stream) await untilStored(this.#broker.parts, (done) => destinations.whenEffective(stream, done))
+    for (const stream of streams)
+      await untilStored(this.#broker.parts, (done) => destinations.whenEffective(stream, done))
   }
 
   #hosted(name: string): HostedOutput {
@@ -185,6 +205,11 @@ export class OutputAdmin {
     const advice = 'add it again to send its messages, or delete them with godwit outputs rm'
     throw new AdminProblem(409, 'removed', `the output ${name} is no longer in the configuration: ${advice}`)
   }
+}
+
+/** Of the partitions on two nodes. */
+export function joinSummaries(a: OutputSummary, b: OutputSummary): OutputSummary {
+  return joinStats(a, b, ['lagSeconds', 'failingSeconds'])
 }
 
 function summaryOf(stats: OutputStats, node: string): OutputSummary {
@@ -206,6 +231,7 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
       failingSeconds: Math.floor(stats.failingMs / 1000),
     },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
+    ...(stats.partitions && { partitions: stats.partitions }),
     ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
   }
 }

@@ -1,19 +1,27 @@
 import { outputContract, type OutputSummary } from '../../api/outputs.ts'
 import type { ListPage } from '../../api/pages.ts'
-import type { OutputAdmin } from '../outputs/output-admin.ts'
+import { joinSummaries, type OutputAdmin } from '../outputs/output-admin.ts'
 import { combineExplanations } from '../outputs/why.ts'
 import { bind, type Route } from '../route.ts'
 
+type Rewound = Awaited<ReturnType<OutputAdmin['rewind']>>
+
 export function outputRoutes(admin: OutputAdmin): readonly Route[] {
+  const hosts = ({ path }: { readonly path: { readonly name: string } }) => admin.nodesOf(path.name)
+  const merge = joinSummaries
   return bind(outputContract, {
     list: {
       handle: ({ query }) => admin.list(query),
       withoutPayloads: (page: ListPage<OutputSummary>) => ({ ...page, items: page.items.map(summarized) }),
     },
-    show: { handle: ({ path }) => admin.show(path.name), withoutPayloads: summarized },
-    pause: ({ path }) => admin.change(path.name, (output) => output.pause()),
-    resume: ({ path }) => admin.change(path.name, (output) => output.resume()),
-    rewind: ({ path, body }) => admin.rewind(path.name, body.to),
+    show: { hosts, merge, handle: ({ path }) => admin.show(path.name), withoutPayloads: summarized },
+    pause: { hosts, merge, handle: ({ path }) => admin.change(path.name, (output) => output.pause()) },
+    resume: { hosts, merge, handle: ({ path }) => admin.change(path.name, (output) => output.resume()) },
+    rewind: {
+      hosts,
+      merge: (a: Rewound, b: Rewound) => ({ ...merge(a, b), skippedUnsent: a.skippedUnsent + b.skippedUnsent }),
+      handle: ({ path, body }) => admin.rewind(path.name, body.to),
+    },
     delete: async ({ path }) => ({ messages: await admin.delete(path.name) }),
     add: ({ path, body }) => admin.add(path.name, body).then(() => ({})),
     test: ({ path, body }) => admin.test(path.name, body),

@@ -69,7 +69,13 @@ function showCommand(io: Io): Command {
       const missingFields = output.missingFields?.map(
         ({ path, messages }) => `${path} (${plural(messages, 'message')})`,
       )
-      const shown = { ...output, missingFields: missingFields?.join(', '), listLetters: lettersCommand(output) }
+      const partitions = output.partitions?.map((one) => `${one.partition}: ${one.state}, lag ${one.lagMessages}`)
+      const shown = {
+        ...output,
+        partitions: partitions?.join('; '),
+        missingFields: missingFields?.join(', '),
+        listLetters: lettersCommand(output),
+      }
       const rows = Object.entries(shown).filter(([field, value]) => field !== 'schemaVersion' && value !== undefined)
       io.stdout.write(rowsText(rows, pairColumns(), { headers: false }, io))
     })
@@ -93,7 +99,21 @@ function rewindCommand(io: Io): Command {
         node,
         offset: before,
         lagMessages: unsent,
+        partitions,
       } = await client.call(api.outputs.show, { name, node: flags.node })
+      if (partitions !== undefined) {
+        const effect = 'Unsent messages before that are skipped, and later ones are sent again.'
+        await confirm(
+          io,
+          `Move ${plural(partitions.length, 'partition')} of the output ${name} to ${to}? ${effect}`,
+          flags.yes,
+        )
+        const { lagMessages, skippedUnsent = 0 } = await client.call(api.outputs.rewind, { name, node: flags.node, to })
+        return note(
+          io,
+          `output ${name} has skipped ${plural(skippedUnsent, 'unsent message')}, and has a lag of ${lagMessages}`,
+        )
+      }
       if (!flags.yes) {
         const [next] = (await client.call(api.outputs.preview, { name, node, from: to, limit: 1 })).messages
         const skips = Math.min(unsent, (next?.offset ?? Infinity) - before)

@@ -78,7 +78,7 @@ function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   return assemble(measurement, tags, fields, (series) => {
     const ms = timeOf(record, settings.timestamp)
     const repeats = record.element ? count(record, `${series} ${Math.floor(ms)}`, 1) - 1 : 0
-    return { time: timestampOf(ms, record.firstOffset ?? record.offset, repeats), repeats }
+    return { time: timestampOf(ms, record.firstOffset ?? record.offset, repeats), repeats, partition: record.partition }
   })
 }
 
@@ -95,7 +95,11 @@ function linePoint(record: OutputRecord, settings: PointSettings, precision: Pre
     shared.set(`${series}\n`, counts)
     const repeats = Math.max(...[...fields.keys()].map((name) => counts.get(name) ?? 0))
     for (const name of fields.keys()) counts.set(name, repeats + 1)
-    return { time: timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats), repeats }
+    return {
+      time: timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats),
+      repeats,
+      partition: record.partition,
+    }
   })
 }
 
@@ -110,7 +114,11 @@ function assemble(
   measurement: string,
   tags: ReadonlyMap<string, string>,
   values: ReadonlyMap<string, Field>,
-  placeOf: (series: string) => { readonly time: string; readonly repeats: number },
+  placeOf: (series: string) => {
+    readonly time: string
+    readonly repeats: number
+    readonly partition?: number | undefined
+  },
 ): Point {
   if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
   measurement = copyOfText(measurement)
@@ -119,7 +127,9 @@ function assemble(
     const what = `the tag ${JSON.stringify(name.slice(0, 100))}`
     series += `,${nameOf(name, what)}=${nameOf(text, what)}`
   }
-  const { time, repeats } = placeOf(series)
+  const { time, repeats, partition = 0 } = placeOf(series)
+  // Another partition has the same offsets, and so the same nanoseconds.
+  if (partition > 0) series += `,godwit_partition=${partition}`
   // Each nanosecond belongs to some offset, so in the same series this point could replace that of another message.
   if (repeats > 0) series += `,godwit_repeat=${repeats}`
   let bytes = Buffer.byteLength(series) + time.length + 2
