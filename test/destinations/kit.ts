@@ -30,6 +30,8 @@ export class DestinationBroker extends InProcessBroker {
   ) {
     super(options)
     this.broker.destinations.declare(address, definition, 'api')
+    // The next tick creates the other partitions.
+    if (definition.partitions !== undefined) this.suspend(100)
   }
 
   get destination() {

@@ -38,6 +38,7 @@ for (const partitions of [undefined, 2])
     const options = { filter, keeps: filter === stream }
     broker.consumer('r', options).client.send({ cmd: 'disconnect' })
     broker.broker.destinations.declare(stream, { ...streamDefaults, filter: 't/#', partitions: 5 }, 'api')
+    broker.suspend(100)
     broker.fill(30, keyed)
     const reader = options.keeps ? broker.connect('r', options) : broker.consumer('r', options)
     expect(sorted(reader.drain())).toEqual(numbers(0, 30))
