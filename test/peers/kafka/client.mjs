@@ -42,9 +42,17 @@ async function platformatic() {
     return producer.close()
   }
   const consumer = new Consumer({ ...options, groupId: topic })
-  consumer.on('consumer:group:join', ({ assignments }) => assigned(assignments?.[0]?.partitions))
+  // After a rebalance, this client still delivers what its open fetches bring from its former partitions.
+  const fetches = []
+  const fetch = consumer.fetch.bind(consumer)
+  consumer.fetch = (request, callback) => {
+    fetches.push(fetch(request).then((answer) => callback(null, answer), callback))
+  }
+  consumer.on('consumer:group:join', ({ assignments }) => {
+    void Promise.all(fetches).then(() => assigned(assignments?.[0]?.partitions))
+  })
   const stream = await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest' })
   stream.on('data', (message) => show(message, [...message.headers]))
   await once(process, 'SIGTERM')
-  await consumer.close(true)
+  return consumer.close(true)
 }
