@@ -22,20 +22,38 @@ async function round() {
   const folder = temporaryFolder()
   const [port, kafkaPort] = await freePorts(2)
   const listeners = [{ url: `kafka://127.0.0.1:${kafkaPort}` }, { url: `tcp://127.0.0.1:${port}` }]
-  writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify({ listeners, streams: { log: { filter: 'log' }, records: {} } }))
-  const start = [process.execPath, here('../dist/main.js'), 'start', '--config', 'godwit.yaml', '--admin', 'off', '--log-level', 'warn']
+  writeFileSync(
+    path.join(folder, 'godwit.yaml'),
+    JSON.stringify({ listeners, streams: { log: { filter: 'log' }, records: {} } }),
+  )
+  const start = [
+    process.execPath,
+    here('../dist/main.js'),
+    'start',
+    '--config',
+    'godwit.yaml',
+    '--admin',
+    'off',
+    '--log-level',
+    'warn',
+  ]
   const { pid, stop } = await startServer(0, start, port, folder)
   const job = { protocol: 'mqtt', kind: 'stream', name: 'log', window: 1000, prefetch: 1000, port, pid, messages }
-  const mqtt = async (roles) => JSON.parse(await run([process.execPath, here('queues.load.mjs'), JSON.stringify({ ...job, ...roles })]))
+  const mqtt = async (roles) =>
+    JSON.parse(await run([process.execPath, here('queues.load.mjs'), JSON.stringify({ ...job, ...roles })]))
   const kcat = async (options, expected) => {
     const [fromMs, fromNs] = [performance.now(), processorNs(pid)]
     const output = await run(['kcat', '-q', '-b', `127.0.0.1:${kafkaPort}`, ...options])
     if (output.length !== expected) throw new Error(`kcat has got ${output.length} of ${expected} records`)
-    return { perSecond: (messages / (performance.now() - fromMs)) * 1000, brokerNs: (processorNs(pid) - fromNs) / messages }
+    return {
+      perSecond: (messages / (performance.now() - fromMs)) * 1000,
+      brokerNs: (processorNs(pid) - fromNs) / messages,
+    }
   }
   // With its default, librdkafka pauses for a second whenever 100,000 records wait in its own queue.
   const unpaused = ['-X', `queued.min.messages=${messages}`, '-X', 'queued.max.messages.kbytes=1000000']
-  const fetch = (topic) => kcat(['-C', '-t', topic, '-p', '0', '-o', '0', '-c', `${messages}`, '-f', '.', ...unpaused], messages)
+  const fetch = (topic) =>
+    kcat(['-C', '-t', topic, '-p', '0', '-o', '0', '-c', `${messages}`, '-f', '.', ...unpaused], messages)
   const figures = {
     'MQTT publish': await mqtt({ producers: 1 }),
     'Kafka produce': await kcat(['-P', '-t', 'records', '-X', 'enable.idempotence=true', '-l', lines], 0),

@@ -148,13 +148,11 @@ export const definitionSchemas = {
       error: 'is not possible together with priorities',
     })
     .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
-  stream: z
-    .strictObject(streamShape, { error })
-    .transform(({ maxAge, ...settings }): ClientDefinition => ({
-      kind: 'stream',
-      ...withBindings(settings),
-      maxAgeSeconds: maxAge,
-    })),
+  stream: z.strictObject(streamShape, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
+    kind: 'stream',
+    ...withBindings(settings),
+    maxAgeSeconds: maxAge,
+  })),
 }
 
 export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(typeof definitionSchemas)[Kind]>

@@ -157,7 +157,7 @@ export class OutputBuffers {
     if (!wasRefused) this.#broker.parts.host.log.warn({ output: name, reason }, 'the output has not changed its source')
     if (address !== bufferAddress(name)) return { ...output, filters: [], stream: streamOfAddress(address) }
     const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
-    return { ...output, ...buffer, filters, stream: undefined }
+    return { ...output, ...buffer, maxBytes: buffer?.maxBytes ?? output.maxBytes, filters, stream: undefined }
   }
 
   /** See `pausedKey`. */

@@ -25,7 +25,8 @@ export class Outputs implements OutputControl {
     })
   }
 
-  get hosted(): ReadonlyMap<string, HostedOutput> {
+  /** An output has one for each partition of its stream. */
+  get instances(): ReadonlyMap<string, LocalOutput> {
     const buffers = this.#buffers
     const here = buffers.names.filter(
       (name) => this.#outputs.get(name)?.isRunning === true || buffers.nodeOf(name) === this.#broker.destinations.self,
@@ -33,10 +34,15 @@ export class Outputs implements OutputControl {
     const stored = [...buffers.removed(), ...here.flatMap((name) => buffers.stored(name) ?? [])]
     const hosted = new Map(stored.map((buffer) => [buffer.name, this.#outputOf(buffer)]))
     for (const name of this.#outputs.keys()) if (!hosted.has(name)) this.#outputs.delete(name)
+    return hosted
+  }
+
+  get hosted(): ReadonlyMap<string, HostedOutput> {
     const { partitions } = this.#broker.destinations
     const outputs = new Map<string, HostedOutput>()
     const byOutput = new Map<string, LocalOutput[]>()
-    for (const one of hosted.values()) byOutput.set(one.buffer.output, [...(byOutput.get(one.buffer.output) ?? []), one])
+    for (const one of this.instances.values())
+      byOutput.set(one.buffer.output, [...(byOutput.get(one.buffer.output) ?? []), one])
     for (const [name, instances] of byOutput)
       outputs.set(name, partitions.countOf(this.addressOf(name)) > 1 ? new PartitionedOutput(instances) : instances[0]!)
     return outputs
@@ -75,7 +81,8 @@ export class Outputs implements OutputControl {
   #outputOf(buffer: OutputBuffer): LocalOutput {
     const { name } = buffer
     const buffers = this.#buffers
-    const output = this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(buffer.output), this.#broker, buffers)
+    const output =
+      this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(buffer.output), this.#broker, buffers)
     this.#outputs.set(name, output)
     if (!output.isRunning) output.buffer = buffer
     return output

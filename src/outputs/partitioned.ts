@@ -3,13 +3,36 @@ import type { HostedOutput, OutputStats } from './control.ts'
 import type { LocalOutput } from './output.ts'
 import type { OutputRecord } from './sink.ts'
 
-const sums = ['offset', 'lagMessages', 'lagBytes', 'sent', 'skipped', 'undecided', 'retries', 'deadLetters', 'expired', 'dropped'] as const
-const worstFirst: readonly OutputStats['state'][] = ['removed', 'blocked', 'retrying', 'degraded', 'paused', 'connecting', 'running']
+const sums = [
+  'offset',
+  'lagMessages',
+  'lagBytes',
+  'sent',
+  'skipped',
+  'undecided',
+  'retries',
+  'deadLetters',
+  'expired',
+  'dropped',
+] as const
+const worstFirst: readonly OutputStats['state'][] = [
+  'removed',
+  'blocked',
+  'retrying',
+  'degraded',
+  'paused',
+  'connecting',
+  'running',
+]
 
 type Summable = Pick<OutputStats, (typeof sums)[number] | 'state' | 'warning' | 'partitions'>
 
 /** The figures of two sets of partitions, with the state and the problem of the worse one. @param times of which the longer counts */
-export function joinStats<Time extends string, Stats extends Summable & Record<Time, number>>(a: Stats, b: Stats, times: readonly Time[]): Stats {
+export function joinStats<Time extends string, Stats extends Summable & Record<Time, number>>(
+  a: Stats,
+  b: Stats,
+  times: readonly Time[],
+): Stats {
   return {
     ...(worstFirst.indexOf(b.state) < worstFirst.indexOf(a.state) ? b : a),
     ...Object.fromEntries(sums.map((key) => [key, a[key] + b[key]])),

@@ -107,6 +107,7 @@ test('pipelined requests are limited, and their answers keep the order', () => {
   const stream = { remote: '', write: (bytes: Uint8Array) => sent.push(...bytes), pause() {}, end() {}, destroy() {} }
   const connection = new KafkaConnection(stream, { name: '', rules: defaultListenerRules }, server.broker.parts, {
     request: (_peer, _frame, open) => begun.push(Object.assign(open, { isPipelined: true })),
+    beginsLarge() {},
     challenge() {},
     failing() {},
     closed() {},

@@ -22,7 +22,7 @@ async function start(filter: string, others: object = {}) {
     return outputs
   })
   cluster.run(10_000)
-  const output = nodes[0]!.hosted.get('archive')!
+  const output = nodes[0]!.instances.get('archive')!
   cluster.machine('a').process.enter(() => output.pause())
   return { cluster, output }
 }

@@ -113,7 +113,7 @@ class Story {
   /** As a node shows it, also while the output does not run there. */
   statsOn(node: string): OutputStats | undefined {
     let stats: OutputStats | undefined
-    this.cluster.machine(node).process.enter(() => (stats = this.#outputs.get(node)!.hosted.get('o')?.stats()))
+    this.cluster.machine(node).process.enter(() => (stats = this.#outputs.get(node)!.instances.get('o')?.stats()))
     return stats
   }
 
@@ -124,13 +124,13 @@ class Story {
 
   get #output() {
     const machines = [...this.cluster.machines.values()]
-    const found = machines.map((machine) => ({ machine, output: this.#outputs.get(machine.name)!.hosted.get('o') }))
+    const found = machines.map((machine) => ({ machine, output: this.#outputs.get(machine.name)!.instances.get('o') }))
     const running = found.filter(({ output }) => output?.isRunning)
     expect(running.length).toBeLessThan(2)
     return running[0]
   }
 
-  #onOutput(use: (output: NonNullable<ReturnType<Outputs['hosted']['get']>>) => unknown): void {
+  #onOutput(use: (output: NonNullable<ReturnType<Outputs['instances']['get']>>) => unknown): void {
     const found = this.#output
     found?.machine.process.enter(() => use(found.output!))
   }

@@ -95,7 +95,8 @@ test('each message of all partitions is published once, also after growth and a 
   const texts: string[] = []
   for (const partitions of [2, 5]) {
     const streams = new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions }]])
-    for (const { broker, process } of cluster.machines.values()) process.enter(() => broker.destinations.configure(streams))
+    for (const { broker, process } of cluster.machines.values())
+      process.enter(() => broker.destinations.configure(streams))
     cluster.run(6000)
     if (partitions === 5) cluster.machine('a').process.enter(() => cluster.node('a').drain(1000, () => {}))
     for (let key = 0; key < 30; key++) {

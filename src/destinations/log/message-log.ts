@@ -224,7 +224,8 @@ export class MessageLog {
     let content: SegmentContent | undefined
     return (offset) => {
       const segment = this.segmentAt(offset)
-      if (segment !== last) content = segment?.content ?? (this.#owner.definition.compress ? undefined : segment?.peek())
+      if (segment !== last)
+        content = segment?.content ?? (this.#owner.definition.compress ? undefined : segment?.peek())
       last = segment
       return content ? this.#entryOf(segment!, content, offset) : this.read(offset)
     }

@@ -51,7 +51,7 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
   const subscriber = cluster.persistentSubscriber('a', 'app', 'in/#')
   const publisher = cluster.client('a', 'sensor')
   const runner = () =>
-    names.find((name) => cluster.machine(name).isUp && outputs.get(name)!.hosted.get('cloud')?.isRunning)
+    names.find((name) => cluster.machine(name).isUp && outputs.get(name)!.instances.get('cloud')?.isRunning)
   const reload = (next: string, more: Partial<BridgeSettings> = {}): void => {
     node = next
     changes = { ...changes, ...more }
