@@ -157,7 +157,8 @@ export class OutputBuffers {
     if (!wasRefused) this.#broker.parts.host.log.warn({ output: name, reason }, 'the output has not changed its source')
     if (address !== bufferAddress(name)) return { ...output, filters: [], stream: streamOfAddress(address) }
     const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
-    return { ...output, ...buffer, maxBytes: buffer?.maxBytes ?? output.maxBytes, filters, stream: undefined }
+    const { maxBytes = output.maxBytes, keepSeconds = output.keepSeconds, overflow, node } = buffer ?? output
+    return { ...output, maxBytes, keepSeconds, overflow, node, filters, stream: undefined }
   }
 
   /** See `pausedKey`. */
