@@ -4,6 +4,8 @@ import { definitionSchemas, settingsOf } from '../../../src/api/destination-sett
 import { partitionIndex, partitionTopic } from '../../../src/destinations/address.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { partitionOfKey } from '../../../src/destinations/partitions/murmur2.ts'
+import { Message } from '../../../src/message/message.ts'
+import { allOutputs, senderNote } from '../../../src/message/sender-note.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 import { DestinationCluster, queue, stream } from '../destination-cluster.ts'
 import { numbers } from '../kit.ts'
@@ -166,4 +168,13 @@ test.for([
   [['$tenant/north/#'], 'tenants'],
 ] as const)('the filter %j is refused', ([filter, text]) => {
   expect(definitionSchemas.stream.safeParse({ filter }).error?.message).toContain(text)
+})
+
+test('a message that a bridge has brought before, and now only retains, enters no partition again', () => {
+  const { partitionRoutes, topics } = new DestinationCluster('a').configure(stream, { partitions: 2 }).machine('a')
+    .broker.parts
+  const message = new Message(topics.named('t/a'), 1, true, Buffer.from('on'))
+  expect(partitionRoutes.targetsOf(message)).toHaveLength(1)
+  message.sender = senderNote(allOutputs, '', '')
+  expect(partitionRoutes.targetsOf(message)).toBeUndefined()
 })
