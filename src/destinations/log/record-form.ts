@@ -1,6 +1,5 @@
 import { asBuffer, sameBytes } from '../../message/bytes.ts'
 import type { Message } from '../../message/message.ts'
-import { hasTextAt } from '../../message/text.ts'
 import { endOfText } from '../../message/user-properties.ts'
 import { propertyName } from '../added-properties.ts'
 
@@ -26,11 +25,13 @@ export function hasPropertyAt(block: Uint8Array, at: number, name: Uint8Array): 
   return at + name.length < block.length && block[at + 2] === name[2] && sameBytes(name, block, at, at + name.length)
 }
 
+const streamLevel = Uint8Array.from(Buffer.from('$stream/'))
+
 export function isRecord({ topic, properties }: Message): boolean {
   return (
     properties !== undefined &&
     hasPropertyAt(properties, 0, RecordProperty.timestamp) &&
-    hasTextAt(topic.name, '$stream/', topic.hiddenBytes)
+    sameBytes(streamLevel, topic.wire, 0, streamLevel.length)
   )
 }
 
