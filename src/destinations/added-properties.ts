@@ -16,8 +16,6 @@ export const streamNames = [
   Buffer.from('ts'),
   Buffer.from('stream-restarted'),
 ]
-export const partitionName = propertyName('stream-partition')
-const unpartitionedNames = streamNames.filter((name) => name.toString() !== 'stream-partition')
 /** Room for the added properties. */
 const addedBytes = 128
 const billion = 1e9
@@ -28,7 +26,6 @@ export class AddedProperties {
   /** Views of `#buffer` by length, because creating a view takes longer than all other work here. */
   readonly #views = new Array<Uint8Array | undefined>(this.#buffer.length + 1).fill(undefined)
   #length = 0
-  #hasPartition = false
 
   /** Of the properties that were added since the last `to`. */
   get bytes(): number {
@@ -38,7 +35,6 @@ export class AddedProperties {
   /** @param value a whole number, 0 or more */
   add(name: Uint8Array, value: number): this {
     const buffer = this.#buffer
-    if (name === partitionName) this.#hasPartition = true
     let digits = 1
     for (let limit = 10; value >= limit; limit *= 10) digits++
     const start = this.#length + name.length + 2
@@ -58,8 +54,7 @@ export class AddedProperties {
    * @param failures earlier deliveries
    */
   to(message: Message, failures: number): Message {
-    const names = this.#length === 0 ? queueNames : this.#hasPartition ? streamNames : unpartitionedNames
-    this.#hasPartition = false
+    const names = this.#length === 0 ? queueNames : streamNames
     const own = message.properties && withoutUserProperties(message.properties, names)
     if (failures > 0) this.add(deliveryCount, failures + 1)
     if (this.#length === 0 && own === message.properties) return message

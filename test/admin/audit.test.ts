@@ -17,6 +17,7 @@ const changes: readonly Change[] = [
   ['POST /v1/cluster/leave', { force: true }, 'failed', { force: true }],
   ['POST /v1/cluster/drain', {}, 'failed', { clientsPerSecond: 100 }],
   ['POST /v1/cluster/evict', { node: 'b' }, 'failed', { node: 'b' }],
+  ['POST /v1/cluster/rebalance', undefined, 'done', {}],
   ['POST /v1/replica/rebuild', undefined, 'failed', {}],
   ['POST /v1/trace', { kind: 'client', value: 'lamp' }, 'done', { value: 'lamp' }],
   ['POST /v1/config/reload', { dryRun: true }, 'dry-run', {}],

@@ -349,8 +349,8 @@ describe('readStream', () => {
     expect(got.map((text) => text.split('=')[1]!).sort()).toEqual(sent.sort())
     await stream.stop()
     await expect(readStream(client, 'p', { from: 0 })).rejects.toThrow('stream-partition')
-    const one = await readStream(client, 'p', { from: 0, partition: 1 })
-    expect((await one.next()).value).toMatchObject({ partition: 1, offset: 0 })
+    const one = await readStream(client, 'p', { from: 0, partition: 2 })
+    expect((await one.next()).value).toMatchObject({ partition: 2, offset: 0 })
   })
 
   test.each([1, 2, 5])('misses nothing when a stream reuses its first %i offsets', async (count) => {

@@ -1,6 +1,6 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
-import { type AddedProperties, partitionName, propertyName } from '../added-properties.ts'
+import { type AddedProperties, propertyName } from '../added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
 import type { StreamDefinition } from '../definition.ts'
 import type { Dispatcher } from '../dispatch/dispatcher.ts'
@@ -22,6 +22,7 @@ import { StreamReader } from './reader.ts'
 import { offsetOf } from './start.ts'
 
 const offsetName = propertyName('stream-offset')
+const partitionName = propertyName('stream-partition')
 /** In microseconds, as in EMQX. */
 const timeName = propertyName('ts')
 
