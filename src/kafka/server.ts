@@ -9,6 +9,7 @@ import { apiVersions } from './api-versions.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
 import { KafkaBrokers } from './brokers.ts'
 import { KafkaConnection, type KafkaConnectionEvents, type KafkaListener, type OpenRequest } from './connection.ts'
+import { missingApis } from './missing-apis.ts'
 import { KafkaLogIns } from './sasl.ts'
 import { createServices } from './services.ts'
 import { KafkaTopics } from './topics.ts'
@@ -44,7 +45,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
       }),
       ...this.#services.flatMap((service) => service.handlers),
     ]
-    this.#handlers = new Map(handlers.map((each) => [each.api.key, each]))
+    this.#handlers = new Map([...Object.values(missingApis), ...handlers].map((each) => [each.api.key, each]))
     this.apis = handlers.map(({ api }) => api).sort((a, b) => a.key - b.key)
     broker.onTick = (nowMs) => {
       for (const service of this.#services) service.tick?.(nowMs)

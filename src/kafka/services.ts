@@ -1,6 +1,7 @@
 import { TopicAdmin } from './admin/topic-admin.ts'
 import { groupService } from './groups/service.ts'
 import { metadataService } from './metadata.ts'
+import { deleteRecordsService } from './records/delete-records.ts'
 import { fetchService } from './records/fetch.ts'
 import { listOffsetsService } from './records/list-offsets.ts'
 import { Producers } from './records/produce.ts'
@@ -17,6 +18,7 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
     new Producers(context),
     fetchService(context),
     listOffsetsService(context),
+    deleteRecordsService(context),
 
     // Groups
     groupService(context),

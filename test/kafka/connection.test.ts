@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { apiVersions } from '../../src/kafka/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../src/kafka/connection.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
+import { missingApis } from '../../src/kafka/missing-apis.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
@@ -19,6 +20,14 @@ test.each([0, 1, 2, 3])('ApiVersions %i lists the APIs', (version) => {
   expect(start().client.call(apiVersions, {}, version).apis).toContainEqual({ key: 18, minVersion: 0, maxVersion: 3 })
 })
 
+test.each(Object.entries(missingApis))('%s is not advertised, and gets an error in each version', (_, { api }) => {
+  const { client } = start()
+  const request = { topics: [{ name: 't', partitions: [{ index: 1 }] }], items: [{ name: 't', configs: [{}] }] }
+  for (let version = 0; version <= api.maxVersion; version++)
+    expect(JSON.stringify(client.call(api, request, version))).toContain('"errorCode":35')
+  expect(client.call(apiVersions, {}).apis.map(({ key }) => key)).not.toContain(api.key)
+})
+
 test('a newer ApiVersions is refused in format 0, and the client can ask again', () => {
   const { client } = start()
   client.connection.data(encodeRequest(apiVersions, {}, 4, 77))
@@ -33,7 +42,7 @@ test.each([
   ['uses TLS', hex('16030102')],
   ['uses MQTT', hex('100c0004')],
   ['longer than the request', hex('00000000')],
-  ['API 26 is not supported', hex('0000000a 001a 0000 00000001 ffff')],
+  ['API 999 is not supported', hex('0000000a 03e7 0000 00000001 ffff')],
   ['version 13', encodeRequest(metadata, {}, 13)],
   ['a length of 2147483647', hex('0000000e 0003 0001 00000001 ffff 7fffffff')],
   ['not UTF-8', hex('0000000b 0012 0000 00000001 0001ff')],

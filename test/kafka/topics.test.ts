@@ -2,10 +2,12 @@ import { expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
+import { deleteRecords } from '../../src/kafka/records/delete-records.ts'
 import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
+import { encodeBatch, fetched, produced } from './support/record-batches.ts'
 
 const { none, topicAuthorizationFailed: denied, policyViolation, unknownTopicOrPartition: unknown } = ErrorCode
 
@@ -125,4 +127,26 @@ test.each([
   const { client, names } = start(['a']).connect('a')
   const { topics } = client.call(createTopics, { topics: [{ name: 't', ...topic }], validatesOnly: true })
   expect([topics, names()]).toMatchObject([[{ errorCode }], ['file']])
+})
+
+test.each([0, 1, 2])('only the creator of a topic deletes records of partition %i', (index) => {
+  const { cluster, connect } = start()
+  connect('a').create('t', 3)
+  cluster.run(5000)
+  const batch = encodeBatch(Array.from({ length: 5000 }, () => ({ value: 'v' })))
+  const node = ['a', 'b', 'c'].find((one) => produced(connect(one).client, batch, 't', index).errorCode === none)!
+  const trim = (offset: number, { client } = connect(node)) =>
+    client.call(deleteRecords, { topics: [{ name: 't', partitions: [{ index, offset }] }] }).topics[0]!.partitions[0]!
+  const refusals = [trim(1, connect(node, 'bob')), trim(1, connect(node === 'a' ? 'b' : 'a')), trim(5001), trim(-2)]
+  const { notLeaderOrFollower, offsetOutOfRange } = ErrorCode
+  expect(refusals.map(({ errorCode }) => errorCode)).toEqual([
+    denied,
+    notLeaderOrFollower,
+    offsetOutOfRange,
+    offsetOutOfRange,
+  ])
+  expect([trim(10), trim(5)]).toMatchObject([{ lowWatermark: 10 }, { lowWatermark: 10 }])
+  expect(fetched(connect(node).client, 9, { name: 't', index }).errorCode).toBe(offsetOutOfRange)
+  expect(fetched(connect(node).client, 10, { name: 't', index }).records[0]!.offset).toBe(10)
+  expect(trim(-1)).toMatchObject({ errorCode: none, lowWatermark: 5000 })
 })

@@ -1,9 +1,4 @@
-import { notAllowed } from '../../authorization/authorization.ts'
-import { checkClient, clientInfo } from '../../clients/peer.ts'
-import { destinationNameRule, shownAddress, topicOfAddress } from '../../destinations/address.ts'
-import { authorizeFilters, type FilterToCheck } from '../../destinations/consumers/subscribe-checks.ts'
-import type { MqttError } from '../../message/reason.ts'
-import { parseFilter } from '../../message/topic.ts'
+import { checkClient } from '../../clients/peer.ts'
 import { type Call, type Handler, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { topicError, visibleName } from '../metadata.ts'
@@ -12,6 +7,7 @@ import { ErrorCode } from '../wire/errors.ts'
 import { uuid } from '../wire/fields.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from './apis.ts'
 import { brokerConfigs, definitionFrom } from './configs.ts'
+import { authorizeChange } from './permissions.ts'
 import { type Done, type Outcome, refused, TopicChanges } from './topic-changes.ts'
 
 const Resource = { topic: 2, broker: 4 } as const
@@ -49,7 +45,7 @@ export class TopicAdmin implements KafkaService {
         if (typeof definition === 'string') return done(refused(ErrorCode.invalidConfig, definition))
         if (assignments.length > 0) return done(noAssignments)
         if (Math.abs(replicationFactor) !== 1) return done(oneReplica)
-        this.#authorize(peer, name, done, (base, owner) =>
+        authorizeChange(this.#context, peer, name, done, (base, owner) =>
           this.#changes.run({ action: 'create', base, owner, count, definition, validatesOnly }, done),
         )
       },
@@ -73,7 +69,7 @@ export class TopicAdmin implements KafkaService {
       topics,
       ({ name, count, assignments }, done) => {
         if (assignments?.length) return done(noAssignments)
-        this.#authorize(peer, name, done, (base, owner) =>
+        authorizeChange(this.#context, peer, name, done, (base, owner) =>
           this.#changes.run({ action: 'grow', base, owner, count, validatesOnly }, done),
         )
       },
@@ -88,7 +84,9 @@ export class TopicAdmin implements KafkaService {
       (topic, done) => {
         const name = topic.name ?? visibleName(this.#context, peer, topic.id)
         if (name === undefined) return done({ errorCode: ErrorCode.unknownTopicId })
-        this.#authorize(peer, name, done, (base, owner) => this.#changes.run({ action: 'delete', base, owner }, done))
+        authorizeChange(this.#context, peer, name, done, (base, owner) =>
+          this.#changes.run({ action: 'delete', base, owner }, done),
+        )
       },
       (results) => respond({ topics: results.map(([topic, outcome]) => ({ ...topic, ...outcome })) }),
     )
@@ -136,35 +134,5 @@ export class TopicAdmin implements KafkaService {
       })
     }
     next()
-  }
-
-  /** A change needs the permissions to write and to read the stream, by the rules and by the hooks. */
-  #authorize(peer: KafkaConnection, name: string, refuse: Done, then: (base: string, owner: string) => void): void {
-    const { parts } = this.#context.broker
-    const { hooks, hookRunner, audit } = parts
-    const base = this.#context.topics.baseOf(peer, name)
-    if (base === undefined) return refuse(refused(ErrorCode.invalidTopic, `a name has ${destinationNameRule}`))
-    const session = peer.session!
-    const filter = shownAddress(base)
-    const topic = topicOfAddress(base)
-    const deny = (action: 'publish' | 'subscribe', { message }: MqttError): void => {
-      audit.refused(peer, action, filter, message)
-      refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
-    }
-    const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }
-    const checkRest = (): void =>
-      authorizeFilters(parts, peer, [reading], () => {
-        if (reading.denied) deny('subscribe', reading.denied)
-        else if (session.rights?.publishes(parts.topics.named(topic)) === false) deny('publish', notAllowed.publish)
-        else if (peer.state === 'connected') then(base, session.owner)
-      })
-    peer.allowance?.charge([filter])
-    if (!hooks.authorizePublish) return checkRest()
-    const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
-    hookRunner.run(
-      peer,
-      () => hooks.authorizePublish!(clientInfo(peer), writing),
-      (result) => ('denied' in result ? deny('publish', result.denied) : checkRest()),
-    )
   }
 }

@@ -1,4 +1,5 @@
 import { maxPartitions, type StreamDefinition } from '../../destinations/definition.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { whyFull } from '../../store/port.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -22,6 +23,15 @@ export type Done = (outcome: Outcome) => void
 
 export function refused(errorCode: ErrorCode, errorMessage: string): Outcome {
   return { errorCode, errorMessage }
+}
+
+export function isCreatedBy({ state }: HostedDestination, owner: string): boolean {
+  // A stream that a subscription has created has no `partitions`.
+  return (
+    state.origin === 'client' &&
+    state.owner === owner &&
+    (state.definition as StreamDefinition).partitions !== undefined
+  )
 }
 
 const callMs = 15_000
@@ -57,12 +67,11 @@ export class TopicChanges {
     const { state } = hosted
     const definition = state.definition as StreamDefinition
     if (command.action === 'describe') return done({ ...success, configs: topicConfigs(definition, parts.limits) })
-    // A stream that a subscription has created has no `partitions`.
-    if (state.origin !== 'client' || state.owner !== owner || definition.partitions === undefined)
+    if (!isCreatedBy(hosted, owner))
       return done(refused(ErrorCode.topicAuthorizationFailed, 'a user can change only the topics that it has created'))
     if (hosted.isLeaving) return done(unavailable)
     if (command.action === 'grow') {
-      const refusal = this.#growthRefusal(command, definition.partitions)
+      const refusal = this.#growthRefusal(command, definition.partitions!)
       if (refusal || command.validatesOnly) return done(refusal ?? success)
       destinations.declare(base, { ...definition, partitions: command.count }, 'client', owner)
     } else destinations.partitions.delete(base)

@@ -1,0 +1,46 @@
+import { notAllowed } from '../../authorization/authorization.ts'
+import { clientInfo } from '../../clients/peer.ts'
+import { destinationNameRule, shownAddress, topicOfAddress } from '../../destinations/address.ts'
+import { authorizeFilters, type FilterToCheck } from '../../destinations/consumers/subscribe-checks.ts'
+import type { MqttError } from '../../message/reason.ts'
+import { parseFilter } from '../../message/topic.ts'
+import type { KafkaContext } from '../api.ts'
+import type { KafkaConnection } from '../connection.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { type Done, refused } from './topic-changes.ts'
+
+/** A change needs the permissions to write and to read the stream, by the rules and by the hooks. */
+export function authorizeChange(
+  context: KafkaContext,
+  peer: KafkaConnection,
+  name: string,
+  refuse: Done,
+  then: (base: string, owner: string) => void,
+): void {
+  const { parts } = context.broker
+  const { hooks, hookRunner, audit } = parts
+  const base = context.topics.baseOf(peer, name)
+  if (base === undefined) return refuse(refused(ErrorCode.invalidTopic, `a name has ${destinationNameRule}`))
+  const session = peer.session!
+  const filter = shownAddress(base)
+  const topic = topicOfAddress(base)
+  const deny = (action: 'publish' | 'subscribe', { message }: MqttError): void => {
+    audit.refused(peer, action, filter, message)
+    refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
+  }
+  const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }
+  const checkRest = (): void =>
+    authorizeFilters(parts, peer, [reading], () => {
+      if (reading.denied) deny('subscribe', reading.denied)
+      else if (session.rights?.publishes(parts.topics.named(topic)) === false) deny('publish', notAllowed.publish)
+      else if (peer.state === 'connected') then(base, session.owner)
+    })
+  peer.allowance?.charge([filter])
+  if (!hooks.authorizePublish) return checkRest()
+  const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
+  hookRunner.run(
+    peer,
+    () => hooks.authorizePublish!(clientInfo(peer), writing),
+    (result) => ('denied' in result ? deny('publish', result.denied) : checkRest()),
+  )
+}

@@ -1,0 +1,74 @@
+import { checkClient } from '../../clients/peer.ts'
+import { inOrder } from '../../util/in-order.ts'
+import { authorizeChange } from '../admin/permissions.ts'
+import { isCreatedBy } from '../admin/topic-changes.ts'
+import { type Api, handler, type KafkaContext, type KafkaService } from '../api.ts'
+import type { KafkaConnection } from '../connection.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { array, int16, int32, int64, string, struct, type Written } from '../wire/fields.ts'
+import { ledPartition, logStartOf } from './leader.ts'
+
+const partitionAnswer = struct({ index: int32, lowWatermark: int64.or(-1), errorCode: int16 })
+type PartitionAnswer = Written<typeof partitionAnswer>
+
+export const deleteRecords = {
+  key: 21,
+  maxVersion: 2,
+  flexibleFrom: 2,
+  request: struct({
+    topics: array(struct({ name: string, partitions: array(struct({ index: int32, offset: int64 })) })),
+    timeoutMs: int32,
+  }),
+  response: struct({
+    throttleTimeMs: int32.or(0),
+    topics: array(struct({ name: string, partitions: array(partitionAnswer) })),
+  }),
+} satisfies Api
+
+const highWatermark = -1
+
+export function deleteRecordsService(context: KafkaContext): KafkaService {
+  const deletion = handler(deleteRecords, (request, { peer, respond }) => {
+    const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
+    inOrder(
+      request.topics.flatMap(({ partitions }, at) => partitions.map((each) => ({ ...each, topic: topics[at]! }))),
+      ({ topic, index, offset }, next) => {
+        if (peer.state === 'closed') return
+        const done = (answer: PartitionAnswer): void => {
+          topic.partitions.push(answer)
+          // A removal reads a segment, so other clients get a turn.
+          context.broker.destinations.tasks.create(() => checkClient(peer, next))()
+        }
+        authorizeChange(
+          context,
+          peer,
+          topic.name,
+          ({ errorCode }) => done({ index, errorCode }),
+          () => trim(context, peer, { name: topic.name, index, offset }, done),
+        )
+      },
+      () => respond({ topics }),
+    )
+  })
+  return { handlers: [deletion] }
+}
+
+function trim(
+  context: KafkaContext,
+  peer: KafkaConnection,
+  { name, index, offset }: { name: string; index: number; offset: number },
+  done: (answer: PartitionAnswer) => void,
+): void {
+  const refuse = (errorCode: ErrorCode): void => done({ index, errorCode })
+  const hosted = ledPartition(context, peer, name, index)
+  if (typeof hosted === 'number') return refuse(hosted)
+  if (!isCreatedBy(hosted, peer.session!.owner)) return refuse(ErrorCode.topicAuthorizationFailed)
+  // The new node may have copied these records already.
+  if (hosted.isLeaving) return refuse(ErrorCode.notLeaderOrFollower)
+  const stream = hosted.destination
+  const end = offset === highWatermark ? stream.log.durable : offset
+  if (end < 0 || end > stream.log.durable) return refuse(ErrorCode.offsetOutOfRange)
+  stream.log.removeBefore(end)
+  stream.flush()
+  stream.whenRecorded(() => done({ index, errorCode: ErrorCode.none, lowWatermark: logStartOf(stream) }))
+}
