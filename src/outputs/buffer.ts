@@ -54,6 +54,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   /** Whether batches wait for an answer. Before a move, they get some seconds for it. */
   isBusy = (): boolean => false
   mayRun = (): boolean => false
+  following: OutputSource['following'] = () => undefined
   interrupt = (): void => {}
   /** Whether a replayed message is read without its retain flag. */
   losesRetain = (_message: Message): boolean => false

@@ -6,7 +6,7 @@ import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
-import { OutputBuffer } from './buffer.ts'
+import { type OtherSources, OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
 import { instancesOf, outputOfInstance, streamOfAddress } from './instances.ts'
 import { intakesKey, isGivenByOther } from './intakes.ts'
@@ -263,13 +263,25 @@ export class OutputBuffers {
 
   #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
     const sources = this.#sources
-    const buffer = new OutputBuffer(name, hosted, {
+    const buffer = new OutputBuffer(name, hosted, this.#othersOf(name, hosted))
+    this.#limit(buffer)
+    buffer.following = () => {
+      const next = this.#destinations.hosted.get(this.addressOf(name))
+      if (next === undefined || next.isLeaving || next.isMoving) return undefined
+      if (sources.intakesOf(name).at(-1)?.stream !== next.state.id) return undefined
+      const source = new OutputBuffer(name, next, this.#othersOf(name, next))
+      return { source, from: next === hosted ? buffer.limit : source.progress.offset }
+    }
+    return buffer
+  }
+
+  #othersOf(name: string, hosted: HostedDestination): OtherSources {
+    const sources = this.#sources
+    return {
       give: (record) => isGivenByOther(sources.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
       gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
       obstacle: () => this.#refusals.get(name) ?? sources.obstacleOf(name, this.addressOf(name)),
-    })
-    this.#limit(buffer)
-    return buffer
+    }
   }
 
   #limit(buffer: OutputBuffer): void {

@@ -46,6 +46,8 @@ export interface MessageProbe {
   /** The index in `traits` of the search that it advances. Undefined: all. */
   readonly trait?: number
   readonly leavesOut?: (record: OutputRecord) => boolean
+  /** The offsets are those of the following source. */
+  readonly source?: OutputSource
 }
 
 export type EvidenceStep =
@@ -73,7 +75,7 @@ interface Suspect {
 }
 
 const untried = { round: -1, isWitnessed: false, witnesses: 0, strikes: 0, sinceMs: 0, isOnTrial: false, dueMs: 0 }
-const unprobed = { probes: 0, farFailures: 0, searchEndMs: Infinity }
+const unprobed = { probes: 0, farFailures: 0, followingProbes: 0, searchEndMs: Infinity }
 
 /** Decides which message is tried next while the first one fails, and when a message is bad. It keeps nothing across a restart. */
 export class Evidence {
@@ -87,6 +89,8 @@ export class Evidence {
   #next = 0
   /** Where the search for a witness goes on, for each of the `traits`. */
   #far = traits.map(() => 0)
+  /** Where the search goes on in the following source. */
+  #following = 0
   /** The trait in which the last witness differs from many suspects, or -1. Such messages do not wait for the trials. */
   #goodTrait = -1
   #reach = reach.first
@@ -143,6 +147,7 @@ export class Evidence {
     if (!this.#expectsBad) this.#reach = reach.first
     this.#next = offset + 1
     this.#far.fill(offset + 1)
+    this.#following = 0
     if (!this.#expectsBad) this.#goodTrait = -1
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
@@ -164,7 +169,7 @@ export class Evidence {
     const good = mayPass && this.#source.progress.rejected.length < maxDoneAhead && this.#search(this.#goodTrait)
     if (good) return good
     if (suspect !== undefined) return { type: 'again', from: suspect.offset, to: suspect.offset + 1 }
-    const probe = this.#probe(nowMs)
+    const probe = this.#probe(nowMs) ?? this.#followingProbe(nowMs)
     if (probe !== undefined) return probe
     const dueMs = Math.min(...this.#suspects.filter((one) => one.isOnTrial).map((one) => one.dueMs))
     return dueMs === Infinity ? this.#endRound(nowMs) : { type: 'wait', ms: dueMs - nowMs }
@@ -172,7 +177,8 @@ export class Evidence {
 
   /** The probe has no message to send before `end`. */
   empty(probe: MessageProbe, end: number): void {
-    if (probe.type === 'again') this.remove(probe.from)
+    if (probe.source !== undefined) this.probedFollowing(end, false)
+    else if (probe.type === 'again') this.remove(probe.from)
     else this.#advance(probe, end)
   }
 
@@ -211,6 +217,19 @@ export class Evidence {
     this.#goodTrait = traits.findLastIndex((trait, at) => record && !this.#failing(at).has(trait(record)))
     // A dry run can be repeated for the second witness.
     if (!this.#isDry) this.#advance(probe, offset + 1)
+    this.#progressed()
+  }
+
+  /** The result of a probe of the following source, whose last message is before `end`. */
+  probedFollowing(end: number, isAccepted: boolean): void {
+    if (!isAccepted || !this.#isDry) this.#following = end
+    if (!isAccepted) return
+    this.passed(0)
+    for (const one of this.#suspects) one.isWitnessed = true
+    this.#progressed()
+  }
+
+  #progressed(): void {
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
     this.#round = { ...this.#round, startMs: this.#clock.now(), ...unprobed }
@@ -297,6 +316,19 @@ export class Evidence {
       if (one.isWitnessed || one.isOnTrial) return one.dueMs <= nowMs
       return one.round < number && (at === 0 || !isShort)
     })
+  }
+
+  /** A former source gets no more messages, so its last ones would wait for a witness for ever. */
+  #followingProbe(nowMs: number): MessageProbe | undefined {
+    const { witnesses, isWitnessed } = this.#suspects[0]!
+    const keepsOrder = !this.#isDry && nowMs < this.#openedMs + topicOrderMs
+    if (witnesses > 1 || isWitnessed || keepsOrder || Math.max(...this.#far) < this.#source.end) return undefined
+    const following = this.#source.following()
+    if (following === undefined || this.#round.followingProbes++ >= reach.first) return undefined
+    const { source } = following
+    if (this.#following >= source.end && this.#round.followingProbes === 1) this.#following = 0
+    const from = Math.max(following.from, this.#following)
+    return from < source.end ? { type: 'far', source, from, to: source.end } : undefined
   }
 
   #probe(nowMs: number): MessageProbe | undefined {

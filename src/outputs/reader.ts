@@ -295,7 +295,12 @@ export class OutputReader {
     const step = this.#evidence.step()
     if (step.type !== 'wait') {
       const isDry = step.type === 'far' && sink.batch().test !== undefined
-      return this.#begin(step, { ...this.#source.progress, offset: step.from }, isDry ? batch : 1, step.to)
+      return this.#begin(
+        step,
+        { ...(step.source ?? this.#source).progress, offset: step.from },
+        isDry ? batch : 1,
+        step.to,
+      )
     }
     this.#due.start(step.ms)
     if (step.failure !== undefined && !this.#delay.isRunning) this.#delay.start(this.attempts.failed(step.failure))
@@ -315,11 +320,10 @@ export class OutputReader {
   /** False: the time of this run is over. */
   #fill(draft: Draft): boolean {
     const { clock } = this.#host
-    const source = this.#source
     const purpose = this.#purpose
+    const { source = this.#source, leavesOut }: Partial<MessageProbe> = typeof purpose === 'object' ? purpose : {}
     const { size, to } = this.#bounds
     const done = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
-    const leavesOut = typeof purpose === 'object' ? purpose.leavesOut : undefined
     const startMs = clock.now()
     for (let step = 1; ; step++) {
       if (!draft.continue()) {
@@ -391,7 +395,8 @@ export class OutputReader {
       return this.#fail({ type: 'retry', why: 'the answers are out of order', isBroken: true })
     this.#sent.shift()
     this.wake()
-    if (result.type === 'confirmed') this.#confirmed(draft, probe, result)
+    if (probe?.source !== undefined) this.#probedFollowing(draft, probe.source, result)
+    else if (result.type === 'confirmed') this.#confirmed(draft, probe, result)
     else if (result.type === 'rejected') this.#rejected(draft, probe, result)
     else this.#failed(draft, probe, result)
     if (!this.isBusy) this.#unconfirmed.idle()
@@ -410,17 +415,30 @@ export class OutputReader {
       if (isRemembered) return
       this.#evidence.passed(this.#failures)
     } else {
-      const { progress } = this.#source
       this.#guard.goodFrom = Math.max(this.#guard.goodFrom, draft.end.offset)
       if (probe.type === 'again' && this.#isNext(draft.first)) this.#complete(draft, [])
-      else if (draft.batch.test === undefined) {
-        this.#source.save({ ...progress, rejected: [...progress.rejected, draft.first] })
-        this.#countSent(1, [])
-      }
+      else if (draft.batch.test === undefined) this.#sentAhead(this.#source, draft.first)
       if (isRemembered) return this.#evidence.empty(probe, draft.end.offset)
       this.#evidence.accepted(probe, draft.first)
     }
     this.#works()
+  }
+
+  /** A message that is not accepted is judged when its own source has its turn. */
+  #probedFollowing(draft: Draft, source: OutputSource, result: SendResult): void {
+    const isAccepted = result.type === 'confirmed' && !result.rejected?.length && result.isRemembered !== true
+    this.#evidence.probedFollowing(draft.end.offset, isAccepted)
+    if ((result.type === 'retry' || result.type === 'blocked') && result.symptom === undefined)
+      return this.#fail(result)
+    if (!isAccepted) return this.#discard(result.type === 'retry' && result.isBroken === true)
+    if (draft.batch.test === undefined) this.#sentAhead(source, draft.first)
+    this.#works()
+  }
+
+  #sentAhead(source: OutputSource, offset: number): void {
+    const { progress } = source
+    source.save({ ...progress, rejected: [...progress.rejected, offset] })
+    this.#countSent(1, [])
   }
 
   #isNext(offset: number): boolean {

@@ -28,6 +28,8 @@ export interface OutputSource {
   /** Messages before this offset are durable. */
   readonly end: number
   readonly losses?: OutputLosses | undefined
+  /** The source on this node with which the output continues after `end`, and its first offset then. */
+  following(): { readonly source: OutputSource; readonly from: number } | undefined
   /** False: another node may have taken over, so nothing may be sent. The reader is woken when that changes. */
   mayRun(): boolean
   /**

@@ -51,6 +51,18 @@ describe.each(['webhook', 'batches', 'database'] as const)('%s', (kind) => {
     expectDone(world.publish('good').run(15_000))
   })
 
+  test.each([1, 3])('%d bad messages at the end of a former source get witnesses from the next', (count) => {
+    const world = worldOf(kind).publish('good', ...many(count, 'failing'))
+    const next = worldOf(kind).publish(...many(10, 'unmet'), 'failing', 'refused', ...many(10))
+    world.source.following = () => ({ source: next.source, from: 0 })
+    world.sink.answer = down
+    expect(world.start().run(600_000).source.letters).toEqual([])
+    world.sink.answer = undefined
+    expect(sorted(world.run(100_000).source.letters)).toEqual(world.offsetsOf('failing'))
+    expect(world.sink.rows).toEqual([0, ...next.source.progress.rejected])
+    expect(next.source.letters).toEqual([])
+  })
+
   test('while all are refused they wait, with few requests and log lines, and then arrive in order', () => {
     const world = worldOf(kind)
     world.sink.answer = down

@@ -110,6 +110,7 @@ class ModelSource implements OutputSource {
   readonly records: ModelRecord[] = []
   /** Earlier messages are removed. */
   first = 0
+  following: OutputSource['following'] = () => undefined
   maxLetters = Infinity
   /** Changes that may not be durable yet, after the last one that is. */
   states: Stored[] = [

@@ -48,7 +48,7 @@ export interface RoundsMixture {
   readonly bad: readonly object[]
   /** They take turns with the faults of the destination. */
   readonly faults: readonly RoundsFault[]
-  /** Other forms of `config`. */
+  /** Other forms of `config`. The last one has another source. */
   readonly reloads: readonly string[]
   /** False: later messages may overtake one that fails. */
   readonly keepsOrder: boolean
@@ -78,6 +78,15 @@ export async function outputRounds(options: RoundsOptions): Promise<void> {
     await broker.acknowledge(1 + random.below(mixture ? 10 : 200))
   }
   await broker.start()
+  // The last messages of a source are bad, so only those of the next source show that the destination works.
+  for (const next of mixture ? [configs.at(-1)!, config] : []) {
+    await broker.stopPublishing()
+    for (const fields of mixture!.bad) await broker.publishBad(fields)
+    await broker.reload(next)
+    await broker.kill()
+    await broker.start()
+    await broker.showsRecovery('the change of the source')
+  }
   for (let round = 0; round < rounds; round++) {
     const [begin, end, states] = faults[(seed + round) % faults.length]!
     const what = `round ${round} of seed ${seed}`
