@@ -58,6 +58,19 @@ describe('Produce', () => {
     server.broker.checkInvariants()
   })
 
+  test('records that differ only in their values come back unchanged from a segment', () => {
+    const { client, server } = start()
+    const records = Array.from({ length: 300 }, (_, at) => ({
+      key: `k${at >> 4}`,
+      value: at % 13 === 0 ? null : 'v'.repeat([1, 2, 200, 200, 0, 3, 9000][at % 7]!),
+      timestamp: at >> 5,
+      headers: [['a', 'b'] as const],
+    }))
+    produced(client, encodeBatch(records))
+    server.fill(5000)
+    expect(fetched(client).records.slice(0, records.length)).toMatchObject(records)
+  })
+
   test('a record enters only its stream, where MQTT clients read it', () => {
     const { client, server } = start()
     const [reader, other] = [server.consumer('reader'), server.consumer('other', { filter: '$stream/#' })]

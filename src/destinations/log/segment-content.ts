@@ -1,4 +1,4 @@
-import { varintLength } from '../../message/bytes.ts'
+import { sameBytes, varintLength, viewOf } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../message/topic.ts'
 import { compress, decompress } from '../../platform/compression.ts'
@@ -103,6 +103,8 @@ export class SegmentContent {
   readonly #reader = new RecordReader()
   /** Of the packet whose topic was read last. */
   #payloadEnd = 0
+  /** Of the last message with properties. The records of a batch often have the same. */
+  #properties: Uint8Array | undefined = undefined
 
   constructor(content: Uint8Array, offsets: number) {
     const rest = Buffer.from(content.buffer, content.byteOffset + 1, content.length - 1)
@@ -143,7 +145,7 @@ export class SegmentContent {
     const topic = this.topic(index, topics)
     const payloadStart = reader.varint() + reader.at
     const ownStart = reader.at + bytes[row + Row.added]!
-    const properties = ownStart < payloadStart ? bytes.subarray(ownStart, payloadStart) : undefined
+    const properties = ownStart < payloadStart ? this.#propertiesAt(ownStart, payloadStart) : undefined
     const expiresAtMs = this.#view.getFloat64(row + Row.expiry, true) - offsetMs
     const qos = (bytes[row + Row.qos]! & Flags.qos) as QoS
     const retain = (bytes[row + Row.qos]! & Flags.retain) !== 0
@@ -151,6 +153,13 @@ export class SegmentContent {
     reader.at = this.#payloadEnd
     if (reader.left > 0) message.sender = reader.text()
     return message
+  }
+
+  #propertiesAt(start: number, end: number): Uint8Array {
+    const last = this.#properties
+    return last && sameBytes(last, this.#bytes, start, end)
+      ? last
+      : (this.#properties = viewOf(this.#bytes, start, end))
   }
 
   #index(rowsEnd: number): void {

@@ -45,6 +45,13 @@ export class BatchWriter {
   #maxMs = -1
   /** Bytes of the length of the last record. The next one usually needs as many, and is moved otherwise. */
   #lengthBytes = 1
+  /** The last record that was encoded, with the positions of its key and headers. Messages like it copy them. */
+  #model: Message | undefined = undefined
+  #modelMs: number | undefined = undefined
+  #keyStart = 0
+  #keyEnd = 0
+  #headersStart = 0
+  #headersEnd = 0
 
   constructor(baseOffset: number, keyOf: KeyOf) {
     this.#baseOffset = baseOffset
@@ -62,8 +69,9 @@ export class BatchWriter {
     const start = writer.at
     if (start + message.payloadLength > maxBytes) return false
     if (maxBytes !== Infinity) this.#maxBytes = maxBytes
-    const block = isRecord(message) ? message.properties : undefined
-    const timestamp = block ? recordTimestamp(block) : atMs
+    const isAlike = this.#model !== undefined && differsOnlyInValue(this.#model, message)
+    if (!isAlike) this.#modelMs = isRecord(message) ? recordTimestamp(message.properties!) : undefined
+    const timestamp = this.#modelMs ?? atMs
     if (this.count === 0) this.#baseMs = timestamp
     const deltaMs = timestamp - this.#baseMs
     writer.need(this.#lengthBytes)
@@ -71,10 +79,13 @@ export class BatchWriter {
     writer.u8(0)
     writer.varint(deltaMs < 0 ? -2 * deltaMs - 1 : 2 * deltaMs)
     writer.varint(2 * (offset - this.#baseOffset))
-    if (block) this.#record(message, block)
-    else this.#message(message)
-    this.#lengthBytes = this.#insert(start, this.#lengthBytes, writer.at - start - this.#lengthBytes)
+    if (isAlike) this.#copyModel(message)
+    else this.#encode(message)
+    const reserved = this.#lengthBytes
+    this.#lengthBytes = this.#insert(start, reserved, writer.at - start - reserved)
+    if (!isAlike && this.#lengthBytes !== reserved) this.#model = undefined
     if (writer.at > maxBytes) {
+      this.#model = undefined
       writer.at = start
       return false
     }
@@ -98,6 +109,28 @@ export class BatchWriter {
     bytes.writeInt32BE(this.count, BatchField.count)
     bytes.writeUInt32BE(crc32c(bytes, BatchField.attributes), BatchField.crc)
     return bytes
+  }
+
+  #encode(message: Message): void {
+    this.#keyStart = this.#writer.at
+    if (this.#modelMs === undefined) this.#message(message)
+    else this.#record(message, message.properties!)
+    this.#headersEnd = this.#writer.at
+    // A tombstone has no value.
+    this.#model = message.payloadLength > 0 ? message : undefined
+  }
+
+  #copyModel(message: Message): void {
+    this.#repeat(this.#keyStart, this.#keyEnd)
+    this.#payload(message)
+    this.#repeat(this.#headersStart, this.#headersEnd)
+  }
+
+  #repeat(start: number, end: number): void {
+    const writer = this.#writer
+    writer.need(end - start)
+    copyInto(writer.buffer, writer.at, writer.buffer, start, end)
+    writer.at += end - start
   }
 
   #record(message: Message, block: Uint8Array): void {
@@ -150,7 +183,13 @@ export class BatchWriter {
     return count
   }
 
-  #value({ source, payloadStart, payloadEnd, payloadLength }: Message): void {
+  #value(message: Message): void {
+    this.#keyEnd = this.#writer.at
+    this.#payload(message)
+    this.#headersStart = this.#writer.at
+  }
+
+  #payload({ source, payloadStart, payloadEnd, payloadLength }: Message): void {
     const writer = this.#writer
     writer.varint(2 * payloadLength)
     writer.need(payloadLength)
@@ -190,4 +229,8 @@ export class BatchWriter {
     writeVarint(writer.buffer, at, 2 * value)
     return bytes
   }
+}
+
+function differsOnlyInValue(one: Message, other: Message): boolean {
+  return one.topic === other.topic && one.properties === other.properties && other.payloadLength > 0
 }
