@@ -11,7 +11,10 @@ import { Load } from '../support/load.ts'
 import { main, root, run, temporary } from '../support/program.ts'
 
 /** With their store formats. */
-const releases = [['5f7f5628', 6]] as const
+const releases = [
+  ['5f7f5628', 6],
+  ['9159d7b1', 7],
+] as const
 const tooOld = 'b4cd3568'
 /** A shallow clone or an archive does not have them. */
 const hasReleases = spawnSync('git', ['cat-file', '-e', `${tooOld}^{commit}`], { cwd: root }).status === 0
