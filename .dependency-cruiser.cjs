@@ -5,7 +5,7 @@ const layers = [
   ['util'],
   ['mqtt'],
   ['platform'],
-  ['routing', 'store'],
+  ['routing', 'store', 'formats'],
   ['sessions', 'retain', 'access', 'replica'],
   ['clients', 'collections'],
   ['monitoring', 'authorization', 'cluster-port'],

@@ -32,6 +32,7 @@ import type { Tenants } from './limits/tenants.ts'
 import type { TopicActivity } from './monitoring/topic-activity.ts'
 import type { Tracing } from './monitoring/trace.ts'
 import type { Watchdog } from './limits/watchdog.ts'
+import type { Formats } from './formats/formats.ts'
 
 /** The parts of a broker that its handlers share. A handler picks the members that it uses. */
 export interface BrokerServices {
@@ -45,6 +46,7 @@ export interface BrokerServices {
   readonly observer: Observer
   readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
   readonly durabilityPolicy: DurabilityPolicy
+  readonly formats: Formats
   // The state of the broker.
   readonly sessions: Sessions
   readonly stored: StoredSessions

@@ -567,5 +567,15 @@ async function openAdminListener(
 function reloadableOf(config: Config) {
   const { durability, overflow, limits, rates, tenants, deadLetters, presence, reconnectLoops, destinations } = config
   const durabilityPolicy = { durability, rules: new DurabilityRules(config.durabilityByTopic), overflow }
-  return { limits, durabilityPolicy, rates, tenants, deadLetters, presence, reconnectLoops, destinations }
+  return {
+    limits,
+    durabilityPolicy,
+    rates,
+    tenants,
+    deadLetters,
+    presence,
+    reconnectLoops,
+    destinations,
+    formats: config.formats,
+  }
 }

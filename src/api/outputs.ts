@@ -79,6 +79,11 @@ const sampleFields = {
   qos: z.literal([0, 1, 2]).default(1),
   retain: z.boolean().default(false),
   client: z.string().default('').describe('Client id of the publisher.'),
+  birthNote: z
+    .string()
+    .regex(/^[["][^\x00-\x1f]*$/, 'must be `birthNote` of a value of a topic')
+    .optional()
+    .describe('As in a value of a topic.'),
   user: z.string().default('').describe('User name of the publisher.'),
 }
 const sample = z.strictObject(sampleFields)

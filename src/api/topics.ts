@@ -39,6 +39,10 @@ const preview = z.object({
   bytes: int.describe('Size of the whole payload.'),
   ...shownContent,
   truncated: z.boolean().optional().describe('`payload` has only the first bytes.'),
+  format: z.string().optional().describe('That of the topic in `formats`.'),
+  decoded: z.string().optional().describe('The payload in that format, as JSON text with exact integers.'),
+  decodeError: z.string().optional().describe('Why there is no `decoded`.'),
+  birthNote: z.string().optional().describe('Names from the Sparkplug birth, for testing an output with this message.'),
 })
 const value = preview.extend({
   at: z.iso.datetime().describe('When it arrived.'),

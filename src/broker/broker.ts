@@ -269,6 +269,7 @@ export class Broker implements BrokerSide {
     this.mqtt.context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
+    this.parts.formats.rules = settings.formats ?? []
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
     this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)

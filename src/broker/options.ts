@@ -16,6 +16,7 @@ import type { Observer } from '../monitoring/observer.ts'
 import type { Rates } from '../limits/rates.ts'
 import type { ConfiguredTenants } from '../limits/tenants.ts'
 import type { MqttHandler, MqttParts } from './mqtt-handler.ts'
+import type { FormatRule } from '../formats/formats.ts'
 
 export interface BrokerCoreOptions {
   readonly host: Host
@@ -48,6 +49,7 @@ export interface BrokerCoreOptions {
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** The queues and streams of the configuration. */
   readonly destinations?: Definitions | undefined
+  readonly formats?: readonly FormatRule[] | undefined
   /** For tracing and the faults of tests. Default: creates an `MqttHandler`. */
   readonly createMqttHandler?: ((parts: MqttParts) => MqttHandler) | undefined
   readonly version: string
@@ -62,7 +64,15 @@ export interface BrokerCoreOptions {
 /** What a reload of the configuration changes besides log-ins and permissions. */
 export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
-  'limits' | 'durabilityPolicy' | 'rates' | 'tenants' | 'deadLetters' | 'presence' | 'reconnectLoops' | 'destinations'
+  | 'limits'
+  | 'durabilityPolicy'
+  | 'rates'
+  | 'tenants'
+  | 'deadLetters'
+  | 'presence'
+  | 'reconnectLoops'
+  | 'destinations'
+  | 'formats'
 > {
   /** Default: unlimited. */
   readonly memoryLimitBytes?: number | undefined

@@ -43,6 +43,7 @@ import type { Watchdog } from '../limits/watchdog.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Broker } from './broker.ts'
 import type { RouterParts } from '../publish/message-router.ts'
+import { Formats } from '../formats/formats.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -155,6 +156,7 @@ export function createParts(
     access,
     limits,
     durabilityPolicy,
+    formats: new Formats(options.formats),
     sessions,
     stored,
     delayed,

@@ -35,6 +35,8 @@ import type { Definitions } from '../destinations/definition.ts'
 import { type TracingConfig, tracingOf } from './tracing.ts'
 import { defaultStore, failoverStore, type StoreConfig } from './store.ts'
 import { expandHome } from '../platform/files/home.ts'
+import { formatsOf } from './formats.ts'
+import type { FormatRule } from '../formats/formats.ts'
 
 /** The complete configuration with all defaults. Only `loadConfig` creates one, and it is never changed. */
 export interface Config {
@@ -91,6 +93,7 @@ export interface Config {
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
+  readonly formats?: readonly FormatRule[] | undefined
   /** Outputs and bridges. */
   readonly outputs?: readonly OutputDefinition[] | undefined
   /** Connection limits for each client address. */
@@ -177,6 +180,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   // Also of listeners that are not opened: their rules still apply to their stored sessions.
   const listenerAuth = yield* listenerAuthOf(configured, { file, readFile, readPieces }, problems)
   const permissions = permissionsOf(file)
+  const formats = formatsOf(file, readFile, problems)
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
   if (running && problems.length === 0)
@@ -213,6 +217,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     rates: values?.rates,
     tenants: values?.tenants ?? noTenants,
     tracing,
+    formats,
     deadLetters: file?.values.deadLetters,
     presence: file?.values.presence,
     reconnectLoops: file?.values.reconnectLoops,

@@ -23,6 +23,7 @@ import { destinationsSchema } from './destinations.ts'
 import type { StoreConfig } from './store.ts'
 import { tenantsSchema } from './tenants.ts'
 import { tracingSchema } from './tracing.ts'
+import { formatsSchema } from './formats.ts'
 
 const kibibyte = 2 ** 10
 const mebibyte = 2 ** 20
@@ -371,6 +372,9 @@ export const fileSchema = object(
     streams: destinationsSchema('stream')
       .optional()
       .describe('Streams by name. A stream keeps messages, so that they can be read later and more than once.'),
+    formats: formatsSchema
+      .optional()
+      .describe('Binary formats of payloads, for outputs and the topic explorer. The first matching filter applies.'),
     outputs: outputsSchema
       .optional()
       .describe('Outputs by name. An output sends messages to a database, a webhook or another topic.'),

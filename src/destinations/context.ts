@@ -11,11 +11,13 @@ import { Tasks } from '../util/tasks.ts'
 import type { HostedDestinationParts } from './hosted-destination.ts'
 import type { StreamContext } from './stream/stream.ts'
 import { openDestinationTables } from './tables.ts'
+import type { Formats } from '../formats/formats.ts'
 
 export interface DestinationParts
   extends
     HostedDestinationParts,
     Pick<BrokerServices, 'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory'> {
+  readonly formats: Formats
   readonly deadLetters: DeadLetters
   readonly senders: Senders
   readonly absentDestinations: { has(address: string): boolean }
@@ -44,6 +46,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
     tables,
+    formats: parts.formats,
     groupStarts: new GroupStarts(tables.groupStarts, channel),
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),

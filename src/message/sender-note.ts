@@ -1,9 +1,10 @@
 // Who has published a message, as outputs need it. It travels beside the message, so clients can neither set nor read it.
 //
-//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0005 ADDRESS … \u0005] [\u0004 SHARE [\t | \n]] \0 CLIENT \0 USER
+//   [\u0001] [\u0003 TIME , OFFSET \u0003] OUTPUT [\u0006 BIRTH \u0006] [\u0005 ADDRESS … \u0005] [\u0004 SHARE [\t | \n]] \0 CLIENT \0 USER
 //
 //   \u0001   the message had the retain flag, and this copy has not
 //   \u0003   it is a dead letter of an output, or the replay of one
+//   \u0006   around what its Sparkplug birth says about the message, as JSON, which has no control characters
 //   \u0005   around each queue or stream whose partition gets a copy of its own
 //   \u0004   the user whose share of a buffer it uses, as JSON, if that is not USER. Earlier releases take it as a part of OUTPUT
 //   \t       another node has set a newer retained message for its topic. To JSON it is white space
@@ -34,6 +35,7 @@ const retainedMark = '\u0001'
 const shareMark = '\u0004'
 const arrivalMark = '\u0003'
 const partitionMark = '\u0005'
+const birthMark = '\u0006'
 
 /** The value for `Message.sender`. Only the user can contain U+0000. */
 export function senderNote(output: string, client: string, user: string, shareUser = user): string {
@@ -48,7 +50,9 @@ export function noteAbout(user: string): string | undefined {
 /** Whether an output has published the message. It allocates nothing. */
 export function isNoteOf(output: string, note: string): boolean {
   const next = note[output.length]
-  return note.startsWith(output) && (next === '\0' || next === shareMark || next === partitionMark)
+  return (
+    note.startsWith(output) && (next === '\0' || next === shareMark || next === partitionMark || next === birthMark)
+  )
 }
 
 /** Replaces the addresses in a note. */
@@ -71,6 +75,27 @@ function withoutAddresses(output: string): string {
   return mark < 0 ? output : output.slice(0, mark)
 }
 
+function outputIn(head: string): string {
+  const mark = head.indexOf(birthMark)
+  return mark < 0 ? withoutAddresses(head) : head.slice(0, mark)
+}
+
+export function birthNoteOf(note: string | undefined): string | undefined {
+  const start = note?.indexOf(birthMark) ?? -1
+  return start < 0 || start > note!.indexOf('\0')
+    ? undefined
+    : note!.slice(start + 1, note!.indexOf(birthMark, start + 1))
+}
+
+/** Replaces or removes the part about the birth. */
+export function withBirthNote(note = '\0\0', birthNote: string | undefined): string | undefined {
+  const start = note.search(/[\0\x04-\x06]/)
+  const end = note[start] === birthMark ? note.indexOf(birthMark, start + 1) + 1 : start
+  const changed =
+    note.slice(0, start) + (birthNote === undefined ? '' : birthMark + birthNote + birthMark) + note.slice(end)
+  return changed === '\0\0' ? undefined : changed
+}
+
 export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
   const first = note.indexOf('\0')
   const second = note.indexOf('\0', first + 1)
@@ -78,9 +103,9 @@ export function parseSenderNote(note: string | undefined = '\0\0'): Sender {
   const client = note.slice(first + 1, second)
   const user = note.slice(second + 1)
   const mark = head.indexOf(shareMark)
-  if (mark < 0) return { output: withoutAddresses(head), client, user, shareUser: user }
+  if (mark < 0) return { output: outputIn(head), client, user, shareUser: user }
   return {
-    output: withoutAddresses(head.slice(0, mark)),
+    output: outputIn(head.slice(0, mark)),
     client,
     user,
     shareUser: JSON.parse(head.slice(mark + 1)) as string,

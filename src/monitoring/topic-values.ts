@@ -1,6 +1,7 @@
 import { asBuffer } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
 import type { QoS } from '../message/topic.ts'
+import { birthNoteOf } from '../message/sender-note.ts'
 
 /** A copy of a message for operators. Bytes are kept as Latin-1 text, which takes far less memory than a buffer. */
 export interface SeenValue {
@@ -13,6 +14,8 @@ export interface SeenValue {
   /** The first bytes of the payload; undefined: there was no room. */
   readonly start: string | undefined
   readonly properties: string | undefined
+  /** A result of `birthNoteOf`, if the whole payload is kept. */
+  readonly birthNote: string | undefined
   /** A session key. */
   readonly publisher: string | undefined
 }
@@ -29,13 +32,19 @@ export function seenValue(message: Message, atMs: number, mostBytes: number, wit
     bytes,
     start: hasRoom ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,
+    birthNote: hasRoom && bytes <= mostBytes ? birthNoteOf(message.sender) : undefined,
     publisher: hasRoom ? (message.publisher as { readonly clientId: string } | undefined)?.clientId : undefined,
   }
 }
 
 /** The memory of a value in addition to its fixed part. */
 export function valueBytes(value: SeenValue | undefined): number {
-  return (value?.start?.length ?? 0) + (value?.properties?.length ?? 0) + 2 * (value?.publisher?.length ?? 0)
+  return (
+    (value?.start?.length ?? 0) +
+    (value?.properties?.length ?? 0) +
+    (value?.birthNote?.length ?? 0) +
+    2 * (value?.publisher?.length ?? 0)
+  )
 }
 
 function latin1(bytes: Uint8Array, start: number, length: number): string {

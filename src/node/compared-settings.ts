@@ -36,6 +36,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
     ],
+    formats: [['formats', other, config.formats?.map(({ filter, format }) => [filter, format.name, format.settings])]],
     outputs: named(
       'outputs and bridges',
       outputs.map(({ name, kind, to, settings }) => [

@@ -9,7 +9,15 @@ import { offsetOf } from '../destinations/stream/start.ts'
 import type { MessageStream } from '../destinations/stream/stream.ts'
 import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../message/message.ts'
-import { firstArrivalOf, parseSenderNote, replayNote, type Sender, wasRetained } from '../message/sender-note.ts'
+import {
+  birthNoteOf,
+  withBirthNote,
+  firstArrivalOf,
+  parseSenderNote,
+  replayNote,
+  type Sender,
+  wasRetained,
+} from '../message/sender-note.ts'
 import type { OutputStats } from './control.ts'
 import { outputOfInstance } from './instances.ts'
 import { LetterOffsets } from './letter-offsets.ts'
@@ -19,6 +27,7 @@ import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './so
 import type { OutputState } from './states.ts'
 import { RetainedOrigins, withoutRetain } from './superseded.ts'
 import type { LogEntry } from '../destinations/log/tail.ts'
+import { decodedPayload } from './decoded-payload.ts'
 
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
@@ -251,6 +260,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       { atMs, offset: firstOffset, retain },
       parseSenderNote(message.sender).shareUser,
     )
+    copy.sender = withBirthNote(copy.sender, birthNoteOf(message.sender))
     return copy.keep()
   }
 
@@ -262,7 +272,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream
-    const note = keepsSenders ? stored.sender : undefined
+    const birthNote = keepsSenders ? undefined : birthNoteOf(stored.sender)
+    const note = keepsSenders ? stored.sender : birthNote && withBirthNote(undefined, birthNote)
     const retain = keepsSenders && (stored.retain || wasRetained(note))
     let message = stored
     // The store gives the same object to all recipients, so it must not be changed.
@@ -270,7 +281,8 @@ export class OutputBuffer implements OutputSource, PositionHolder {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
       message.sender = note
     }
-    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition)
+    const decoded = decodedPayload(this.#stream.context.formats, message)
+    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded)
   }
 }
 
@@ -290,6 +302,7 @@ class StoredRecord implements OutputRecord {
     storedMs: number,
     idPrefix: string,
     readonly partition: number,
+    readonly decoded: OutputRecord['decoded'],
   ) {
     const first = firstArrivalOf(message.sender)
     this.message = message

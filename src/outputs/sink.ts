@@ -1,6 +1,7 @@
 import type { Message } from '../message/message.ts'
 import type { Value } from './expression.ts'
 import type { FieldObserver } from './fields.ts'
+import type { DecodedPayload } from './decoded-payload.ts'
 
 // An output reads a stream in order, and gives the messages in batches to a sink. The sink knows one kind of destination. Retries,
 // offsets, dead letters and statistics belong to the output.
@@ -26,6 +27,8 @@ export interface OutputRecord {
   readonly storedMs?: number | undefined
   /** The output has got it from an earlier source. */
   readonly isDone?: boolean | undefined
+  /** Undefined: its topic has no entry in `formats`. */
+  readonly decoded?: DecodedPayload | undefined
   /** The element of `each` that is being converted. */
   readonly element?: { key: bigint | string; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
   /** Learns which fields the expressions read. */

@@ -122,7 +122,10 @@ export class OutputAdmin {
     const output = this.#configured(name)
     const { limits, clock } = this.#broker.parts
     const preview = new Preview(output, await this.#outputs.previewSink(name), clock)
-    await preview.addSample(sampleRecord(sample, output.tenant, limits, clock.wall()), this.#filtersOf(output))
+    await preview.addSample(
+      sampleRecord(sample, output.tenant, limits, clock.wall(), this.#broker.parts.formats),
+      this.#filtersOf(output),
+    )
     return preview.read()
   }
 
@@ -143,7 +146,7 @@ export class OutputAdmin {
   /** @param hasPayload false: `when` is not evaluated */
   async why(sample: OutputSample, tenant: string | undefined, hasPayload: boolean): Promise<OutputExplanation[]> {
     const { limits, clock } = this.#broker.parts
-    const record = sampleRecord(sample, tenant, limits, clock.wall())
+    const record = sampleRecord(sample, tenant, limits, clock.wall(), this.#broker.parts.formats)
     const { configured, hosted } = this.#outputs
     const all = await Promise.all(
       [...configured.values()].map(async (output) => {

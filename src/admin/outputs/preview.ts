@@ -14,6 +14,9 @@ import type { Limits } from '../../limits/limits.ts'
 import { inSlices, type SliceClock } from '../../util/steps.ts'
 import { payloadOf, propertiesOf } from '../messages.ts'
 import { parseField } from '../problem.ts'
+import { decodedPayload } from '../../outputs/decoded-payload.ts'
+import type { Formats } from '../../formats/formats.ts'
+import { withBirthNote } from '../../message/sender-note.ts'
 
 // What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
 
@@ -25,13 +28,15 @@ export function sampleRecord(
   tenant: string | undefined,
   limits: Limits,
   atMs: number,
+  formats?: Formats,
 ): OutputRecord {
   const { topic, qos, retain, client, user } = sample
   const prefixed = (): string => (tenant === undefined ? topic : new TenantTopicPrefix(tenant).topic(topic))
   const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
-  return { message, offset: 0, atMs, client, user, id: () => 'sample' }
+  message.sender = withBirthNote(undefined, sample.birthNote)
+  return { message, offset: 0, atMs, client, user, decoded: decodedPayload(formats, message), id: () => 'sample' }
 }
 
 /** What a named stream stores. Undefined: its definition is not known. */

@@ -6,6 +6,7 @@ import { bind, type Route } from '../route.ts'
 import { combineTopics, TopicTree } from '../topics/tree.ts'
 import { recentValues, storedValues } from '../topics/values.ts'
 import { activeNode, allPartitions } from './destinations.ts'
+import { inSlices } from '../../util/steps.ts'
 
 /** The topic explorer. */
 export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly Route[] {
@@ -22,7 +23,7 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
     },
     recent: ({ query }) => {
       tree.watch()
-      return recentValues(broker, query.topic, query.payload)
+      return inSlices(recentValues(broker, query.topic, query.payload), broker.parts.clock)
     },
     stored: {
       hosts: activeNode(streams),
@@ -33,7 +34,12 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
           streams.partitionOfTopic(request.path.name, request.query.topic),
         ),
       handle: ({ path, query }) =>
-        storedValues(streams.find(streams.nameOf({ path, query })).log, query, broker.parts.clock),
+        storedValues(
+          streams.find(streams.nameOf({ path, query })).log,
+          query,
+          broker.parts.clock,
+          broker.parts.formats,
+        ),
     },
   })
 }

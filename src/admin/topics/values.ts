@@ -1,4 +1,4 @@
-import { Slices } from '../../util/steps.ts'
+import { inSlices, Slices, type Steps } from '../../util/steps.ts'
 import type { RecentValues, StoredValues, StoredValuesQuery, TopicValue } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
@@ -7,13 +7,24 @@ import { timeText } from '../../platform/host.ts'
 import { followedPayloadBytes, type SeenValue, seenValue, valueBytes } from '../../monitoring/topic-values.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { shownProperties } from '../messages.ts'
+import { AnswerDecoder } from './decoded.ts'
+import type { Formats } from '../../formats/formats.ts'
 
 /** The messages of a topic that were published on this node since the first request. */
-export function recentValues({ parts }: Broker, topic: string, payload: boolean): RecentValues {
+export function* recentValues({ parts }: Broker, topic: string, payload: boolean): Steps<RecentValues> {
   const { values, messages, publishers } = parts.activity.follow(topic, parts.clock.now())
   const first = messages - values.length + 1
+  const decoder = new AnswerDecoder(parts.formats)
+  const shown: RecentValues['values'] = []
+  // The newest come first, in case the answer has no room for all.
+  for (const [at, value] of [...values.entries()].reverse())
+    shown.push({
+      number: first + at,
+      ...shownValue(value, payload),
+      ...(payload && (yield* decoder.fields(topic, value))),
+    })
   return {
-    values: values.map((value, at) => ({ number: first + at, ...shownValue(value, payload) })),
+    values: shown.reverse(),
     publishers: Array.from(publishers, ([key, { messages, atMs }]) => ({
       ...{ client: clientIdOf(key), tenant: tenantOf(key) },
       ...{ messages, at: timeText(atMs) },
@@ -33,11 +44,13 @@ export async function storedValues(
   log: MessageLog,
   { topic, before = Infinity, payload }: StoredValuesQuery,
   clock: Clock,
+  formats: Formats,
 ): Promise<StoredValues> {
   const slices = new Slices(clock)
   const values: StoredValues['values'] = []
   let [end, visited, bytes] = [Math.min(before, log.end), 0, 0]
-  const isFull = (): boolean => values.length >= maxStoredValues || bytes >= maxStoredBytes
+  const decoder = new AnswerDecoder(formats)
+  const isFull = (): boolean => values.length >= maxStoredValues || bytes >= maxStoredBytes || decoder.isFull
   while (log.seek(0) < end && visited < maxVisited && !isFull()) {
     const start = Math.max(0, end - blockOffsets)
     const found: number[] = []
@@ -51,7 +64,8 @@ export async function storedValues(
       if (entry === undefined) continue
       const value = seenValue(entry.message, entry.atMs, followedPayloadBytes, true)
       bytes += valueBytes(value)
-      values.push({ number: end, ...shownValue(value, payload) })
+      const decoded = payload && (await inSlices(decoder.fields(topic, value), clock))
+      values.push({ number: end, ...shownValue(value, payload), ...decoded })
       if (slices.isOver()) await slices.next()
     }
     if (found.length === 0) end = start

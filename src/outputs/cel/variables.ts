@@ -26,6 +26,7 @@ function shared<T>(compute: (message: Message) => T): (record: Pick<OutputRecord
 }
 
 function payload(record: OutputRecord): Value {
+  if (record.decoded) return record.decoded.value(record)
   const readings = payloadOf(record)
   const value = readings.value()
   // An id such as 12E345 is a number in JSON, but no double can hold it.

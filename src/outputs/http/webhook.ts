@@ -75,6 +75,7 @@ function messageJson(record: OutputRecord): string {
 
 /** A payload that is JSON stays as it is written, so that large numbers keep their digits. */
 function encodedPayload(record: OutputRecord): { encoding: string; json: string; error?: string | undefined } {
+  if (record.decoded) return { encoding: 'json', json: toJson(record.decoded.value(record)) }
   const payload = payloadOf(record)
   let error: string | undefined
   try {

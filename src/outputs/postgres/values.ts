@@ -6,8 +6,8 @@ import { type Instant, isInYearRange, parseTime } from '../../platform/parse-tim
 import type { TimeZone } from '../../platform/time-zone.ts'
 import type { Expression, Value } from '../expression.ts'
 import { isList, toJson } from '../json.ts'
-import { addWork, encodeText, joinList, mapList, once } from '../pausable.ts'
-import { isNanText, type Payload, type PayloadJson, payloadOf } from '../payload.ts'
+import { addWork, encodeText, joinList, kept, mapList, once } from '../pausable.ts'
+import { isNanText, Payload, type PayloadJson, payloadOf } from '../payload.ts'
 import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import { quoted } from './array-literal.ts'
@@ -48,7 +48,14 @@ export const defaultShape: RowShape = {
     { name: 'payload', definition: 'jsonb', isArrivalTime: false },
     { name: 'payload_bytes', definition: 'bytea', isArrivalTime: false },
   ],
-  row: (record) => defaultRow(record, payloadOf(record)),
+  row: (record) =>
+    record.decoded ? decodedRow(record, record.decoded.value(record)) : defaultRow(record, payloadOf(record)),
+}
+
+/** With the bytes, because decoding leaves out unknown fields. */
+function decodedRow(record: OutputRecord, value: Value): Cell[] {
+  const json = kept(() => new Payload(encodeText(toJson(value))))
+  return defaultRow(record, json).with(3, hexOf(asBuffer(record.message.payload())))
 }
 
 /** JSON that needed a repair is also kept as it was published. @param bytes those of `payload`, if the message has others */
@@ -111,6 +118,7 @@ function payloadCell(record: OutputRecord, { kind, isArray }: ColumnType): strin
   const bytes = asBuffer(record.message.payload())
   if (isArray || kind === 'time' || kind === 'integer') return undefined
   if (kind === 'bytes') return hexOf(bytes)
+  if (record.decoded) return undefined
   const payload = payloadOf(record)
   const { plainText } = payload
   if (isJson(kind)) return payload.json(kind)?.json ?? toJson(plainText ?? textOf(bytes))

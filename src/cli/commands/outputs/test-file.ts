@@ -5,6 +5,7 @@ import { nodeHost } from '../../../platform/host.ts'
 import { loadAsStart } from '../config/load.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { silentLog } from '../../../api/log-level.ts'
+import { Formats } from '../../../formats/formats.ts'
 
 /** `godwit outputs test --config FILE`. @throws CliError, ConfigError */
 export async function previewFromFile(
@@ -13,7 +14,7 @@ export async function previewFromFile(
   sample: OutputSample,
   io: Io,
 ): Promise<OutputPreview> {
-  const { outputs = [], destinations, limits } = loadAsStart({ config: file }, io.env)
+  const { outputs = [], destinations, limits, formats } = loadAsStart({ config: file }, io.env)
   const output = outputs.find((one) => one.name === name)
   if (output === undefined) throw new CliError(Exit.notFound, `${file} has no output or bridge named ${name}`)
   const host = nodeHost(silentLog)
@@ -21,7 +22,10 @@ export async function previewFromFile(
   const address = `$stream/${output.stream}`
   const filters = output.stream === undefined ? output.filters : streamFilters(address, destinations?.get(address))
   try {
-    await preview.addSample(sampleRecord(sample, output.tenant, limits, host.clock.wall()), filters)
+    await preview.addSample(
+      sampleRecord(sample, output.tenant, limits, host.clock.wall(), new Formats(formats)),
+      filters,
+    )
   } catch (error) {
     throw error instanceof AdminProblem ? usageError(error.message) : error
   }

@@ -1,0 +1,50 @@
+import type { TopicValue } from '../../api/topics.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { FormatError } from '../../formats/decoded.ts'
+import type { PayloadFormat } from '../../formats/formats.ts'
+import type { SeenValue } from '../../monitoring/topic-values.ts'
+import { toJson } from '../../outputs/json.ts'
+import { inTurns } from '../../outputs/pausable.ts'
+import type { Steps } from '../../util/steps.ts'
+
+type DecodedFields = Pick<TopicValue, 'format' | 'decoded' | 'decodeError' | 'birthNote'>
+
+const maxAnswerCharacters = 2 * 1024 * 1024
+
+/** Decodes the payloads of one answer. */
+export class AnswerDecoder {
+  readonly #formats: BrokerServices['formats']
+  #characters = 0
+
+  constructor(formats: BrokerServices['formats']) {
+    this.#formats = formats
+  }
+
+  get isFull(): boolean {
+    return this.#characters >= maxAnswerCharacters
+  }
+
+  /** None if the topic has no format. */
+  *fields(topic: string, value: SeenValue): Steps<DecodedFields> {
+    const format = this.#formats.ofMessage(topic, value.retain, value.bytes)
+    if (format === undefined) return {}
+    yield
+    return { format: format.name, ...(yield* this.#decode(format, value)) }
+  }
+
+  *#decode(format: PayloadFormat, { start, bytes, birthNote }: SeenValue): Steps<DecodedFields> {
+    // The beginning of a Protobuf message can be a valid message.
+    if (start?.length !== bytes) return { decodeError: 'the payload is too large to be decoded here' }
+    const noRoom = { decodeError: 'the answer has no room for the decoded payload' }
+    if (this.isFull) return noRoom
+    try {
+      const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote)
+      const decoded = yield* inTurns(() => toJson(value))
+      this.#characters += decoded.length
+      return decoded.length > maxAnswerCharacters ? noRoom : { decoded, ...(birthNote !== undefined && { birthNote }) }
+    } catch (error) {
+      if (!(error instanceof FormatError)) throw error
+      return { decodeError: error.message }
+    }
+  }
+}

@@ -1,0 +1,60 @@
+import { z } from 'zod'
+import { cborFormat, formatNames, type FormatRule, protobufFormat, sparkplugFormat } from '../formats/formats.ts'
+import { ProtobufSchema } from '../formats/protobuf/schema.ts'
+import { parseFilter } from '../message/topic.ts'
+import { attempt } from '../platform/attempt.ts'
+import type { ParsedFile } from './file.ts'
+import { besideFile, type ReadFile, tryRead } from './files.ts'
+import type { Problem } from './problem.ts'
+import { fileName, nonEmptyText, object } from './schema-parts.ts'
+
+const filterRule = 'must be a topic filter like meter/+/data'
+
+const formatShape = {
+  filter: z
+    .string(filterRule)
+    .refine((text) => attempt(() => parseFilter(text).filter) === text, filterRule)
+    .describe('The topics that have this format.'),
+  format: z.enum(formatNames, 'must be sparkplug, protobuf or cbor').describe('How their payloads are encoded.'),
+  schema: fileName.optional().describe('For `protobuf`: the `.proto` file.'),
+  type: nonEmptyText.optional().describe('For `protobuf`: the message with its package, such as `acme.Reading`.'),
+}
+
+export const formatsSchema = z.array(object(formatShape, 'a map with a filter and a format'), 'must be a list')
+
+/** Reads the schemas. Adds mistakes to `problems`. */
+export function formatsOf(
+  file: ParsedFile | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+): FormatRule[] | undefined {
+  return file?.values.formats?.flatMap((entry, at): FormatRule | [] => {
+    const { filter, format } = entry
+    const wrong = (key: string, message: string): [] => {
+      problems.push({ ...file.where(['formats', at, key]), message })
+      return []
+    }
+    for (const key of ['schema', 'type'] as const)
+      if ((entry[key] === undefined) === (format === 'protobuf'))
+        return wrong(
+          key,
+          format === 'protobuf' ? `the format protobuf needs a ${key}` : `only the format protobuf has a ${key}`,
+        )
+    if (format !== 'protobuf') return { filter, format: format === 'cbor' ? cborFormat() : sparkplugFormat }
+    let schema: ProtobufSchema | undefined
+    try {
+      schema = readSchema(besideFile(file.source, entry.schema!), readFile)
+      return { filter, format: protobufFormat(schema, entry.type!) }
+    } catch (error) {
+      return wrong(schema ? 'type' : 'schema', (error as Error).message)
+    }
+  })
+}
+
+/** @throws Error that names the file */
+export function readSchema(path: string, readFile: ReadFile): ProtobufSchema {
+  const fail = (message: string): never => {
+    throw new Error(message)
+  }
+  return new ProtobufSchema(path, (name) => tryRead(readFile, name, false, fail)!)
+}

@@ -1,0 +1,150 @@
+// CBOR (RFC 8949). cborg reads the tokens. Its own decoder cannot pause, and refuses unknown tags and strings in chunks.
+
+import type { Token, Tokenizer } from 'cborg'
+import { asBuffer } from '../message/bytes.ts'
+import { loadModule } from '../platform/load-package.ts'
+import type { Steps } from '../util/steps.ts'
+import {
+  checkDepth,
+  checkKeyCount,
+  dateOf,
+  type Decoded,
+  type DecodedMap,
+  emptyMap,
+  exactInteger,
+  FormatError,
+  quoted,
+  shortFloat,
+  utf8Of,
+  ValueBudget,
+} from './decoded.ts'
+
+const Initial = { byteChunks: 0x5f, textChunks: 0x7f, float32: 0xfa, end: 0xff } as const
+const Tag = { timeText: 0, unixTime: 1, bignum: 2, negativeBignum: 3, decimal: 4, selfDescribed: 55_799 } as const
+const maxBignumBytes = 64
+
+/** Loads the library. */
+export function cborDecoder(): (bytes: Buffer) => Steps<Decoded> {
+  const library = loadModule('cborg', 'cborg.js') as { Tokenizer: typeof Tokenizer }
+  const options = { allowBigInt: true, coerceUndefinedToNull: true, retainStringBytes: true }
+  return function* (bytes) {
+    const tokens = new library.Tokenizer(bytes, options)
+    const value = yield* new CborReader(tokens).item(0)
+    if (!tokens.done()) throw new FormatError(`more data follows after byte ${tokens.pos()}`)
+    return value
+  }
+}
+
+class CborReader {
+  readonly #tokens: Tokenizer
+  readonly #budget: ValueBudget
+
+  constructor(tokens: Tokenizer) {
+    this.#tokens = tokens
+    this.#budget = new ValueBudget(tokens.data.length)
+  }
+
+  *item(depth: number): Steps<Decoded> {
+    checkDepth(depth)
+    if (this.#budget.spend()) yield
+    if (this.#takes(Initial.byteChunks)) return yield* this.#chunks('bytes')
+    if (this.#takes(Initial.textChunks)) return utf8Of(yield* this.#chunks('string'))
+    const isFloat32 = this.#tokens.data[this.#tokens.pos()] === Initial.float32
+    const token = this.#next()
+    switch (token.type.name) {
+      case 'array': {
+        const list: Decoded[] = []
+        while (this.#hasMore(list.length, token)) list.push(yield* this.item(depth + 1))
+        return list
+      }
+      case 'map':
+        return yield* this.#map(token, depth)
+      case 'tag':
+        return tagged(token.value as number | bigint, yield* this.item(depth + 1))
+      case 'string':
+        return utf8Of(bytesOf(token))
+      case 'break':
+        throw new FormatError(`byte ${this.#tokens.pos()} ends nothing`)
+      default:
+        return isFloat32 ? shortFloat(token.value as number) : (token.value as Decoded)
+    }
+  }
+
+  *#map(token: Token, depth: number): Steps<DecodedMap> {
+    const map = emptyMap()
+    for (let count = 0; this.#hasMore(count, token);) {
+      checkKeyCount(++count)
+      const key = keyText(yield* this.item(depth + 1))
+      if (key in map) throw new FormatError(`a map has the key ${quoted(key)} twice`)
+      map[key] = yield* this.item(depth + 1)
+    }
+    return map
+  }
+
+  *#chunks(type: 'bytes' | 'string'): Steps<Buffer> {
+    const chunks: Buffer[] = []
+    while (!this.#takes(Initial.end)) {
+      const token = this.#next()
+      if (token.type.name !== type) throw new FormatError('a string has a chunk of another type')
+      chunks.push(bytesOf(token))
+      if (this.#budget.spend(8)) yield
+    }
+    return Buffer.concat(chunks)
+  }
+
+  #hasMore(count: number, head: Token): boolean {
+    return head.value === Infinity ? !this.#takes(Initial.end) : count < head.value
+  }
+
+  #takes(initial: number): boolean {
+    if (this.#tokens.data[this.#tokens.pos()] !== initial) return false
+    this.#tokens._pos++
+    return true
+  }
+
+  #next(): Token {
+    try {
+      return this.#tokens.next()
+    } catch (error) {
+      throw new FormatError((error as Error).message.replace('CBOR decode error: ', ''))
+    }
+  }
+}
+
+function bytesOf(token: Token): Buffer {
+  return token.value === '' ? Buffer.alloc(0) : asBuffer(token.byteValue ?? (token.value as Uint8Array))
+}
+
+function keyText(key: Decoded): string {
+  if (key instanceof Uint8Array) return asBuffer(key).toString('base64')
+  if (typeof key === 'object') throw new FormatError('a key is no text, number, boolean or bytes')
+  return String(key)
+}
+
+const isInteger = (value: unknown): value is number | bigint => typeof value === 'bigint' || Number.isSafeInteger(value)
+
+/** Another tag stays visible, because it may change the meaning of its value. */
+function tagged(tag: number | bigint, value: Decoded): Decoded {
+  switch (tag) {
+    case Tag.selfDescribed:
+      return value
+    case Tag.timeText:
+      if (typeof value !== 'string' || !/^\d{4}-\d\d-\d\dT[\d:.]{8,30}(Z|[+-]\d\d:\d\d)$/.test(value)) break
+      return dateOf(Date.parse(value))
+    case Tag.unixTime:
+      if (typeof value !== 'number') break
+      return dateOf(Math.round(value * 1000))
+    case Tag.bignum:
+    case Tag.negativeBignum: {
+      if (!(value instanceof Uint8Array) || value.length > maxBignumBytes) break
+      const magnitude = BigInt(`0x0${asBuffer(value).toString('hex')}`)
+      return exactInteger(tag === Tag.bignum ? magnitude : -1n - magnitude)
+    }
+    case Tag.decimal:
+      if (!Array.isArray(value) || value.length !== 2 || !value.every(isInteger)) break
+      return Number(`${value[1]}e${value[0]}`)
+    default:
+      return { tag, value }
+  }
+  throw new FormatError(`the value of tag ${tag} is invalid or too large`)
+}

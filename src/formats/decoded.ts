@@ -1,0 +1,82 @@
+import { isUtf8 } from 'node:buffer'
+
+/** A decoded payload. As in JSON payloads, an integer is a `bigint` only if a double would round it. */
+export type Decoded = null | boolean | number | bigint | string | Uint8Array | Date | Decoded[] | DecodedMap
+
+export interface DecodedMap {
+  [key: string]: Decoded
+}
+
+/** A payload does not have its format. The message may quote it. */
+export class FormatError extends Error {
+  override readonly name = 'FormatError'
+}
+
+const maxPayloadMiB = 4
+const maxValues = 1_000_000
+const maxDepth = 64
+/** A larger object takes too long to grow, or to list its keys. */
+const maxKeys = 10_000
+const valuesPerStep = 2000
+
+/** Bounds the result by the size of the payload, because defaults and names let a few bytes stand for many values. */
+export class ValueBudget {
+  readonly #limit: number
+  #spent = 0
+  #pauseAt = valuesPerStep
+
+  constructor(payloadBytes: number) {
+    if (payloadBytes > maxPayloadMiB * 2 ** 20) throw new FormatError(`it is larger than ${maxPayloadMiB} MiB`)
+    this.#limit = Math.min(maxValues, 4096 + 32 * payloadBytes)
+  }
+
+  /** True: the decoder should pause. */
+  spend(values = 1): boolean {
+    this.#spent += values
+    if (this.#spent > this.#limit) throw new FormatError(`it has more than ${this.#limit} values`)
+    if (this.#spent < this.#pauseAt) return false
+    this.#pauseAt = this.#spent + valuesPerStep
+    return true
+  }
+}
+
+export function checkDepth(depth: number): void {
+  if (depth > maxDepth) throw new FormatError(`it has more than ${maxDepth} levels`)
+}
+
+export function checkKeyCount(count: number): void {
+  if (count > maxKeys) throw new FormatError(`a map has more than ${maxKeys} keys`)
+}
+
+/** For keys that a client chooses, such as `__proto__`. */
+export const emptyMap = (): DecodedMap => Object.create(null) as DecodedMap
+
+export const quoted = (text: string): string => JSON.stringify(text.slice(0, 100))
+
+export function exactInteger(value: bigint): number | bigint {
+  const number = Number(value)
+  return Number.isSafeInteger(number) ? number : value
+}
+
+/** The shortest decimal for a float of 32 bits: 21.7, not 21.700000762939453. */
+export function shortFloat(value: number): number {
+  if (Number.isSafeInteger(value) || !Number.isFinite(value)) return value
+  for (let digits = 6; digits <= 9; digits++) {
+    const short = Number(value.toPrecision(digits))
+    if (Math.fround(short) === value) return short
+  }
+  return value
+}
+
+const [firstMs, lastMs] = [-62_135_596_800_000, 253_402_300_799_999]
+
+export function dateOf(unixMs: number | bigint): Date {
+  if (!(unixMs >= firstMs && unixMs <= lastMs)) throw new FormatError('a time is not in the years 1 to 9999')
+  return new Date(Number(unixMs))
+}
+
+export function utf8Of(bytes: Buffer, start = 0, end = bytes.length): string {
+  const text = bytes.toString('utf8', start, end)
+  if (text.includes('\uFFFD') && !isUtf8(bytes.subarray(start, end))) throw new FormatError('a text is not UTF-8')
+  return text
+}

@@ -1,0 +1,85 @@
+import { asBuffer } from '../message/bytes.ts'
+import { hiddenPrefixLength } from '../message/tenant-name.ts'
+import { topicMatches } from '../message/topic.ts'
+import type { Steps } from '../util/steps.ts'
+import { cborDecoder } from './cbor.ts'
+import { type Decoded, FormatError } from './decoded.ts'
+import { decodeProtobuf } from './protobuf/decode.ts'
+import type { ProtobufSchema } from './protobuf/schema.ts'
+import { decodeSparkplug } from './sparkplug/decode.ts'
+import { certificatePrefix, isStateTopic } from './sparkplug/topic.ts'
+
+export const formatNames = ['sparkplug', 'protobuf', 'cbor'] as const
+
+export interface PayloadFormat {
+  readonly name: (typeof formatNames)[number]
+  /** What else the nodes of a cluster must agree on. */
+  readonly settings?: unknown
+  /**
+   * @param bytes must not change while the result is in use
+   * @param birthNote a result of `birthNoteOf`
+   * @throws FormatError
+   */
+  decode(bytes: Uint8Array, birthNote?: string): Steps<Decoded>
+}
+
+/** An entry of the key `formats`. */
+export interface FormatRule {
+  readonly filter: string
+  readonly format: PayloadFormat
+}
+
+export const sparkplugFormat: PayloadFormat = { name: 'sparkplug', decode: explained('Sparkplug B', decodeSparkplug) }
+
+export function cborFormat(): PayloadFormat {
+  return { name: 'cbor', decode: explained('CBOR', cborDecoder()) }
+}
+
+/** @throws Error if the schema lacks the type */
+export function protobufFormat(schema: ProtobufSchema, typeName: string): PayloadFormat {
+  const type = schema.type(typeName)
+  const decode = explained(type.name, (bytes) => decodeProtobuf(type, bytes))
+  return { name: 'protobuf', settings: [type.name, schema.definitions], decode }
+}
+
+function explained(
+  title: string,
+  decode: (bytes: Buffer, birthNote?: string) => Steps<Decoded>,
+): PayloadFormat['decode'] {
+  return function* (bytes, birthNote) {
+    try {
+      return yield* decode(asBuffer(bytes), birthNote)
+    } catch (error) {
+      throw error instanceof FormatError
+        ? new FormatError(`cannot decode the payload as ${title}: ${error.message}`)
+        : error
+    }
+  }
+}
+
+/** Which topics have which format. */
+export class Formats {
+  /** A reload replaces them. */
+  rules: readonly FormatRule[]
+
+  constructor(rules: readonly FormatRule[] = []) {
+    this.rules = rules
+  }
+
+  /** That of the first filter that matches, with or without the prefix of the tenant. */
+  ofTopic(name: string): PayloadFormat | undefined {
+    if (this.rules.length === 0) return undefined
+    const tenantEnd = hiddenPrefixLength(name)
+    const start = name.startsWith(certificatePrefix, tenantEnd) ? tenantEnd + certificatePrefix.length : tenantEnd
+    const shown = name.slice(start)
+    for (const { filter, format } of this.rules)
+      if (topicMatches(filter, shown) || (tenantEnd > 0 && topicMatches(filter, name.slice(0, tenantEnd) + shown)))
+        return format === sparkplugFormat && isStateTopic(shown) ? undefined : format
+    return undefined
+  }
+
+  /** The deletion of a retained message has none. As Protobuf, it would be a reading of zeros. */
+  ofMessage(topic: string, retain: boolean, payloadBytes: number): PayloadFormat | undefined {
+    return retain && payloadBytes === 0 ? undefined : this.ofTopic(topic)
+  }
+}

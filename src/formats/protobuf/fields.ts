@@ -1,0 +1,75 @@
+// The decoders that protobufjs generates can neither pause nor limit their result, and silently skip a field of the wrong type.
+
+import type { Steps } from '../../util/steps.ts'
+import { checkDepth, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
+import { type ProtobufReader, type ScalarType, Wire } from './wire.ts'
+
+export interface MessageType {
+  readonly name: string
+  /** By number. */
+  readonly fields: Map<number, ProtobufField>
+}
+
+export interface ProtobufField {
+  readonly name: string
+  readonly type: ScalarType | MessageType
+  readonly isRepeated: boolean
+  /** Its type has the fields `key` and `value`. */
+  readonly isMap?: boolean
+  /** The other fields of its `oneof`. */
+  readonly excludes?: readonly string[] | undefined
+  /** Its value if it is not sent. */
+  readonly fallback?: Decoded | undefined
+  readonly isRequired?: boolean
+  readonly enumNames?: Readonly<Record<number, string | null>> | undefined
+}
+
+/** The fields that a message has, by name. @param into an earlier occurrence of the message, which is merged with this one */
+export function* readFields(
+  reader: ProtobufReader,
+  message: MessageType,
+  budget: ValueBudget,
+  depth = 0,
+  into: DecodedMap = {},
+  endTag = 0,
+): Steps<DecodedMap> {
+  checkDepth(depth)
+  while (reader.at < reader.end || endTag !== 0) {
+    if (budget.spend()) yield
+    const tag = reader.tag()
+    if (tag === endTag) break
+    const field = message.fields.get(tag >>> 3)
+    if (field === undefined) {
+      reader.skip(tag)
+      continue
+    }
+    const { name, type } = field
+    const wire = tag & 7
+    const earlier = Object.hasOwn(into, name) ? into[name] : undefined
+    const list = field.isRepeated ? ((earlier ?? (into[name] = [])) as Decoded[]) : undefined
+    let value: Decoded
+    if ('fields' in type && (wire === Wire.block || wire === Wire.group)) {
+      const end = wire === Wire.block ? reader.enter() : reader.end
+      const merged = list ? undefined : (earlier as DecodedMap | undefined)
+      value = yield* readFields(reader, type, budget, depth + 1, merged, wire === Wire.group ? tag + 1 : 0)
+      reader.end = end
+    } else if ('wire' in type && wire === type.wire) value = type.read(reader)
+    else if ('wire' in type && wire === Wire.block && list) {
+      yield* readPacked(reader, type, budget, list)
+      continue
+    } else throw new FormatError(`the field ${name} of ${message.name} has another type`)
+    if (field.excludes) for (const other of field.excludes) delete into[other]
+    if (list) list.push(value)
+    else into[name] = value
+  }
+  return into
+}
+
+function* readPacked(reader: ProtobufReader, type: ScalarType, budget: ValueBudget, list: Decoded[]): Steps<void> {
+  const end = reader.enter()
+  while (reader.at < reader.end) {
+    list.push(type.read(reader))
+    if (budget.spend()) yield
+  }
+  reader.end = end
+}

@@ -1,0 +1,149 @@
+import type { Steps } from '../../util/steps.ts'
+import {
+  checkKeyCount,
+  dateOf,
+  type Decoded,
+  type DecodedMap,
+  emptyMap,
+  FormatError,
+  quoted,
+  ValueBudget,
+} from '../decoded.ts'
+import { readFields } from '../protobuf/fields.ts'
+import { ProtobufReader } from '../protobuf/wire.ts'
+import {
+  compressedMark,
+  dataTypes,
+  payloadType,
+  type SentDataSet,
+  type SentMetric,
+  type SentPayload,
+  type SentProperties,
+  type SentTemplate,
+  type SentValue,
+} from './schema.ts'
+import { arrayValue, plainValue } from './values.ts'
+
+/** What the birth says about each metric of a message, in their order. 0: nothing. The name is empty if the metric has its own. */
+export type MetricNotes = readonly (0 | readonly [name: string, type: number, members?: MetricNotes])[]
+
+/** @param birthNote JSON of `MetricNotes`, or of a text that says why there are none */
+export function* decodeSparkplug(bytes: Buffer, birthNote = '"no birth is known for this message"'): Steps<Decoded> {
+  const budget = new ValueBudget(bytes.length)
+  const payload = yield* readFields(new ProtobufReader(bytes), payloadType, budget)
+  const { timestamp, metrics, uuid } = payload as SentPayload
+  if (uuid === compressedMark) throw new FormatError('compressed payloads are not supported')
+  const notes = JSON.parse(birthNote) as MetricNotes | string
+  const time = timestamp === undefined ? undefined : (payload['timestamp'] = dateOf(timestamp))
+  const converter = new MetricConverter(
+    budget,
+    typeof notes === 'string' ? notes : 'its birth does not define it exactly once',
+  )
+  payload['metrics'] = yield* converter.metrics(metrics, typeof notes === 'string' ? undefined : notes, time)
+  return payload
+}
+
+class MetricConverter {
+  readonly #budget: ValueBudget
+  readonly #whyUnknown: string
+
+  constructor(budget: ValueBudget, whyUnknown: string) {
+    this.#budget = budget
+    this.#whyUnknown = whyUnknown
+  }
+
+  /** @param time for metrics without their own */
+  *metrics(all: readonly SentMetric[] = [], notes?: MetricNotes, time?: Date): Steps<Decoded[]> {
+    const metrics: Decoded[] = []
+    for (const sent of all) {
+      const note = notes?.[metrics.length] || undefined
+      const name = sent.name || note?.[0]
+      if (!name)
+        throw new FormatError(
+          sent.alias === undefined
+            ? 'a metric has no name and no alias'
+            : `alias ${sent.alias} has no name: ${this.#whyUnknown}`,
+        )
+      try {
+        const type = this.#typeOf(sent.type || note?.[1], sent)
+        const timestamp = sent.timestamp === undefined ? time : dateOf(sent.timestamp)
+        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, note?.[2], timestamp) }
+        if (timestamp) metric['timestamp'] = timestamp
+        if (sent.alias !== undefined) metric['alias'] = sent.alias
+        if (sent.isHistorical) metric['isHistorical'] = true
+        if (sent.isTransient) metric['isTransient'] = true
+        if (sent.metadata) metric['metadata'] = sent.metadata
+        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties)
+        metrics.push(metric)
+      } catch (error) {
+        throw error instanceof FormatError ? new FormatError(`metric ${quoted(name)}: ${error.message}`) : error
+      }
+    }
+    return metrics
+  }
+
+  #typeOf(number: number | undefined, sent: SentValue): string {
+    const type = number ? dataTypes[number] : evidentType(sent)
+    if (type !== undefined) return type
+    throw new FormatError(number ? `there is no data type ${number}` : `it has no data type: ${this.#whyUnknown}`)
+  }
+
+  *#value(type: string, sent: SentValue, members?: MetricNotes, time?: Date): Steps<Decoded> {
+    if (this.#budget.spend()) yield
+    if (sent.isNull) return null
+    const plain = plainValue(type, sent)
+    if (plain !== undefined) return plain
+    if (sent.bytes && type.endsWith('Array')) return yield* arrayValue(type, sent.bytes, this.#budget)
+    if (sent.dataSet && type === 'DataSet') return yield* this.#dataSet(sent.dataSet)
+    if (sent.template && type === 'Template') return yield* this.#template(sent.template, members, time)
+    if (sent.propertySet) return yield* this.#properties(sent.propertySet)
+    if (sent.propertySets) {
+      const sets: Decoded[] = []
+      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set))
+      return sets
+    }
+    if (evidentType(sent) === 'Unknown') return null
+    throw new FormatError(`its value is no ${type}`)
+  }
+
+  *#dataSet({ columns = [], types: numbers = [], rows: sent = [] }: SentDataSet): Steps<Decoded> {
+    if (numbers.length !== columns.length) throw new FormatError('its DataSet needs one type for each column')
+    const types = numbers.map((number) => this.#typeOf(number, {}))
+    const rows: Decoded[] = []
+    for (const { cells = [] } of sent) {
+      if (cells.length !== columns.length) throw new FormatError('a row of its DataSet needs one value for each column')
+      const row: Decoded[] = []
+      for (const cell of cells) row.push(yield* this.#value(types[row.length]!, cell))
+      rows.push(row)
+    }
+    return { columns, types, rows }
+  }
+
+  *#template({ metrics, parameters, ...rest }: SentTemplate, members?: MetricNotes, time?: Date): Steps<Decoded> {
+    return {
+      ...rest,
+      metrics: yield* this.metrics(metrics, members, time),
+      parameters: yield* this.metrics(parameters),
+    }
+  }
+
+  *#properties({ keys = [], values = [] }: SentProperties): Steps<Decoded> {
+    if (keys.length !== values.length) throw new FormatError('its properties need one value for each key')
+    checkKeyCount(keys.length)
+    if (this.#budget.spend()) yield
+    const properties = emptyMap()
+    for (const [at, sent] of values.entries())
+      properties[keys[at]!] = yield* this.#value(this.#typeOf(sent.type, sent), sent)
+    return properties
+  }
+}
+
+/** `Unknown`: there is no value. Undefined: it depends on the type, as the sign of an integer does. */
+function evidentType(sent: SentValue): string | undefined {
+  if ((sent.int ?? sent.long ?? sent.bytes) !== undefined) return undefined
+  if (sent.float !== undefined) return 'Float'
+  if (sent.double !== undefined) return 'Double'
+  if (sent.boolean !== undefined) return 'Boolean'
+  if (sent.string !== undefined) return 'String'
+  return sent.dataSet ? 'DataSet' : sent.template ? 'Template' : 'Unknown'
+}

@@ -1,0 +1,90 @@
+import type { Steps } from '../../util/steps.ts'
+import { dateOf, type Decoded, exactInteger, FormatError, shortFloat, utf8Of, type ValueBudget } from '../decoded.ts'
+import { signed64 } from '../protobuf/wire.ts'
+import type { SentValue } from './schema.ts'
+
+/** Undefined: the field for this type is missing. */
+export function plainValue(type: string, sent: SentValue): Decoded | undefined {
+  // Libraries disagree on the field for UInt32.
+  const integer = sent.int ?? sent.long
+  switch (type) {
+    case 'Int8':
+      return integer && signed(integer, 8)
+    case 'Int16':
+      return integer && signed(integer, 16)
+    case 'Int32':
+      return integer && signed(integer, 32)
+    case 'Int64':
+      return sent.long === undefined ? (sent.int! < 2 ** 31 ? sent.int : undefined) : signed64(sent.long)
+    case 'UInt8':
+    case 'UInt16':
+    case 'UInt32':
+    case 'UInt64':
+      return integer
+    case 'DateTime':
+      return sent.long === undefined ? undefined : dateOf(signed64(sent.long))
+    case 'Float':
+    case 'Double':
+      return sent.float ?? sent.double
+    case 'Boolean':
+      return sent.boolean
+    case 'String':
+    case 'Text':
+    case 'UUID':
+      return sent.string
+    case 'Bytes':
+    case 'File':
+      return sent.bytes
+    default:
+      return undefined
+  }
+}
+
+/** Libraries send a negative number as its two's complement in its own width, or in that of the field. */
+function signed(sent: number | bigint, bits: number): number {
+  const whole = Number(signed64(sent))
+  const value = (whole << (32 - bits)) >> (32 - bits)
+  if (whole === value || whole === value >>> 0 || (value < 0 && whole === value + 2 ** bits)) return value
+  throw new FormatError(`${sent} is no Int${bits}`)
+}
+
+const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, at: number) => Decoded]>([
+  ['Int8Array', [1, (bytes, at) => bytes.readInt8(at)]],
+  ['Int16Array', [2, (bytes, at) => bytes.readInt16LE(at)]],
+  ['Int32Array', [4, (bytes, at) => bytes.readInt32LE(at)]],
+  ['Int64Array', [8, (bytes, at) => exactInteger(bytes.readBigInt64LE(at))]],
+  ['UInt8Array', [1, (bytes, at) => bytes.readUInt8(at)]],
+  ['UInt16Array', [2, (bytes, at) => bytes.readUInt16LE(at)]],
+  ['UInt32Array', [4, (bytes, at) => bytes.readUInt32LE(at)]],
+  ['UInt64Array', [8, (bytes, at) => exactInteger(bytes.readBigUInt64LE(at))]],
+  ['FloatArray', [4, (bytes, at) => shortFloat(bytes.readFloatLE(at))]],
+  ['DoubleArray', [8, (bytes, at) => bytes.readDoubleLE(at)]],
+  ['DateTimeArray', [8, (bytes, at) => dateOf(bytes.readBigInt64LE(at))]],
+])
+
+export function* arrayValue(type: string, bytes: Buffer, budget: ValueBudget): Steps<Decoded[]> {
+  const list: Decoded[] = []
+  for (const element of bytes.length === 0 ? [] : elementsIn(type, bytes)) {
+    list.push(element)
+    if (budget.spend()) yield
+  }
+  return list
+}
+
+function* elementsIn(type: string, bytes: Buffer): Generator<Decoded> {
+  const check = (isWhole: boolean): void => {
+    if (!isWhole) throw new FormatError(`its ${type} ends inside an element`)
+  }
+  if (type === 'BooleanArray') {
+    const count = bytes.length < 4 ? Infinity : bytes.readUInt32LE(0)
+    check(count <= 8 * (bytes.length - 4))
+    for (let at = 0; at < count; at++) yield (bytes[4 + (at >> 3)]! & (0x80 >> (at & 7))) !== 0
+  } else if (type === 'StringArray') {
+    check(bytes.at(-1) === 0)
+    for (let at = 0; at < bytes.length; at++) yield utf8Of(bytes, at, (at = bytes.indexOf(0, at)))
+  } else {
+    const [size, read] = elements.get(type)!
+    check(bytes.length % size === 0)
+    for (let at = 0; at < bytes.length; at += size) yield read(bytes, at)
+  }
+}

@@ -1,0 +1,48 @@
+import type { Formats, PayloadFormat } from '../formats/formats.ts'
+import { birthNoteOf } from '../message/sender-note.ts'
+import type { Steps } from '../util/steps.ts'
+import type { Value } from './expression.ts'
+import { addWork, pauseIfDue } from './pausable.ts'
+import { type OutputRecord, RecordError } from './sink.ts'
+
+const workPerStep = 10_000
+
+/** Decodes a payload once for all expressions and elements of its record. */
+export class DecodedPayload {
+  readonly #format: PayloadFormat
+  #steps: Steps<Value> | undefined = undefined
+  #outcome: Value | RecordError | undefined = undefined
+
+  constructor(format: PayloadFormat) {
+    this.#format = format
+  }
+
+  /** It can pause. @throws RecordError */
+  value({ message }: OutputRecord): Value {
+    // A copy, because the result has views of it.
+    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), birthNoteOf(message.sender))
+    while (this.#outcome === undefined) this.#step(this.#steps)
+    if (this.#outcome instanceof RecordError) throw this.#outcome
+    return this.#outcome
+  }
+
+  #step(steps: Steps<Value>): void {
+    try {
+      const step = steps.next()
+      if (step.done === true) return void (this.#outcome = step.value)
+    } catch (error) {
+      return void (this.#outcome = new RecordError((error as Error).message))
+    }
+    addWork(workPerStep)
+    pauseIfDue()
+  }
+}
+
+/** For `OutputRecord.decoded`. */
+export function decodedPayload(
+  formats: Formats | undefined,
+  message: OutputRecord['message'],
+): DecodedPayload | undefined {
+  const format = formats?.ofMessage(message.topic.name, message.retain, message.payloadLength)
+  return format && new DecodedPayload(format)
+}
