@@ -26,6 +26,7 @@ import type { Observer } from './monitoring/observer.ts'
 import { type ReloadEffects, reloadEffects } from './broker/reload-effects.ts'
 import { alone } from './cluster/alone.ts'
 import { CollectionSync } from './cluster/collections/sync.ts'
+import { storedPeers } from './cluster/tables.ts'
 import type { AdminConfig } from './config/admin.ts'
 import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
@@ -146,12 +147,13 @@ async function openParts(
       const { openTracing } = await import('./node/tracing.ts')
       tracing = openTracing(config.tracing, hostOf('broker'), version, config.cluster?.node)
     }
+    const isMember = config.cluster !== undefined || [...storedPeers(store)].length > 0
     // The cluster reads the sessions before the broker does. Without one the broker reads them one by one, to save memory.
-    const sessions = config.cluster ? [...recovered.sessions] : []
-    if (config.cluster) {
-      const { openCluster } = await import('./node/cluster.ts')
-      const host = hostOf('cluster')
-      cluster = await openCluster(config.cluster, { host, data, store, topics, recovered: { sessions }, standIn })
+    const sessions = isMember ? [...recovered.sessions] : []
+    if (isMember) {
+      const { openCluster, openIsolated } = await import('./node/cluster.ts')
+      const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
+      cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
     }
     const collections = new Collections(store, hostOf('access').clock)
     const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'))
@@ -170,7 +172,7 @@ async function openParts(
       outputs,
       kafka,
     }
-    return cluster ? { ...parts, recovered: { ...recovered, sessions } } : parts
+    return isMember ? { ...parts, recovered: { ...recovered, sessions } } : parts
   } catch (error) {
     await tracing?.close()
     await cluster?.close()
@@ -268,6 +270,7 @@ export class RunningNode {
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
+    broker.parts.accounts.node = cluster?.node ?? ''
     this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
@@ -437,7 +440,7 @@ export class RunningNode {
       process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
         ...this.#clientListeners.certificateExpiries(),
-        ...(cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
+        ...(cluster && this.#config.cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
       ],
       store: storeStats,
       volumeBytes,

@@ -11,14 +11,21 @@ import type { Collection, Collections } from '../collections/collections.ts'
 
 const [stored, inFile, external] = ['s', 'f', 'x']
 
+/** How often each node has removed a name from its files. */
+type RemovalCounts = readonly (readonly [node: string, count: number])[]
+
 interface FileRemoval {
   readonly removed: true
   /** Nodes of an earlier release were members. They may have given sessions to a later user with the name. */
   readonly duringUpgrade?: true
+  /** Earlier releases write none. */
+  readonly counts?: RemovalCounts
 }
 
 /** Knows which users were deleted, on any node. */
 export class Accounts {
+  /** The name of this node in its cluster. */
+  node = ''
   /** Whether a file of this node has the user. Undefined: it has no files of users. */
   isInFiles: (user: string) => boolean | undefined = () => undefined
   /** False for a user whom only the files of other nodes have had. */
@@ -75,7 +82,14 @@ export class Accounts {
     // Without files, their users have moved to the store.
     if (account.startsWith(inFile) && this.isInFiles(user) === undefined && this.#users.wasDeleted(user)) return true
     if (account === inFile) return this.#removals.has(user)
-    return (account.startsWith(stored) ? this.#users : this.#removals).hasEnded(user, account.slice(1))
+    if (account.startsWith(stored)) return this.#users.hasEnded(user, account.slice(1))
+    return this.#removals.hasEnded(user, account.slice(1)) && !this.#isCurrentInFile(user, account)
+  }
+
+  /** Whether one of two accounts of a name has ended, or this node has yet to learn that both are of the same user. */
+  excludeEachOther(user: string | undefined, one: string | undefined, other: string | undefined): boolean {
+    if (one === undefined || other === undefined || one === other || one[0] !== other[0]) return false
+    return user === undefined || !this.#isCurrentInFile(user, one) || !this.#isCurrentInFile(user, other)
   }
 
   /** The user has logged in by a file, and the files of this node no longer have it. */
@@ -97,7 +111,15 @@ export class Accounts {
 
   /** Ends the account of a user who was removed from the files. */
   remove(user: string): void {
-    this.#removals.set(user, { removed: true, ...(this.earlierNodes().length > 0 && { duringUpgrade: true }) })
+    const counts = new Map<string, number>()
+    for (const { value } of this.#removals.concurrent(user))
+      for (const [node, count] of value.counts ?? []) counts.set(node, Math.max(count, counts.get(node) ?? 0))
+    counts.set(this.node, (counts.get(this.node) ?? 0) + 1)
+    this.#removals.set(user, {
+      removed: true,
+      counts: [...counts],
+      ...(this.earlierNodes().length > 0 && { duringUpgrade: true }),
+    })
     this.#removedHere(user)
   }
 
@@ -130,6 +152,15 @@ export class Accounts {
     return this.#users.has(user) || this.isInFiles(user) === true
   }
 
+  /** Sides of a partition that have removed a name equally often have the same user now, each under its own account. */
+  #isCurrentInFile(user: string, account: string): boolean {
+    const removals = this.#removals.concurrent(user)
+    const at = removals.findIndex(({ id }) => inFile + id === account)
+    if (at <= 0) return at === 0
+    const [own, newest] = [removals[at]!.value.counts, removals[0]!.value.counts]
+    return own !== undefined && newest !== undefined && leadOf(own, newest) === leadOf(newest, own)
+  }
+
   #afterMove(user: string, account: string): string {
     return (account.startsWith(stored) ? this.#users.successorOf(user, account.slice(1)) : undefined) ?? account
   }
@@ -142,7 +173,8 @@ export class Accounts {
   }
 }
 
-/** Whether one of two accounts of a name has ended, although the node that uses it may not know that yet. */
-export function excludeEachOther(one: string | undefined, other: string | undefined): boolean {
-  return one !== undefined && other !== undefined && one !== other && one[0] === other[0]
+/** How often a node has at most removed the name before `one`, without `other` knowing of it. */
+function leadOf(one: RemovalCounts, other: RemovalCounts): number {
+  const known = new Map(other)
+  return Math.max(...one.map(([node, count]) => count - (known.get(node) ?? 0)))
 }

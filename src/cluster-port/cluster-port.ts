@@ -118,7 +118,13 @@ export interface BrokerSide {
   readonly retained: RetainedStore
   readonly publishing: { readonly router: LocalRouter }
   readonly backlog: DestinationBacklog
-  readonly parts: { readonly collections: { readonly isCurrent: boolean } }
+  readonly parts: {
+    readonly collections: { readonly isCurrent: boolean }
+    readonly accounts: {
+      hasEnded(user: string | undefined, account: string | undefined): boolean
+      excludeEachOther(user: string | undefined, one: string | undefined, other: string | undefined): boolean
+    }
+  }
   /** `resume` starts those of these subscriptions of a connected client that read a queue or stream. */
   readonly consuming: { resume(client: Client, filters: Iterable<string>): void }
   /** Users are verified, so a session belongs to its user. */
@@ -162,6 +168,8 @@ export interface Drainable {
 export interface Cluster {
   /** The node has no cluster, so the other members need not be called. */
   readonly alone: boolean
+  /** A member that was started without its cluster options. */
+  readonly isIsolated?: boolean
   /** Random, and the same on all nodes. Empty without a cluster. */
   readonly id: string
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */

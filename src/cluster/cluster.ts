@@ -84,6 +84,7 @@ const confirmMs = 5000
  */
 export class ClusterNode implements Cluster {
   readonly alone = false
+  readonly isIsolated: boolean
   readonly id: string
   readonly node: NodeId
   /** Increases with each start. */
@@ -129,6 +130,7 @@ export class ClusterNode implements Cluster {
     this.#settings = settings
     this.id = options.clusterId
     this.node = node
+    this.isIsolated = options.isIsolated ?? false
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
     const { value: incarnation, whenStored, superseded } = new OwnIncarnation(tables.node, store, host)
@@ -188,7 +190,7 @@ export class ClusterNode implements Cluster {
     const { host, join } = this.#options
     this.lostRelays.tick()
     this.gossip.own.set(KeyKind.start, StartState.restored)
-    this.#readiness.start()
+    this.#readiness.start(this.isIsolated)
     this.#readiness.whenReady(() => {
       for (const node of this.persistedTables.nodes()) {
         const address = this.#storedTables.addresses.get(node)

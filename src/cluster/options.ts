@@ -36,6 +36,8 @@ export interface ClusterOptions {
   readonly address: string
   /** Addresses of nodes to contact first. */
   readonly join: readonly string[]
+  /** The node was started without its cluster options, so `net` reaches nobody. */
+  readonly isIsolated?: boolean
   readonly host: Host
   readonly net: Net
   /** The broker's store. The cluster keeps its queues there, under client ids that no client can have. */

@@ -36,8 +36,9 @@ export class Readiness {
     else then()
   }
 
-  start(): void {
-    this.#startedMs = this.#parts.clock.now()
+  /** @param isIsolated no node can answer, so there is nothing to wait for */
+  start(isIsolated: boolean): void {
+    this.#startedMs = this.#parts.clock.now() - (isIsolated ? maxWaitMs : 0)
   }
 
   tick(): void {

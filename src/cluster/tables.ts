@@ -25,7 +25,7 @@ export interface ExportNote {
 
 /** The state of the cluster in the store, apart from its queues. */
 export interface ClusterTables {
-  /** The incarnation of this node, and the rows of `EvictedSenders`, `Departures` and `LostRelays`. */
+  /** The incarnation and the name of this node, and the rows of `EvictedSenders`, `Departures` and `LostRelays`. */
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>
@@ -68,6 +68,23 @@ export function clusterTables(store: Store): ClusterTables {
 export function storedPeers(store: Store): Iterable<NodeId> {
   const { node, addresses } = clusterTables(store)
   return node.get('left') === node.get('incarnation') ? [] : addresses.keys()
+}
+
+const ownName = 'name\0'
+
+/** The node that has last used the store. Earlier releases have not recorded it. */
+export function storedName(store: Store): { node: NodeId; clusterId: string } | undefined {
+  const row = [...clusterTables(store).node.keys()].find((key) => key.startsWith(ownName))
+  if (row === undefined) return undefined
+  const [node, clusterId] = parseRowKey(row.slice(ownName.length))
+  return { node, clusterId }
+}
+
+export function storeName(store: Store, node: NodeId, clusterId: string): void {
+  const [rows, row] = [clusterTables(store).node, ownName + rowKey(node, clusterId)]
+  if (rows.has(row)) return
+  for (const key of rows.keys()) if (key.startsWith(ownName)) rows.delete(key)
+  rows.set(row, 1)
 }
 
 /** The key of a row that belongs to a node or a session. Names of nodes contain no U+0000. */

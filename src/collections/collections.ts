@@ -165,6 +165,11 @@ export class Collection<T extends object> {
     return this.#entry(key).incarnations[0]?.id
   }
 
+  /** The incarnation that applies, and then those that have lost against it. */
+  concurrent(key: string): { readonly id: string; readonly value: T }[] {
+    return this.#entry(key).incarnations.map(({ id, value }) => ({ id, value: value as T }))
+  }
+
   /** Whether an incarnation was deleted, or has lost against a concurrent one. False for one that has not arrived yet. */
   hasEnded(key: string, incarnation: string): boolean {
     const entry = this.#entry(key)

@@ -2,10 +2,13 @@ import { ClusterNode } from '../cluster/cluster.ts'
 import type { StandInRequest } from '../cluster/failover/failover.ts'
 import { Tunnels } from '../cluster/failover/tunnels.ts'
 import type { ClusterOptions } from '../cluster/options.ts'
+import { storedName, storeName } from '../cluster/tables.ts'
 import type { ClusterConfig } from '../config/cluster.ts'
 import { hostPortText } from '../config/host-port.ts'
+import type { Net } from '../host.ts'
+import { attempt } from '../platform/attempt.ts'
 import { ClusterDirectory } from '../platform/identity/cluster-directory.ts'
-import { expiryOf, openNodeIdentity } from '../platform/identity/node-identity.ts'
+import { expiryOf, openNodeIdentity, readIdentity } from '../platform/identity/node-identity.ts'
 import { TlsNet } from '../platform/tls/cluster-net.ts'
 import { ListenError } from './listen-error.ts'
 
@@ -59,6 +62,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       throw new ListenError(`cluster://${hostPortText(listen)}`, error)
     })
   const { clusterId } = identity
+  storeName(store, config.node, clusterId)
   const address = config.advertise ?? hostPortText({ host: listen.host, port })
   const node: ClusterNode = new ClusterNode({
     ...{ node: config.node, clusterId, address, join, settings },
@@ -90,6 +94,29 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       node.stop()
       await net.close()
     },
+  }
+}
+
+/**
+ * Runs a member that was started without its cluster options as in a partition, so that it keeps what the other nodes must get.
+ * It opens no port and dials nobody. Undefined: the data directory does not tell which node it is.
+ */
+export function openIsolated(context: ClusterHost): OpenCluster | undefined {
+  const name = storedName(context.store) ?? attempt(() => readIdentity(context.data!))
+  if (name === undefined) return undefined
+  const { clusterId } = name
+  const why = 'this node was started without its cluster'
+  context.host.log.warn({ node: name.node }, `${why}: messages for other nodes wait here`)
+  const net: Net = { dial: (_address, _opened, failed) => failed(new Error(why)) }
+  const node = new ClusterNode({ ...context, node: name.node, clusterId, address: '', join: [], net, isIsolated: true })
+  return {
+    ...{ node, clusterId, address: '', tunnels: undefined },
+    certificateExpiresMs: () => Infinity,
+    start() {
+      node.start()
+      return new Promise((resolve) => node.whenReady(resolve))
+    },
+    close: () => Promise.resolve(node.stop()),
   }
 }
 

@@ -65,7 +65,9 @@ export class NodeAlarms {
         yield {
           ...{ alarm: 'node-down', names: { node } },
           text: `node ${node} is not reachable, with ${counted(queueMessages, 'message')} waiting for it`,
-          remedy: 'start it, or check the network; if it will not come back: godwit cluster evict NODE',
+          remedy: cluster.isIsolated
+            ? 'this node was started without its cluster: restart it with its cluster options; to run alone: godwit cluster evict NODE'
+            : 'start it, or check the network; if it will not come back: godwit cluster evict NODE',
         }
   }
 }

@@ -1,5 +1,4 @@
 import { assert } from '../../message/reason.ts'
-import { excludeEachOther } from '../../authorization/accounts.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'
@@ -171,8 +170,10 @@ export class SessionExporter {
     if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // Before a clean start: another user must not end the session either.
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
+    const { accounts } = this.#context.parts.broker().parts
     // One of the two users was deleted. Its node is about to learn that, and ends its session or connection.
-    if (excludeEachOther(known.account, owner?.account)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (accounts.excludeEachOther(known.username, known.account, owner?.account))
+      return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (this.#cannotRecord(known)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const current = this.#bySession.get(known)
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)

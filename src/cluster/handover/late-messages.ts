@@ -1,5 +1,4 @@
 import { parseFilter } from '../../message/topic.ts'
-import { excludeEachOther } from '../../authorization/accounts.ts'
 import type { Message } from '../../message/message.ts'
 import { allOutputs } from '../../message/sender-note.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
@@ -234,8 +233,10 @@ export class LateMessageRelay implements Drainable {
   sessionReturned(session: Session, received?: ReceivedSummary): boolean {
     const relayed = this.#sessions.get(session.clientId)
     if (!relayed?.isSubscribed) return relayed !== undefined
+    const { accounts } = this.#context.parts.broker().parts
     const isOfOther =
-      isForeign(relayed, { user: session.username }) || excludeEachOther(relayed.account, session.account)
+      isForeign(relayed, { user: session.username }) ||
+      accounts.excludeEachOther(session.username, relayed.account, session.account)
     if (this.#context.parts.broker().requiresLogIn && isOfOther) {
       this.#end(relayed)
       return false

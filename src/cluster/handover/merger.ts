@@ -1,5 +1,4 @@
 import type { Message } from '../../message/message.ts'
-import { excludeEachOther } from '../../authorization/accounts.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
@@ -217,9 +216,12 @@ export class SessionMerger {
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     }
     if (isForeign(session, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
+    const { accounts } = this.#context.parts.broker().parts
     // One of the two users was deleted. Its node is about to learn that, and ends its session, but not a relay.
-    if (excludeEachOther(session.account, owner?.account))
-      return this.#context.refuse(from, id, isRelayed ? HandoverRefusal.foreign : HandoverRefusal.notNow)
+    if (accounts.excludeEachOther(session.username, session.account, owner?.account)) {
+      const isOver = isRelayed && accounts.hasEnded(session.username, owner?.account)
+      return this.#context.refuse(from, id, isOver ? HandoverRefusal.foreign : HandoverRefusal.notNow)
+    }
     const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
     // The change of that node's table has not arrived yet.
     if (epoch === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)

@@ -135,7 +135,7 @@ function folderOf(data: string): string {
 }
 
 /** @throws ClusterIdentityError */
-function readIdentity(data: string): NodeIdentity | undefined {
+export function readIdentity(data: string): NodeIdentity | undefined {
   const folder = folderOf(data)
   const key = readSecret(join(folder, files.key))
   const certificate = readSecret(join(folder, files.certificate))
