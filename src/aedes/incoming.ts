@@ -13,11 +13,15 @@ export class AedesIncoming {
   readonly #topics: TopicTable
   /** Sessions from before the start whose packet ids were not read from their messages yet. */
   readonly #unread = new Set<AedesSession>()
+  /** Releases that are not durable yet, by packet id and client id. */
+  readonly #releasing = new Map<string, Lsn>()
+  readonly #recoveredLsn: Lsn
 
   constructor(store: Store, sessions: AedesSessions, topics: TopicTable) {
     this.#store = store
     this.#sessions = sessions
     this.#topics = topics
+    this.#recoveredLsn = sessions.lastEnd
   }
 
   restore(inFlight: AedesSession): void {
@@ -47,11 +51,6 @@ export class AedesIncoming {
     return (session.lastChange = lsn)
   }
 
-  /** Lsn of a packet. @throws NoSuchPacketError */
-  lsnOf(clientId: string, messageId: number | undefined): Lsn {
-    return this.#find(clientId, messageId).item.lsn
-  }
-
   /** @throws NoSuchPacketError */
   async get(clientId: string, messageId: number | undefined): Promise<AedesPacket> {
     const { session, item } = this.#find(clientId, messageId)
@@ -60,27 +59,39 @@ export class AedesIncoming {
     return packet
   }
 
-  /** The id may be used again when the record at the returned lsn is durable. @throws NoSuchPacketError */
-  release(clientId: string, messageId: number | undefined): Lsn {
+  /** The id may be used again when `lsnOf` is durable. @throws NoSuchPacketError */
+  release(clientId: string, messageId: number | undefined): void {
     const { session, item } = this.#find(clientId, messageId)
-    return this.#release(session, item)
+    this.#release(clientId, session, item)
+  }
+
+  /** The lsn from which it is certain that a packet is stored, or that it is not. */
+  lsnOf(clientId: string, messageId: number | undefined): Lsn {
+    const session = this.#sessions.getInFlight(clientId)
+    if (session) this.#readIds(session)
+    const item = session?.queue.withId(messageId ?? 0)
+    return item?.lsn ?? this.#releasing.get(`${messageId} ${clientId}`) ?? this.#recoveredLsn
   }
 
   /** Releases all packets of a client. */
   clean(clientId: string): Lsn {
     const session = this.#sessions.getInFlight(clientId)
-    if (session === undefined) return 0
+    if (session === undefined) return this.#sessions.lastEnd
     this.#readIds(session)
-    for (const item of [...session.queue.items()]) this.#release(session, item)
+    for (const item of [...session.queue.items()]) this.#release(clientId, session, item)
     this.#sessions.endIfEmpty(session)
     return session.lastChange
   }
 
-  #release(session: AedesSession, item: AedesQueueItem): Lsn {
+  #release(clientId: string, session: AedesSession, item: AedesQueueItem): void {
     session.incomingIds.delete(item.messageId!)
-    session.lastChange = this.#store.pubrel(session.number, item.messageId!)
+    const key = `${item.messageId} ${clientId}`
+    const lsn = (session.lastChange = this.#store.pubrel(session.number, item.messageId!))
+    this.#releasing.set(key, lsn)
+    this.#store.whenDurable(lsn, () => {
+      if (this.#releasing.get(key) === lsn) this.#releasing.delete(key)
+    })
     this.#sessions.settle(session, item)
-    return session.lastChange
   }
 
   #find(clientId: string, messageId: number | undefined): { session: AedesSession; item: AedesQueueItem } {
@@ -112,7 +123,7 @@ export class AedesIncoming {
     for (const messageId of incomingIds) {
       if (queue.withId(messageId)) continue
       incomingIds.delete(messageId)
-      this.#store.pubrel(number, messageId)
+      session.lastChange = this.#store.pubrel(number, messageId)
     }
   }
 }

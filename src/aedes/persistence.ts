@@ -174,7 +174,7 @@ export class AedesPersistence {
   /** @throws NoSuchPacketError */
   async incomingGetPacket(client: AedesClient, { messageId }: Pick<AedesPacket, 'messageId'>): Promise<AedesPacket> {
     const { state, durable } = this.#openState
-    // The caller sends PUBREC, so the packet must be durable.
+    // The caller sends PUBREC or PUBCOMP, so the packet or its removal must be durable.
     await durable.until(state.incoming.lsnOf(client.id, messageId))
     return state.incoming.get(client.id, messageId)
   }
@@ -182,7 +182,12 @@ export class AedesPersistence {
   /** @throws NoSuchPacketError */
   async incomingDelPacket(client: AedesClient, { messageId }: Pick<AedesPacket, 'messageId'>): Promise<void> {
     const { state, durable } = this.#openState
-    await durable.until(state.incoming.release(client.id, messageId))
+    try {
+      state.incoming.release(client.id, messageId)
+    } finally {
+      // Aedes also answers a repeated PUBREL, whose packet is gone, with PUBCOMP.
+      await durable.until(state.incoming.lsnOf(client.id, messageId))
+    }
   }
 
   async cleanIncoming(client: AedesClient): Promise<void> {

@@ -55,16 +55,19 @@ const inFlight = `${zero}in-flight${zero}`
 
 /** The sessions of the store by client. They are created for their first content, and end when they are empty. */
 export class AedesSessions {
+  /** A removal that finds no session waits for this lsn, because the session's end may not be durable yet. */
+  lastEnd: Lsn
   readonly #store: Store
   readonly #byNumber = new Map<number, AedesSession>()
   readonly #byName = new Map<string, AedesSession>()
 
   constructor(store: Store, recovered: Iterable<RecoveredSession>) {
     this.#store = store
+    // The last records of the previous process may not be synced yet.
+    this.lastEnd = Math.max(0, store.written - 1)
     for (const found of recovered) {
       const session = new AedesSession(found.number, found.clientId, found)
-      // The last records of the previous process may not be synced yet.
-      session.lastChange = store.written - 1
+      session.lastChange = this.lastEnd
       this.#add(session)
     }
   }
@@ -115,7 +118,7 @@ export class AedesSessions {
     if (!session.empty || this.#byNumber.get(session.number) !== session) return
     this.#byNumber.delete(session.number)
     this.#byName.delete(session.clientId)
-    session.lastChange = this.#store.ended(session.number)
+    this.lastEnd = session.lastChange = this.#store.ended(session.number)
   }
 
   #take(name: string): AedesSession {

@@ -83,7 +83,7 @@ export class AedesState implements StateSource {
 
   deleteWill(clientId: string): Lsn {
     const session = this.sessions.get(clientId)
-    if (session === undefined) return 0
+    if (session === undefined) return this.sessions.lastEnd
     if (session.will) {
       session.will = undefined
       session.lastChange = this.#store.session(session)

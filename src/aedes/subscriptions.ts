@@ -66,7 +66,7 @@ export class AedesSubscriptions {
 
   remove(clientId: string, topics: Iterable<string>): Lsn {
     const session = this.#sessions.get(clientId)
-    if (session === undefined) return 0
+    if (session === undefined) return this.#sessions.lastEnd
     for (const topic of topics) {
       if (!session.subscriptions.delete(topic)) continue
       session.lastChange = this.#store.unsubscribed(session.number, topic)

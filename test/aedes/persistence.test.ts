@@ -8,6 +8,7 @@ import {
   NotOpenError,
 } from '../../src/aedes/index.ts'
 import { messageOf, packetOf, packetOfWill, willOf } from '../../src/aedes/packet.ts'
+import type { AedesPersistence } from '../../src/aedes/persistence.ts'
 import { AedesSession } from '../../src/aedes/sessions.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { numberCodec } from '../../src/store/tables/codecs.ts'
@@ -138,6 +139,37 @@ test('after a failed sync all changes are rejected', async () => {
   await expect(persistence.storeRetained({ topic: 't', payload: 'x' })).rejects.toThrow(NotOpenError)
   await expect(persistence.removeSubscriptions(client, ['t'])).resolves.toBe(undefined)
 })
+
+type Call = (persistence: AedesPersistence) => Promise<unknown>
+const received = { topic: 't', payload: 'x', qos: 2, messageId: 1 } as const
+
+test.each<[string, Call, Call, Call?]>([
+  [
+    'subscriptions',
+    (it) => it.addSubscriptions(client, [{ topic: 't', qos: 1 }]),
+    (it) => it.cleanSubscriptions(client),
+  ],
+  ['a will', (it) => it.putWill(client, { topic: 't', payload: 'x' }), (it) => it.delWill(client)],
+  ['all packets', (it) => it.incomingStorePacket(client, received), (it) => it.cleanIncoming(client)],
+  ['a packet', (it) => it.incomingStorePacket(client, received), (it) => it.incomingDelPacket(client, received)],
+  [
+    'a packet that is looked up',
+    (it) => it.incomingStorePacket(client, received),
+    (it) => it.incomingDelPacket(client, received),
+    (it) => it.incomingGetPacket(client, received),
+  ],
+])(
+  'a repeated removal of %s is answered when the first one is durable',
+  async (_what, add, remove, repeat = remove) => {
+    const simulation = await opened()
+    const { persistence, store } = simulation
+    await simulation.answer(add(persistence))
+    const lsn = store.next
+    void remove(persistence)
+    const durable = (): number => store.durable
+    expect(await simulation.answer(repeat(persistence).then(durable, durable))).toBeGreaterThan(lsn)
+  },
+)
 
 test('a folder is locked by one broker from setup to destroy', async () => {
   const data = join(temporary(), 'data')
