@@ -32,6 +32,8 @@ class ModelSession implements SessionState {
   online = true
   /** After a crash, the store found the session online, and assumes that it has been offline since then. */
   presumed: { endDueMs: number; willDueMs: number } | undefined = undefined
+  /** Of its last connect or disconnect. What is presumed from that record is lost with it. */
+  lsn: Lsn = 0
   subscriptions = new Map<string, number>()
   readonly ids = new Set<number>()
   readonly queue = new Queue()
@@ -184,12 +186,14 @@ export class StoreSimulation implements StateSource {
     session.endDueMs = session.online ? Infinity : now + session.expirySeconds * 1000
     session.willDueMs = session.online || !session.will ? Infinity : now + session.will.delaySeconds * 1000
     const { number, clientId, epoch, expirySeconds, username, will, online, endDueMs, willDueMs } = session
-    this.#changed(this.store.session(session), (state) => {
+    const lsn = (session.lsn = this.store.session(session))
+    this.#changed(lsn, (state) => {
       let same = state.sessions.get(number)
       if (same === undefined) {
         for (const old of state.sessions.values()) if (old.clientId === clientId) state.sessions.delete(old.number)
         state.sessions.set(number, (same = new ModelSession(number, clientId)))
       }
+      same.lsn = lsn
       Object.assign(same, { presumed: undefined, epoch, expirySeconds, username, will, online, endDueMs, willDueMs })
     })
   }
@@ -442,7 +446,7 @@ export class StoreSimulation implements StateSource {
       // The store has recorded since when the session is offline. If that record is lost, it assumes the time again.
       if (!isNear(endDueMs, diedMs + expirySeconds * 1000)) expectNear(endDueMs, same.presumed.endDueMs)
       const presumed = { endDueMs, willDueMs, online: false, presumed: { endDueMs, willDueMs } }
-      this.changes.push({ lsn: 0, apply: (state) => void Object.assign(state.sessions.get(number) ?? {}, presumed) })
+      this.#changed(same.lsn, (state) => void Object.assign(state.sessions.get(number) ?? {}, presumed))
       Object.assign(same, presumed)
     }
     const { head, next } = session.queue
