@@ -6,7 +6,7 @@ import type { Limits } from './limits/limits.ts'
 import type { Observer } from './monitoring/observer.ts'
 import { loadConfig } from './config/config.ts'
 import { checkOptions, optionPrefix } from './config/options.ts'
-import type { BridgeOptions, OutputSettings } from './config/outputs/sections.ts'
+import type { BridgeOptions, ConnectorSettings, OutputSettings } from './config/outputs/sections.ts'
 import type { Log } from './host.ts'
 import type { QoS } from './message/topic.ts'
 import { startNode } from './node.ts'
@@ -49,11 +49,12 @@ export type { GroupSummary, SourceDetails, SourceSummary } from './api/destinati
 export type { SourceMessage, StreamMethods, WorkQueueMethods } from './admin/destinations/methods.ts'
 export type { OutputExplanation, OutputPreview, OutputSummary } from './api/outputs.ts'
 export type { BanItem, LoopItem } from './api/bans.ts'
-export type { OutputMethods } from './admin/outputs/methods.ts'
+export type { StoredDefinition, StoredOutput } from './api/stored-outputs.ts'
+export type { OutputMethods, StoredOutputMethods } from './admin/outputs/methods.ts'
 export type { DeadLetterItem, DelayedItem } from './api/stored-messages.ts'
 export type { Recipient, SubscriptionSummary } from './api/subscriptions.ts'
 export { defaultLimits, type Limits } from './limits/limits.ts'
-export type { BridgeOptions, OutputSettings }
+export type { BridgeOptions, ConnectorSettings, OutputSettings }
 export { ConfigError } from './config/problem.ts'
 export type { Log } from './host.ts'
 export { MqttError, Reason } from './message/reason.ts'
@@ -77,6 +78,8 @@ export interface BrokerOptions extends Hooks {
   readonly outputs?: Readonly<Record<string, OutputSettings>>
   /** As `outputs`. */
   readonly bridges?: Readonly<Record<string, BridgeOptions>>
+  /** As `outputs`. They are the destinations for `storedOutputs`. */
+  readonly connectors?: Readonly<Record<string, ConnectorSettings>>
   /** Accept clients of other machines although there is no `authenticate`. */
   readonly allowPublic?: boolean
   /** The broker's log, for example `pino()`. Default: none. */
@@ -155,7 +158,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       allowPublic: options.allowPublic ?? (options.authenticate ? true : undefined),
     },
     nameOf: (option) => optionPrefix + option,
-    sections: { outputs: options.outputs, bridges: options.bridges },
+    sections: { outputs: options.outputs, bridges: options.bridges, connectors: options.connectors },
     env: {},
     readFile: readText,
     memory: availableMemory(),
@@ -195,6 +198,7 @@ const optionKinds = {
   limits: 'limits',
   outputs: 'section',
   bridges: 'section',
+  connectors: 'section',
   allowPublic: 'boolean',
   log: 'log',
   authenticate: 'function',

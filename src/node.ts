@@ -44,8 +44,9 @@ import { policySetOf } from './node/policy-set.ts'
 import { SettingsComparison } from './node/settings-comparison.ts'
 import { type OpenStore, openStore } from './node/store.ts'
 import { NodeStoredAccess } from './node/stored-access.ts'
+import { NodeStoredOutputs } from './node/stored-outputs.ts'
 import type { OpenTracing } from './node/tracing.ts'
-import { type LoadedOutput, loadOutputs } from './outputs/definition.ts'
+import { loadOutputs } from './outputs/definition.ts'
 import { Outputs } from './outputs/outputs.ts'
 import { nodeHost } from './platform/host.ts'
 import { nodeMemory } from './platform/memory.ts'
@@ -119,7 +120,7 @@ interface NodeParts extends OpenStore {
   readonly hasher: OpenHasher
   readonly collections: Collections
   readonly tracing: OpenTracing | undefined
-  readonly outputs: readonly LoadedOutput[]
+  readonly storedOutputs: NodeStoredOutputs
   /** Loaded only for a Kafka listener. */
   readonly kafka: { readonly KafkaServer: typeof KafkaServer } | undefined
 }
@@ -142,6 +143,10 @@ async function openParts(
   let cluster: OpenCluster | undefined
   let tracing: OpenTracing | undefined
   try {
+    const collections = new Collections(store, hostOf('access').clock)
+    const storedOutputs = new NodeStoredOutputs(collections)
+    storedOutputs.configure(outputs, config.connectors)
+    await storedOutputs.applied()
     if (config.tracing) {
       // Loaded only when it is needed, like the cluster.
       const { openTracing } = await import('./node/tracing.ts')
@@ -155,7 +160,6 @@ async function openParts(
       const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
       cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
     }
-    const collections = new Collections(store, hostOf('access').clock)
     const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'))
     const role = standIn ? 'stand-in' : 'node'
     const parts: NodeParts = {
@@ -169,7 +173,7 @@ async function openParts(
       hasher,
       collections,
       tracing,
-      outputs,
+      storedOutputs,
       kafka,
     }
     return isMember ? { ...parts, recovered: { ...recovered, sessions } } : parts
@@ -266,7 +270,7 @@ export class RunningNode {
     const settings = this.#comparison?.exchange
     this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings })
     this.#delays = new LoopDelays(clock)
-    outputs.configure(parts.outputs)
+    parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
@@ -358,7 +362,7 @@ export class RunningNode {
     )
     void this.failed.then((error) => {
       const isReplaced = error.name === 'ReplicaError'
-      this.#outputs.stop()
+      this.#parts.storedOutputs.stop()
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
@@ -376,6 +380,7 @@ export class RunningNode {
     this.stored.configure(this.#config)
     this.stored.settle()
     this.#parts.collections.isCurrent = true
+    await this.#parts.storedOutputs.applied()
   }
 
   #adminOptions(): Omit<AdminOptions, keyof AdminConfig> {
@@ -425,6 +430,7 @@ export class RunningNode {
       routes: adminRoutes({
         ...shared,
         random: this.#host.random,
+        storedOutputs: this.#parts.storedOutputs,
         ...{ configuration: this.configuration, logLevels: this.#logs },
         ...{ dashboard, access: () => this.#accessInUse, name: nodes.self, copy: this.#config.replica?.node },
       }),
@@ -460,8 +466,9 @@ export class RunningNode {
       changeListeners()
       this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
       this.#pending.limits = next.limits
-      this.#outputs.configure(outputs)
+      this.#parts.storedOutputs.configure(outputs, next.connectors)
     })
+    await this.#parts.storedOutputs.applied()
     await this.#parts.replication?.reload(next)
   }
 
@@ -524,7 +531,7 @@ export class RunningNode {
 
   async #stop(): Promise<void> {
     const { cluster, access, tracing, closeStore } = this.#parts
-    this.#outputs.stop()
+    this.#parts.storedOutputs.stop()
     this.#alarms.stop()
     this.#comparison?.stop()
     this.#delays.stop()

@@ -13,7 +13,7 @@ import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
 import { type Api, localCalls, unlessMissing } from './requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
-import { type OutputMethods, outputMethods } from './outputs/methods.ts'
+import { type OutputMethods, outputMethods, type StoredOutputMethods, storedOutputMethods } from './outputs/methods.ts'
 import { type RouteMethods, routeMethods } from './route-methods.ts'
 import type { PossibleMessage } from './why.ts'
 
@@ -145,6 +145,7 @@ export interface AdminMethods extends AccessMethods {
   readonly streams: StreamMethods
   /** Outputs and bridges. */
   readonly outputs: OutputMethods
+  readonly storedOutputs: StoredOutputMethods
   readonly bans: BanMethods
   readonly deadLetters: DeadLetterMethods
   /** Messages that were published to `$delayed/SECONDS/TOPIC`. */
@@ -196,6 +197,7 @@ export function adminMethods(server: Api): AdminMethods {
     queues: workQueueMethods(call),
     streams: streamMethods(call),
     outputs: outputMethods(call),
+    storedOutputs: storedOutputMethods(call),
     bans: routeMethods(call, api.bans, {
       list: ['list', 'options?'],
       add: ['add', 'options'],

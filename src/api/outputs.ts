@@ -19,6 +19,7 @@ const summary = z.object({
   node: z.string(),
   kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`.'),
   to: z.string().describe('The destination, without secrets.'),
+  isStored: z.boolean().optional().describe('It was created at run time. Others are changed in the configuration.'),
   filters: z.array(z.string()),
   stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),
   state: z
@@ -71,7 +72,7 @@ const summary = z.object({
 })
 export type OutputSummary = z.output<typeof summary>
 
-const sampleFields = {
+export const sampleFields = {
   topic: topicName.describe('As clients write it.'),
   payload: messageFields.payload.default(''),
   encoding: messageFields.encoding,
@@ -113,6 +114,7 @@ const preview = z.object({
   preview: z.array(z.string()).describe('The rows or requests, without secrets.'),
 })
 export type OutputPreview = z.output<typeof preview>
+export const previewedMessage = preview.shape.messages.element
 
 const explanation = z.object({
   name: z.string(),

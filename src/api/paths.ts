@@ -125,6 +125,18 @@ export const paths = {
   },
   subscriptions: { list: get('/v1/subscriptions'), match: get('/v1/subscriptions/match') },
   traces: { start: post('/v1/trace'), read: get('/v1/trace') },
+  storedOutputs: {
+    connectors: get('/v1/connectors'),
+    list: get('/v1/stored-outputs'),
+    show: get('/v1/stored-outputs/:name'),
+    nodes: get('/v1/stored-outputs/:name/nodes'),
+    create: post('/v1/stored-outputs'),
+    update: put('/v1/stored-outputs/:name'),
+    remove: remove('/v1/stored-outputs/:name'),
+    preview: post('/v1/output-drafts/preview'),
+    checkTable: post('/v1/output-drafts/check-table'),
+    createTable: post('/v1/output-drafts/create-table'),
+  },
   outputs: {
     list: get('/v1/outputs'),
     show: get('/v1/outputs/:name'),

@@ -21,6 +21,7 @@ export const ChannelKind = {
   settings: 20,
   clocks: 22,
   replicas: 23,
+  storedOutputs: 25,
   commits: 26,
   deletions: 27,
   absentSubscriptions: 30,

@@ -26,6 +26,7 @@ const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
   'removed-users': {},
   'past-bans': { rank: (ban) => (ban as Ban).createdMs },
+  'stored-outputs': { fields: [['definition', 'kind', 'buffer']] },
 }
 
 /** What copies rows to other nodes. */
@@ -38,7 +39,7 @@ export interface CollectionCopier {
   earlierNodes(): readonly string[]
 }
 
-/** Objects by key that every node has completely and may change: users, rules and bans. */
+/** Objects by key that every node has completely and may change: users, rules, bans and outputs. */
 export class Collections {
   /** The positions are on the wire. */
   readonly all: readonly Collection<object>[]

@@ -52,7 +52,7 @@ const tlsShape = {
   verifyHost: flag.default(true).describe('With `false`, a trusted certificate for another host is accepted.'),
 }
 
-const bridgeShape = {
+export const bridgeShape = {
   url: z
     .preprocess(listOf, z.array(z.string(urlRule)).min(1, urlRule))
     .describe(

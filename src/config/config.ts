@@ -12,6 +12,7 @@ import type { Durability } from '../store/port.ts'
 import { type AdminConfig, adminListener } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
+import { type Connectors, connectorsOf } from './connectors.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
@@ -23,7 +24,7 @@ import { checkTogether, configuredListeners, openListener } from './listeners.ts
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
-import { withGivenOutputs } from './outputs/given.ts'
+import { givenConnectors, withGivenOutputs } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
@@ -96,6 +97,7 @@ export interface Config {
   readonly formats?: readonly FormatRule[] | undefined
   /** Outputs and bridges. */
   readonly outputs?: readonly OutputDefinition[] | undefined
+  readonly connectors?: Connectors | undefined
   /** Connection limits for each client address. */
   readonly connectionRates: ConnectionRateLimits
   /** The configuration file as it was read, if there is one. */
@@ -183,6 +185,10 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const formats = formatsOf(file, readFile, problems)
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
+  const connectors = [
+    ...connectorsOf(file, readFile, problems),
+    ...givenConnectors(sources.sections, readFile, problems),
+  ]
   if (running && problems.length === 0)
     checkReload(running, { file, auth, permissions, listeners, listenerAuth }, problems)
   const limitBytes = values?.memory?.limitBytes ?? (memory && defaultMemoryLimit(memory))
@@ -223,6 +229,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     reconnectLoops: file?.values.reconnectLoops,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,
+    connectors: connectors.length > 0 ? new Map(connectors.map((one) => [one.name, one])) : undefined,
     memory: limitBytes === undefined ? undefined : { limitBytes },
     connectionRates: connectionRatesOf(values?.rates?.connections),
     file: read && file && { ...read, written: file.written, ...(file.notes && { converted: file }) },

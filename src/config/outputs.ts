@@ -57,7 +57,7 @@ const commonShape = {
 }
 
 /** The keys of all kinds, for editors, suggestions and the reference. `to` decides which of them are checked, and how. */
-function keysOfKinds(): Record<string, z.ZodType> {
+function collectKeys(): Record<string, z.ZodType> {
   const keys = new Map<string, Record<string, unknown> & { description: string }>()
   for (const { name, shape } of outputKinds)
     for (const [key, schema] of Object.entries(shape)) {
@@ -79,7 +79,9 @@ function keysOfKinds(): Record<string, z.ZodType> {
   return Object.fromEntries([...keys].map(([key, json]) => [key, z.unknown().optional().meta(json)]))
 }
 
-const outputSchema = object({ ...commonShape, ...keysOfKinds() }, 'a map with filter and to').transform(
+export const keysOfKinds = collectKeys()
+
+const outputSchema = object({ ...commonShape, ...keysOfKinds }, 'a map with filter and to').transform(
   (values, context) => {
     const wrong = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
     const kind = kindOf(values.to)

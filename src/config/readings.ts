@@ -45,8 +45,9 @@ export function* ambiguousNumbers(document: Document, values: unknown): Generato
 
 /** Headers take any value as text, so `1.10` must not become `1.1`. */
 export function keepHeaderTexts(document: Document, values: unknown): void {
-  for (const [path, text] of unusualNumbers(document.get('outputs', true), ['outputs']))
-    if (path.at(-2) === 'headers') setValue(values, path, text)
+  for (const section of ['outputs', 'connectors'])
+    for (const [path, text] of unusualNumbers(document.get(section, true), [section]))
+      if (path.at(-2) === 'headers') setValue(values, path, text)
 }
 
 export function valueAt(values: unknown, path: KeyPath): unknown {

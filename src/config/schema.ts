@@ -14,6 +14,7 @@ import { fileName, flag, object } from './schema-parts.ts'
 import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
 import { bridgesSchema } from './bridges.ts'
+import { connectorsSchema } from './connectors.ts'
 import { outputsSchema } from './outputs.ts'
 import { publicUrl } from './public-url.ts'
 import { ratesSchema } from './rates.ts'
@@ -381,6 +382,9 @@ export const fileSchema = object(
     bridges: bridgesSchema
       .optional()
       .describe('Bridges by name. A bridge exchanges messages with another MQTT broker.'),
+    connectors: connectorsSchema
+      .optional()
+      .describe('Addresses and secrets by name, for outputs that are created at run time.'),
     deadLetters: deadLettersSchema
       .optional()
       .describe('Keeps QoS 1 and 2 messages that did not reach a client. Without this section they are only counted.'),

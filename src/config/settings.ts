@@ -158,7 +158,7 @@ export function withoutSecret(setting: Setting): Setting {
 }
 
 function shownValue(key: string, value: unknown): unknown {
-  const header = /^outputs\..+?\.headers\.(.*)$/s.exec(key)?.[1]
+  const header = /^(?:outputs|connectors)\..+?\.headers\.(.*)$/s.exec(key)?.[1]
   if (header !== undefined && value !== undefined) return isPlainHeader(header) ? value : hidden
   if (Array.isArray(value) && key.endsWith('.url')) return value.map((one) => shownValue(key, one))
   if (typeof value !== 'string') return value
@@ -166,7 +166,7 @@ function shownValue(key: string, value: unknown): unknown {
     const split = splitPassword(value)
     return typeof split === 'string' ? hidden : split.url
   }
-  if (/^outputs\..+\.to$|\.(url|endpoint)$/.test(key) || /^\s*\w+:\/\//.test(value))
+  if (/^(outputs|connectors)\..+\.to$|\.(url|endpoint)$/.test(key) || /^\s*\w+:\/\//.test(value))
     return shownUrl(value).replace(
       /^(\s*(?:http|ws|influxdb)[^/]*\/\/[^/?#]*\/)([^?#]*)/i,
       (all, server: string, path: string) => (isSecretPath(path) ? server + hidden : all),

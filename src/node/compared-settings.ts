@@ -7,6 +7,7 @@ import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchang
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import type { Listener } from '../config/listener.ts'
+import { comparableDestination } from '../outputs/definition.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 
 const { other, access, accessIfBoth, opens } = SettingEffect
@@ -27,6 +28,10 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     listener,
     auth: listener.authName === undefined ? config.auth : listenerAuth?.get(listener.authName),
   }))
+  const connectors = Array.from(
+    config.connectors ?? [],
+    ([name, { to }]) => [`connectors.${name}`, comparableDestination(to)] as const,
+  )
   const sections: Record<string, readonly SettingRow[]> = {
     'log-in': yield* logInRows(config, entrances, hooks),
     permissions: yield* permissionRows(config, entrances, hooks),
@@ -41,9 +46,9 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       'outputs and bridges',
       outputs.map(({ name, kind, to, settings }) => [
         `${kind === 'bridge' ? 'bridges' : 'outputs'}.${name}`,
-        [to.replace(/[?&](ssl(rootcert|cert|key|crl)|passfile)=[^&]*/g, ''), settings],
+        [comparableDestination(to), settings],
       ]),
-    ),
+    ).concat(named('connectors', connectors)),
   }
   return Object.entries(sections).flatMap(([section, rows]) =>
     rows

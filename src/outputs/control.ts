@@ -19,6 +19,7 @@ export interface OutputStats {
   readonly kind: string
   /** The destination, without secrets. */
   readonly to: string
+  readonly isStored?: boolean | undefined
   /** With the prefix of the tenant. Empty with `stream`. */
   readonly filters: readonly string[]
   /** The name of the stream that it reads instead of a buffer of its own. */

@@ -3,6 +3,7 @@ import type { Host } from '../host.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { Expression } from './expression.ts'
 import type { Sink } from './sink.ts'
+import type { SetUpTable } from './table-setup.ts'
 
 /** Which messages an output gets, and where they wait. */
 export interface BufferDefinition {
@@ -57,16 +58,27 @@ export interface OutputDefinition extends BufferDefinition {
   readonly fingerprint: string
   /** The values of its entry that must be the same on all nodes: without `to`, secrets and names of files. */
   readonly settings?: object
+  /** Only for a database. */
+  readonly setUpTable?: SetUpTable
   /** Imports the code of the kind. */
   readonly loadSink: () => Promise<CreateSink>
 }
 
 export interface LoadedOutput extends Omit<OutputDefinition, 'loadSink'> {
   readonly createSink: CreateSink
+  /** It is from the store, not from the configuration. */
+  readonly isStored?: boolean
+  /** As in `Sink`. */
+  readonly warning?: string
 }
 
 export function loadOutputs(definitions: readonly OutputDefinition[] = []): Promise<LoadedOutput[]> {
   return Promise.all(definitions.map(async ({ loadSink, ...rest }) => ({ ...rest, createSink: await loadSink() })))
+}
+
+/** `to` without the names of files, which may differ between nodes. */
+export function comparableDestination(to: string): string {
+  return to.replace(/[?&](ssl(rootcert|cert|key|crl)|passfile)=[^&]*/g, '')
 }
 
 /** The publisher of the incoming messages of a bridge. */

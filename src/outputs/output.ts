@@ -112,7 +112,7 @@ export class LocalOutput implements HostedOutput {
 
   stats(): OutputStats {
     const { output: name, progress } = this.buffer
-    const { kind = '', to = '', filters = [], stream } = this.#definition ?? {}
+    const { kind = '', to = '', filters = [], stream, isStored } = this.#definition ?? {}
     const { reader, target } = this.#running ?? {}
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
     const { failure, failingMs = 0, failures: retries = 0 } = reader?.attempts ?? {}
@@ -121,11 +121,11 @@ export class LocalOutput implements HostedOutput {
     const cause = failure ?? (state === 'degraded' ? degradation : undefined)
     const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#stoppedBy : undefined)
     const obstacle = this.isRunning ? this.buffer.others.obstacle() : undefined
-    const warnings = [shareWarning(this.buffer.fullOwners), obstacle, target?.sink.warning]
+    const warnings = [shareWarning(this.buffer.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
     const warning = warnings.filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
-      ...{ name, kind, to, filters, stream, state, offset: progress.offset, ...lag },
+      ...{ name, kind, to, isStored, filters, stream, state, offset: progress.offset, ...lag },
       ...{ problem, fullProblem: cause?.why, warning, failingMs, degradation, missingFields: fields?.missing },
       ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
       maxBytes: stream === undefined ? maxBytes : undefined,

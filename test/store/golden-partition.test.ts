@@ -22,6 +22,11 @@ const here = fileURLToPath(new URL('golden/', import.meta.url))
 const output = bufferDefinition('far', { filters: ['out/#'], node: 'c' })
 const named = new Map([['$stream/named', { ...streamDefaults, node: 'c' }]])
 const ann = { ...persistent, username: 'ann' }
+const stored = {
+  definition: { connector: 'db', filter: 'x' },
+  kind: 'postgres',
+  buffer: bufferDefinition('stored', { filters: ['x'] }),
+}
 const shelves = ['a', 'b', 'c', 'd']
 
 const made = process.env.MAKE_GOLDEN
@@ -63,6 +68,7 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.destinations.delete('$stream/deleted')
   cluster.machine('a').broker.parts.accounts.remove('gone')
   cluster.machine('a').broker.bans.add({ client: 'banned', reason: '', createdMs: 1, expiresMs: 2 })
+  storedOutputs(cluster).set('stored', stored)
   const ended = cluster.client('c', 'ended', ann)
   cluster.subscribe(ended, 'site/#')
   ended.disconnect()
@@ -99,6 +105,7 @@ function expectPartition(golden: string): void {
     expect(broker.parts.retained.get('site/name')!.owner).toBe(ownerOf(undefined, 'ann'))
   expect(cluster.machine('a').broker.parts.accounts.hasEnded('gone', undefined)).toBe(true)
   expect(cluster.machine('a').broker.parts.pastBans.since({ client: 'banned' }, 0)).toBeDefined()
+  expect(storedOutputs(cluster).get('stored')).toEqual(golden.includes('state-7') ? undefined : stored)
   expect(cluster.client('c', 'ended', ann).present).toBe(false)
   expect(read(cluster, 'pending')).toEqual(['0 kept'])
   define(cluster, 'b', 'deleted')
@@ -110,6 +117,10 @@ function expectPartition(golden: string): void {
   unfinished.publish('in/a', 'not released', 2, { dup: true })
   cluster.run(200)
   expect(received(cluster, 'a', 'inbox', ann)).toEqual(['not released'])
+}
+
+function storedOutputs(cluster: TestCluster) {
+  return cluster.machine('a').broker.parts.collections.of('stored-outputs')
 }
 
 function define(cluster: TestCluster, node: string, name: string): void {

@@ -4,7 +4,7 @@ import type { ListPage } from '../../api/pages.ts'
 import type { GivenPosition } from '../destinations/methods.ts'
 import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../requests.ts'
-import { routeMethods } from '../route-methods.ts'
+import { type RouteMethods, routeMethods } from '../route-methods.ts'
 
 export interface OutputMethods {
   list(options?: PageOptions): Promise<ListPage<OutputSummary>>
@@ -24,6 +24,25 @@ export interface OutputMethods {
   preview(name: string, options?: { readonly from?: GivenPosition; readonly limit?: number }): Promise<OutputPreview>
   /** For each output, whether it takes the message, or why not. */
   why(sample: InputOf<typeof api.outputs.why>): Promise<readonly OutputExplanation[]>
+}
+
+const storedTable = {
+  connectors: ['connectors'],
+  list: ['list'],
+  show: ['show', 'name'],
+  create: ['create', 'name', 'definition', 'options?'],
+  update: ['update', 'name', 'definition', 'options?'],
+  remove: ['remove', 'name'],
+  preview: ['preview', 'name', 'definition', 'options'],
+  checkTable: ['checkTable', 'name', 'definition', 'options?'],
+  createTable: ['createTable', 'name', 'definition', 'options?'],
+} as const
+
+/** The definitions of the outputs that are created at run time. */
+export type StoredOutputMethods = RouteMethods<typeof api.storedOutputs, typeof storedTable, 'node'>
+
+export function storedOutputMethods(call: ApiCall): StoredOutputMethods {
+  return routeMethods(call, api.storedOutputs, storedTable)
 }
 
 export function outputMethods(call: ApiCall): OutputMethods {

@@ -82,7 +82,8 @@ export class OutputAdmin {
   /** @returns the number of messages that were not sent */
   async delete(name: string): Promise<number> {
     const output = this.#hosted(name)
-    const { state, lagMessages } = output.stats()
+    const { state, lagMessages, isStored } = output.stats()
+    if (isStored) throw new AdminProblem(409, 'configured', `the output ${name} is stored: remove its definition first`)
     if (state !== 'removed') {
       const advice = 'remove it there and reload first'
       throw new AdminProblem(409, 'configured', `the output ${name} is defined in the configuration: ${advice}`)
@@ -234,6 +235,7 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
       failingSeconds: Math.floor(stats.failingMs / 1000),
     },
     ...{ offset, lagMessages, lagBytes, lagSeconds: Math.floor(stats.lagMs / 1000), maxBytes, isFull },
+    ...(stats.isStored && { isStored: true }),
     ...(stats.partitions && { partitions: stats.partitions }),
     ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
   }

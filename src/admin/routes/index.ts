@@ -10,6 +10,7 @@ import type { LogLevels } from '../log-levels.ts'
 import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../openapi.ts'
 import { OutputAdmin } from '../outputs/output-admin.ts'
+import type { OutputStore } from '../outputs/store.ts'
 import { publishAll } from '../publishing.ts'
 import { QueueAdmin } from '../queue.ts'
 import { RetainedAdmin } from '../retained.ts'
@@ -28,6 +29,7 @@ import { outputRoutes } from './outputs.ts'
 import { queueRoutes, sessionRoutes } from './sessions.ts'
 import { replicaRoutes } from './replica.ts'
 import { workQueueRoutes } from './destinations.ts'
+import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
 import { tenantStats } from '../../broker/monitoring/tenant-stats.ts'
@@ -41,6 +43,7 @@ export interface AdminParts extends ScrapedNode {
   readonly logLevels?: LogLevels | undefined
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
+  readonly storedOutputs: OutputStore
   readonly random: Random
   /** The name of this node. */
   readonly name: string
@@ -77,6 +80,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
+    ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(new DestinationAdmin('stream', broker, node.name)),
     ...accessRoutes(node.access, broker.parts.clock, node.random),
     ...historyRoutes(node.dashboard.history, broker.parts.clock, (source) =>

@@ -11,7 +11,10 @@ export interface DefsFlags extends StoreFlags, ShowFlags {
 
 /** `godwit defs`: copies definitions between brokers. */
 export function defsCommand(io: Io): Command {
-  return commandGroup('defs', 'export, import and compare definitions: users, rules, bans, tenants, queues and streams')
+  return commandGroup(
+    'defs',
+    'export, import and compare definitions: users, rules, bans, tenants, queues, streams, outputs',
+  )
     .addCommand(exportCommand(io))
     .addCommand(importCommand(io))
     .addCommand(diffCommand(io))
@@ -25,7 +28,7 @@ function command(name: string, description: string): Command {
 
 const exportHelp = `
 Only the queues and streams of the configuration file are exported. Those that were created at run time are not; they
-are part of a backup.`
+are part of a backup. Of the outputs, only the stored ones are exported, without their connectors.`
 
 function exportCommand(io: Io): Command {
   return command('export', 'write the definitions as JSON, including password hashes')

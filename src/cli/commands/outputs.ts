@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
-import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags, AdminRefusal, callAdmin } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
 import { parsePosition, positionRule } from '../support/destinations/position.ts'
@@ -9,6 +9,7 @@ import { commandGroup } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
 import { type Column, numbers, printJson, rowsText, shortened, pairColumns } from '../support/output.ts'
 import { outputCommand } from './outputs/command.ts'
+import { addCommand, changeLimitMs, connectorsCommand, definitionCommand, updateCommand } from './outputs/stored.ts'
 import { testCommand } from './outputs/test.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { bytesText, durationText, plural } from '../support/text.ts'
@@ -46,7 +47,7 @@ function listOutputs(flags: ListFlags, io: Io): Promise<void> {
 
 /** `godwit outputs`. */
 export function outputsCommand(io: Io): Command {
-  return commandGroup('outputs', 'show, pause, rewind and test outputs and bridges')
+  return commandGroup('outputs', 'create, show, pause, rewind and test outputs and bridges')
     .addCommand(
       listFlags(adminCommand('ls', 'list the outputs and bridges of all nodes, with their lag'))
         .addHelpText('after', '\nExample:\n  godwit outputs ls')
@@ -57,6 +58,10 @@ export function outputsCommand(io: Io): Command {
     .addCommand(stateCommand('resume', 'continue after a pause, or try again at once after a failure', io))
     .addCommand(rewindCommand(io))
     .addCommand(testCommand(io))
+    .addCommand(connectorsCommand(io))
+    .addCommand(addCommand(io))
+    .addCommand(definitionCommand(io))
+    .addCommand(updateCommand(io))
     .addCommand(removeCommand(io))
 }
 
@@ -133,11 +138,31 @@ function rewindCommand(io: Io): Command {
     })
 }
 
+/** The scope `operate` may not ask, and may still delete a buffer. */
+async function isStored(client: AdminClient, name: string): Promise<boolean> {
+  try {
+    await client.call(api.storedOutputs.show, { name })
+    return true
+  } catch (error) {
+    if (error instanceof AdminRefusal) return false
+    throw error
+  }
+}
+
+async function removeStored(client: AdminClient, name: string, flags: AdminFlags, io: Io): Promise<void> {
+  await confirm(io, `Remove the stored output ${name}?`, flags.yes)
+  const { unsent } = await client.call(api.storedOutputs.remove, { name }, changeLimitMs)
+  note(io, `output ${name} was removed`)
+  if (unsent > 0)
+    note(io, `it keeps ${plural(unsent, 'unsent message')}: run this again to delete, or add --resume to send`)
+}
+
 function removeCommand(io: Io): Command {
-  return outputCommand('rm', 'delete the unsent messages of an output that is no longer configured', 'readings --yes')
+  return outputCommand('rm', 'remove a stored output, or delete the unsent messages of a removed one', 'readings --yes')
     .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
+      if (await isStored(client, name)) return removeStored(client, name, flags, io)
       const { node, state, lagMessages } = await client.call(api.outputs.show, { name, node: flags.node })
       // In any other state the request is refused, with the reason.
       if (state === 'removed')

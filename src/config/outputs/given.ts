@@ -1,5 +1,6 @@
 import type { OutputDefinition } from '../../outputs/definition.ts'
-import { parseFile } from '../file.ts'
+import { type Connector, connectorsOf } from '../connectors.ts'
+import { type ParsedFile, parseFile } from '../file.ts'
 import type { ReadFile } from '../files.ts'
 import { optionPrefix } from '../options.ts'
 import { outputsOf } from '../outputs.ts'
@@ -14,8 +15,26 @@ export function withGivenOutputs(
   problems: Problem[],
 ): readonly OutputDefinition[] {
   if (sections?.outputs === undefined && sections?.bridges === undefined) return inFile
-  const found: Problem[] = []
-  const given = outputsOf(parseFile('', JSON.stringify(sections), found), readFile, found)
-  for (const { key = '', message } of found) problems.push({ source: optionPrefix + key, message })
+  const given = readGiven({ outputs: sections.outputs, bridges: sections.bridges }, outputsOf, readFile, problems)
   return [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()]
+}
+
+export function givenConnectors(
+  sections: OutputSections | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+): Connector[] {
+  return sections?.connectors ? readGiven({ connectors: sections.connectors }, connectorsOf, readFile, problems) : []
+}
+
+function readGiven<T>(
+  sections: OutputSections,
+  read: (file: ParsedFile | undefined, readFile: ReadFile, problems: Problem[]) => T,
+  readFile: ReadFile,
+  problems: Problem[],
+): T {
+  const found: Problem[] = []
+  const given = read(parseFile('', JSON.stringify(sections), found), readFile, found)
+  for (const { key = '', message } of found) problems.push({ source: optionPrefix + key, message })
+  return given
 }

@@ -19,7 +19,7 @@ export interface EntryContext {
   expression(key: string | readonly PropertyKey[], source: string): Expression
 }
 
-export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink'> {
+export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink' | 'setUpTable'> {
   /** The default of the key `batch`. */
   readonly batch: number
   /** The sink gets messages for so many requests at a time, each with up to `batch`. Default: 1. */

@@ -6,6 +6,7 @@ import { lazyModule } from '../../platform/descriptors.ts'
 import { outputKind } from './kind.ts'
 
 const sinkModule = lazyModule(() => import('../../outputs/postgres/sink.ts'))
+const setupModule = lazyModule(() => import('../../outputs/postgres/setup.ts'))
 
 const tableRule = 'must be a name like readings or plant.readings, with up to 63 bytes in each part'
 const columnsRule = 'must be a map of expressions by the name of the column'
@@ -66,6 +67,7 @@ export const postgresKind = outputKind({
     return {
       to: access.url,
       batch: 5000,
+      setUpTable: async (request, clock) => (await setupModule()).setUpTable(settings, request, clock),
       async loadSink() {
         const { PostgresSink } = await sinkModule()
         return ({ host }) => new PostgresSink(settings, host.clock)

@@ -1,7 +1,14 @@
-/** The sections `outputs` and `bridges`, as a program gives them. */
+/** The sections `outputs`, `bridges` and `connectors`, as a program gives them. */
 export interface OutputSections {
   readonly outputs?: Readonly<Record<string, OutputSettings>> | undefined
   readonly bridges?: Readonly<Record<string, BridgeOptions>> | undefined
+  readonly connectors?: Readonly<Record<string, ConnectorSettings>> | undefined
+}
+
+/** The keys of the configuration file. */
+export interface ConnectorSettings {
+  readonly to: string
+  readonly [key: string]: unknown
 }
 
 /** The keys of the configuration file. */

@@ -97,7 +97,7 @@ export class PostgresSink implements Sink {
   constructor(settings: PostgresSinkSettings, clock: Clock) {
     this.#settings = settings
     this.#clock = clock
-    this.#shape = settings.columns ? shapeOf(settings.columns) : settings.each ? elementShape : defaultShape
+    this.#shape = rowShapeOf(settings)
   }
 
   open(
@@ -348,6 +348,10 @@ export class PostgresSink implements Sink {
       formerPositions: all.filter((one) => one.stream !== stream),
     }
   }
+}
+
+export function rowShapeOf({ columns, each }: PostgresSinkSettings): RowShape {
+  return columns ? shapeOf(columns) : each ? elementShape : defaultShape
 }
 
 function messageOf(offset: number, lines: readonly string[]): MessageRows {

@@ -120,6 +120,13 @@ export async function prepareTable(
   return needsKey ? { ...table, key: await findKey(client, table, shape) } : table
 }
 
+/** As `prepareTable`, but creates nothing. @param written quoted @throws TableSetupError */
+export async function existingTable(client: pg.Client, written: string, shape: RowShape): Promise<TargetTable> {
+  const { rows } = await client.query<CatalogColumn>(catalogColumns, [written])
+  if (rows.length === 0) throw new TableSetupError(`the table ${written} does not exist`)
+  return tableOf(rows, shape)
+}
+
 /** False: no row can violate a key, because there is none, or only on generated ids. Rules and triggers may write to other tables. */
 export async function canConflict(client: pg.Client, { name, columns }: TargetTable): Promise<boolean> {
   const isOfTable = (id: string): string =>

@@ -79,6 +79,8 @@ export const tableNumbers = {
   'stored-users': 80,
   'stored-rules': 81,
   bans: 85,
+  /** Outputs that are created at run time. */
+  'stored-outputs': 145,
   /** Names that were removed from a file of users. */
   'removed-users': 120,
   /** The users of files who have logged in on this node. */
@@ -96,7 +98,14 @@ export const tableNumbers = {
 } as const
 
 /** Each is a `LargeTable`. Their positions in this list are on the wire. */
-export const largeTables = ['stored-users', 'stored-rules', 'bans', 'removed-users', 'past-bans'] as const
+export const largeTables = [
+  'stored-users',
+  'stored-rules',
+  'bans',
+  'removed-users',
+  'past-bans',
+  'stored-outputs',
+] as const
 
 export type TableName = keyof typeof tableNumbers
 

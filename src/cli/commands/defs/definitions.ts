@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { definitionSections } from '../../../api/configuration.ts'
 
 /** What the store of a running broker has. */
-export const storedSections = ['storedUsers', 'storedRules', 'bans'] as const
+export const storedSections = ['storedUsers', 'storedRules', 'bans', 'storedOutputs'] as const
 export const sections = ['users', ...definitionSections, ...storedSections] as const
 
 /** The sections as they are written. Each is a map of named entries, or a list. */

@@ -99,7 +99,7 @@ function sectionsOf(all: DefinitionsFile): DefinitionsFile {
   return Object.fromEntries(definitionSections.map((section) => [section, all[section]]))
 }
 
-async function textOf(file: string, io: Io): Promise<string> {
+export async function textOf(file: string, io: Io): Promise<string> {
   try {
     return file === '-' ? decodeText(await wholeInput(io.stdin)) : readText(file)
   } catch (error) {

@@ -48,7 +48,9 @@ interface Comparison {
 export async function compare(file: string, flags: DefsFlags, io: Io): Promise<Comparison> {
   const files = await filesOf(flags, true, io)
   const given = await readDefinitions(file, files, io)
-  const { storedUsers: _, storedRules: __, bans: ___, ...forFiles } = given
+  const forFiles = Object.fromEntries(
+    Object.entries(given).filter(([key]) => !storedSections.some((one) => one === key)),
+  )
   const forStore = storedIn(given, !files)
   const sections = storedSections.filter((section) => forStore[section] !== undefined)
   const isStoreOnly = sections.length > 0 && Object.keys(forFiles).length === 0
@@ -62,6 +64,13 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
       `${sections.join(', ')}: these sections need a running broker with an admin listener`,
     )
   const call = await storeCalls(flags, io)
+  // An export of a store without outputs lacks their section.
+  const isWhole = [given.storedUsers, given.storedRules, given.bans].every(Boolean)
   const current = await readStored(call)
-  return { files, ofFiles, call, ofStore: changesBetween(current, { ...current, ...forStore }) }
+  return {
+    files,
+    ofFiles,
+    call,
+    ofStore: changesBetween(current, { ...current, ...(isWhole && { storedOutputs: {} }), ...forStore }),
+  }
 }

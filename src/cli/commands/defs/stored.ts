@@ -6,6 +6,7 @@ import { batchLength, sumOfPreviews } from '../../../api/access-changes.ts'
 import type { AccessPreview } from '../../../api/access.ts'
 import { banContract } from '../../../api/bans.ts'
 import { api, type ApiCall, type InputOf, pagesOf } from '../../../api/index.ts'
+import { storedDefinition } from '../../../api/stored-outputs.ts'
 import { permissionsSchema } from '../../../config/permissions.ts'
 import type { Problem } from '../../../config/problem.ts'
 import { definedOnly } from '../../../platform/defined-only.ts'
@@ -13,6 +14,7 @@ import type { Io } from '../../support/io.ts'
 import { withProgress } from '../../support/progress.ts'
 import { countText } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
+import { changeOutputs, readOutputs } from './outputs.ts'
 
 // The definitions in the store of a running broker.
 
@@ -35,6 +37,7 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
           return definedOnly({ client, user, address, tenant, reason, expiresAt, literal })
         }),
     ),
+    ...(await readOutputs(call)),
   }
 }
 
@@ -58,10 +61,14 @@ function byTarget(bans: readonly ExportedBan[]): Record<string, ExportedBan> {
   return Object.fromEntries(bans.map((ban) => [nameOf(ban), ban]))
 }
 
-export function storedProblems(source: string, { storedRules, bans }: DefinitionsFile): Problem[] {
+export function storedProblems(source: string, file: DefinitionsFile): Problem[] {
   const mapOf = (entry: z.ZodType) => z.record(z.string(), entry, 'must be a map').optional()
-  const schema = z.object({ storedRules: mapOf(permissionsSchema.element), bans: mapOf(banContract.add.body) })
-  const issues = schema.safeParse({ storedRules, bans }).error?.issues ?? []
+  const schema = z.object({
+    storedRules: mapOf(permissionsSchema.element),
+    bans: mapOf(banContract.add.body),
+    storedOutputs: mapOf(storedDefinition),
+  })
+  const issues = schema.safeParse(file).error?.issues ?? []
   return issues.map(({ path, message }) => ({ source, key: path.join('.'), message }))
 }
 
@@ -81,10 +88,11 @@ export function storedIn(file: DefinitionsFile, takesAll: boolean): DefinitionsF
     storedUsers: (users ?? storedUsers) && { ...(users as object), ...storedUsers },
     storedRules: (permissions ?? storedRules) && Object.fromEntries(rules.map((rule) => [ruleId(rule), rule])),
     bans: bans && byTarget(Object.values<ExportedBan>({ ...bans }).filter(isCurrent)),
+    storedOutputs: file.storedOutputs,
   })
 }
 
-/** Makes the changes, or only checks those of users and rules. */
+/** Makes the changes, or only checks those of users, rules and outputs. */
 export async function changeStored(
   call: ApiCall,
   changes: readonly DefinitionChange[],
@@ -109,5 +117,6 @@ export async function changeStored(
   for (const { before, after } of dryRun ? [] : of('bans'))
     if (after) await call(api.bans.add, after as ExportedBan)
     else await call(api.bans.delete, { ...targetOf(before as ExportedBan), exact: true })
+  await changeOutputs(call, of('storedOutputs'), dryRun, io)
   return preview
 }

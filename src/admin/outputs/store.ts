@@ -1,0 +1,25 @@
+import type { ConnectorSummary, StoredDefinition, StoredOutput } from '../../api/stored-outputs.ts'
+import type { ChannelMember } from '../../cluster-port/channel.ts'
+import type { OutputDefinition } from '../../outputs/definition.ts'
+
+/** The stored outputs of a node, as the admin API uses them. */
+export interface OutputStore {
+  readonly connectors: readonly ConnectorSummary[]
+  readonly names: readonly string[]
+  /** The other nodes. `hasFeature`: their release has stored outputs. */
+  members(): readonly ChannelMember[]
+  /** Resolves when they know the subscriptions and buffers of this node, or after some seconds with false. */
+  known(): Promise<boolean>
+  /** As in `Channel`. */
+  whenForwarded(then: () => void): void
+  get(name: string): StoredOutput | undefined
+  isInFile(name: string): boolean
+  /** @returns the mistake, if there is one */
+  compile(name: string, definition: StoredDefinition): OutputDefinition | string
+  /** Gives an output a buffer without filters during `work`. It is deleted unless the output is stored by then. */
+  withBuffer(output: OutputDefinition, work: () => Promise<void>): Promise<void>
+  set(output: OutputDefinition, definition: StoredDefinition): void
+  delete(name: string): void
+  /** Resolves when the outputs of this node follow all changes so far. */
+  applied(): Promise<void>
+}

@@ -1,0 +1,248 @@
+import { api, type ApiCall } from '../../api/index.ts'
+import type { StoredDefinition, StoredOutput, StoredOutputState } from '../../api/stored-outputs.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { bufferAddress } from '../../destinations/address.ts'
+import type { BufferStreamDefinition } from '../../destinations/definition.ts'
+import type { OutputControl } from '../../outputs/control.ts'
+import { comparableDestination, type OutputDefinition } from '../../outputs/definition.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import { rankedNodes } from '../../util/hash.ts'
+import { serial } from '../../util/steps.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
+import { AdminProblem, malformed, missing } from '../problem.ts'
+import type { OutputStore } from './store.ts'
+
+/** Each has a connection, and PostgreSQL accepts 100 by default. */
+const maxOutputs = 64
+const pollMs = 50
+const patienceMs = 10_000
+
+type NodeStates = readonly (StoredOutputState & { readonly node: string })[]
+
+interface OutputChange {
+  readonly name: string
+  readonly definition: StoredDefinition
+  readonly dryRun: boolean
+}
+
+/**
+ * Creates, changes and removes stored outputs. One node decides for each name, and only while it reaches all others. So no change
+ * replaces one that it has not seen.
+ *
+ *   all nodes agree ─▶ a new output gets its buffer ─▶ the row is written ─▶ all nodes route by it ─▶ answer
+ *
+ * The buffer comes first, because a node refuses the messages of an output that has none.
+ */
+export class StoredOutputChanges {
+  readonly #broker: Broker
+  readonly #store: OutputStore
+  readonly #outputs: OutputControl
+  readonly #node: string
+  readonly #inTurn = serial()
+
+  constructor(broker: Broker, store: OutputStore, outputs: OutputControl, node: string) {
+    this.#broker = broker
+    this.#store = store
+    this.#outputs = outputs
+    this.#node = node
+  }
+
+  /** It is also the node that creates the buffer. */
+  deciderOf(name: string): string {
+    const members = this.#store.members()
+    const absent = members.find(({ isReachable }) => !isReachable)
+    if (absent) throw unreachable(absent.node)
+    const others = members.flatMap(({ node, hasFeature }) => (hasFeature ? node : []))
+    return rankedNodes([this.#node, ...others], bufferAddress(name))[0]!
+  }
+
+  show(name: string): StoredOutput {
+    const output = this.#store.get(name)
+    if (output) return output
+    throw this.#store.isInFile(name) ? readOnly(name, this.#node) : missing('output', name)
+  }
+
+  create(change: OutputChange & { readonly resume: boolean }, call: ApiCall): Promise<StoredOutput> {
+    const { name, definition } = change
+    return this.#inTurn(async () => {
+      const { output, states } = await this.#check(change, call)
+      if (this.#store.get(name)) throw new AdminProblem(409, 'exists', `the output ${name} exists already`)
+      if (unsentIn(states) > 0 && !change.resume) {
+        const advice = 'send them with the option resume, or delete them with godwit outputs rm'
+        throw new AdminProblem(409, 'unsent', `a removed output ${name} has left unsent messages: ${advice}`)
+      }
+      this.#checkRoom()
+      if (change.dryRun) return { name, kind: output.kind, definition, revision: '' }
+      await this.#store.withBuffer(output, async () => {
+        const { directory } = this.#broker.destinations
+        if (!(await this.#until(() => directory.takesMessages(bufferAddress(name)))))
+          throw notPossible(`the cluster has not created the buffer of ${name}: try again`)
+        await this.#untilKnown()
+        this.#checkRoom()
+        this.#store.set(output, definition)
+      })
+      await this.#confirmed(name, call)
+      return this.show(name)
+    })
+  }
+
+  update(change: OutputChange & { readonly revision?: string | undefined }, call: ApiCall): Promise<StoredOutput> {
+    const { name, definition } = change
+    return this.#inTurn(async () => {
+      const { output } = await this.#check(change, call)
+      const { revision } = this.show(name)
+      if ((change.revision ?? revision) !== revision)
+        throw new AdminProblem(409, 'changed', `the output ${name} has changed since it was read`)
+      if (change.dryRun) return { name, kind: output.kind, definition, revision }
+      this.#store.set(output, definition)
+      await this.#confirmed(name, call)
+      return this.show(name)
+    })
+  }
+
+  remove(name: string, call: ApiCall): Promise<{ unsent: number }> {
+    return this.#inTurn(async () => {
+      await this.#begin(name, undefined, call)
+      this.show(name)
+      await call(api.storedOutputs.nodes, { name, after: 'forwarded' })
+      this.#store.delete(name)
+      const states = await this.#confirmed(name, call)
+      return { unsent: states.some(({ isInFile }) => isInFile) ? 0 : unsentIn(states) }
+    })
+  }
+
+  /** An empty buffer is deleted with its output, although acknowledged messages may be on their way to it. */
+  async untilForwarded(name: string): Promise<void> {
+    const output = this.#outputs.hosted.get(name)
+    if (output === undefined || output.stats().isFull) return
+    let isForwarded = false
+    this.#store.whenForwarded(() => (isForwarded = true))
+    if (!(await this.#until(() => isForwarded)))
+      throw notPossible(`other nodes still have messages for ${name}: try again`)
+  }
+
+  /** Of this node. */
+  async stateOf(name: string, connector: string | undefined): Promise<StoredOutputState> {
+    const store = this.#store
+    const revision = store.get(name)?.revision
+    await store.applied()
+    const isSettled = this.#isSettled(name)
+    await this.#untilKnown()
+    const to = store.connectors.find((one) => one.name === connector)?.to
+    return {
+      ...{ revision, isSettled, isInFile: store.isInFile(name) },
+      unsent: this.#outputs.hosted.get(name)?.stats().lagMessages,
+      connector: to && fingerprint(comparableDestination(to)),
+    }
+  }
+
+  /** A removed output is settled when its buffer is deleted, or takes no messages and has some to keep. */
+  #isSettled(name: string): boolean {
+    const { hosted, directory, moves } = this.#broker.destinations
+    const address = bufferAddress(name)
+    if (this.#outputs.configured.has(name)) return directory.takesMessages(address)
+    const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
+    if (moves.has(address)) return false
+    return !buffer || (buffer.filters.length === 0 && this.#outputs.hosted.get(name)?.stats().lagMessages !== 0)
+  }
+
+  async #check(
+    { name, definition }: OutputChange,
+    call: ApiCall,
+  ): Promise<{ output: OutputDefinition; states: NodeStates }> {
+    const { connector } = definition
+    const older = this.#store.members().find(({ hasFeature }) => !hasFeature)
+    if (older) throw notPossible(`node ${older.node} runs a release without stored outputs: upgrade all nodes first`)
+    const states = await this.#begin(name, connector, call)
+    const inFile = states.find(({ isInFile }) => isInFile)
+    if (inFile) throw readOnly(name, inFile.node)
+    const first = states.find((one) => one.connector !== undefined)
+    const other = first && states.find((one) => one.connector !== first.connector)
+    if (other) {
+      const fault = other.connector === undefined ? 'is missing on node' : `differs between the nodes ${first.node} and`
+      throw notPossible(`the connector ${connector} ${fault} ${other.node}: correct the configuration, and reload`)
+    }
+    const output = this.#store.compile(name, definition)
+    if (typeof output === 'string') throw malformed(output)
+    return { output, states }
+  }
+
+  #checkRoom(): void {
+    if (this.#store.names.length >= maxOutputs) throw notPossible(`there can be at most ${maxOutputs} stored outputs`)
+  }
+
+  async #begin(name: string, connector: string | undefined, call: ApiCall): Promise<NodeStates> {
+    const decider = this.deciderOf(name)
+    if (decider !== this.#node)
+      throw notPossible(`node ${decider} changes this output: try again, without naming a node`)
+    refuseStalled(this.#broker.parts.store)
+    // An output whose buffer is missing can still be changed or removed.
+    return this.#agreed(name, connector, this.#store.get(name) === undefined, call)
+  }
+
+  #confirmed(name: string, call: ApiCall): Promise<NodeStates> {
+    return this.#agreed(name, undefined, true, call).catch((error: unknown) => {
+      if (!(error instanceof AdminProblem)) throw error
+      throw new AdminProblem(
+        504,
+        'unconfirmed',
+        `the change was made, but may not apply everywhere yet: ${error.message}`,
+      )
+    })
+  }
+
+  /** Waits until all nodes have the same revision. */
+  async #agreed(name: string, connector: string | undefined, mustSettle: boolean, call: ApiCall): Promise<NodeStates> {
+    let states: NodeStates = []
+    const behind = (): string | undefined => {
+      const waits = mustSettle && !states.some(({ isInFile }) => isInFile)
+      return states.find((one) => one.revision !== this.#store.get(name)?.revision || (waits && !one.isSettled))?.node
+    }
+    const isAgreed = await this.#until(async () => {
+      states = (await call(api.storedOutputs.nodes, { name, connector })).nodes
+      const silent = this.#store
+        .members()
+        .find(({ node, hasFeature }) => hasFeature && !states.some((one) => one.node === node))
+      if (silent) throw unreachable(silent.node)
+      return behind() === undefined
+    })
+    if (!isAgreed) throw notPossible(`node ${behind()} is still applying a change of the output ${name}`)
+    return states
+  }
+
+  /** The state of this node is on disk, and the other nodes know its buffers and their filters. */
+  async #untilKnown(): Promise<void> {
+    const { parts, destinations } = this.#broker
+    await untilStored(parts, (done) => destinations.whenEffective(undefined, done))
+    if (!(await this.#store.known())) throw notPossible(`another node does not answer node ${this.#node}`)
+  }
+
+  /** False: the time is over. */
+  async #until(isMet: () => boolean | Promise<boolean>): Promise<boolean> {
+    const { clock } = this.#broker.parts
+    const endMs = clock.now() + patienceMs
+    while (!(await isMet())) {
+      if (clock.now() >= endMs) return false
+      let stop: () => void
+      await new Promise<void>((resolve) => (stop = clock.every(pollMs, resolve))).finally(() => stop())
+    }
+    return true
+  }
+}
+
+function unsentIn(states: NodeStates): number {
+  return states.reduce((sum, { unsent = 0 }) => sum + unsent, 0)
+}
+
+function notPossible(why: string): AdminProblem {
+  return new AdminProblem(409, 'not-possible', why)
+}
+
+function unreachable(node: string): AdminProblem {
+  return notPossible(`node ${node} is not reachable, and a change of an output needs all nodes: start or evict it`)
+}
+
+function readOnly(name: string, node: string): AdminProblem {
+  const place = node === 'alone' ? '' : ` of node ${node}`
+  return new AdminProblem(409, 'read-only', `the output ${name} is in the configuration${place}: change it there`)
+}

@@ -1,0 +1,173 @@
+import { z } from 'zod'
+import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
+import { columnTypes } from '../outputs/table-setup.ts'
+import { int } from './fields.ts'
+import { bodyBytes } from './messages.ts'
+import { previewedMessage, sampleFields } from './outputs.ts'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+
+// Outputs that are created while the broker runs. Their addresses and secrets are in the section `connectors`.
+
+const nameRule = `must be ${destinationNameRule}`
+const name = z.string(nameRule).refine((text) => isDestinationName(text) && !text.includes('@'), nameRule)
+
+/** No key here may name an address, a file, a header or an identity. The configuration's schema checks the values. */
+const storedKeys = [
+  ...['filter', 'when', 'each', 'timezone', 'batch', 'tenant', 'maxBytes', 'overflow', 'keep'],
+  ...['table', 'columns', 'onConflict', 'body', 'strictOrder', 'key', 'value', 'compression'],
+  ...['measurement', 'tags', 'fields', 'integers', 'lines', 'precision', 'timestamp'],
+  ...['topic', 'payload', 'qos', 'retain', 'out', 'in', 'both', 'localPrefix', 'remotePrefix', 'messagesPerSecond'],
+] as const
+const settings = Object.fromEntries(storedKeys.map((key) => [key, z.unknown().optional()]))
+const maxDefinitionBytes = 32 * 1024
+
+export const storedDefinition = z
+  .strictObject(
+    {
+      connector: name.optional(),
+      to: z.literal('topic', 'must be topic: only a connector has an address').optional(),
+      ...(settings as Record<(typeof storedKeys)[number], z.ZodOptional<z.ZodUnknown>>),
+    },
+    {
+      error: (issue) =>
+        issue.code === 'unrecognized_keys'
+          ? `a stored output cannot have the key ${JSON.stringify(issue.keys[0]!.slice(0, 40))}`
+          : 'must be a map',
+    },
+  )
+  .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
+  .refine((all) => isShallow(all, 4), { error: 'is nested too deeply', abort: true })
+  .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
+  .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
+export type StoredDefinition = z.output<typeof storedDefinition>
+
+function isShallow(value: unknown, levels: number): boolean {
+  if (typeof value !== 'object' || value === null) return true
+  return levels > 0 && Object.values(value).every((inner) => isShallow(inner, levels - 1))
+}
+
+const revision = z.string().max(100).describe('Differs after each change of the definition.')
+const stored = z.object({
+  name: z.string(),
+  kind: z.string(),
+  definition: storedDefinition,
+  revision,
+  problem: z.string().optional().describe('Why this node cannot run it.'),
+})
+export type StoredOutput = z.output<typeof stored>
+
+const connector = z.object({
+  name: z.string(),
+  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `kafka` or `bridge`.'),
+  to: z.string().describe('The destination, without secrets.'),
+})
+export type ConnectorSummary = z.output<typeof connector>
+
+const nodeState = z.object({
+  revision: revision.optional(),
+  isInFile: z.boolean(),
+  isSettled: z.boolean().describe('The node has stored the revision, and routes messages by it.'),
+  unsent: int.optional().describe('If the node has the buffer.'),
+  connector: z.string().optional().describe('Equal on nodes whose connector has the same destination.'),
+})
+export type StoredOutputState = z.output<typeof nodeState>
+
+const draft = z.strictObject({ name, definition: storedDefinition })
+const dryRun = z.boolean().default(false).describe('Only check the request.')
+
+const tableRequest = draft.extend({
+  types: z.record(z.string(), z.enum(columnTypes)).optional().describe('By column. Default: from its expression.'),
+  key: z.array(z.string()).max(32).optional().describe('The columns of the primary key.'),
+})
+const table = z.object({
+  exists: z.boolean(),
+  columns: z.array(z.object({ name: z.string(), type: z.string() })).describe('Of the table in the database.'),
+  problem: z.string().optional().describe('Why the output could not write to it.'),
+  statement: z.string().optional().describe('The SQL that creates the missing table.'),
+})
+
+export const maxSamples = 20
+const previewRequest = draft.extend({
+  topic: sampleFields.topic.optional().describe('Adds the recent messages of this topic, as the explorer has them.'),
+  messages: z
+    .array(z.strictObject({ ...sampleFields, at: z.iso.datetime().optional().describe('When it arrived.') }))
+    .max(maxSamples)
+    .default([]),
+})
+export type DraftPreviewRequest = z.output<typeof previewRequest>
+
+const preview = z.object({
+  messages: z.array(
+    previewedMessage.extend({
+      preview: z.array(z.string()).describe('The first rows or requests. A row is a JSON object of texts and nulls.'),
+      total: int.describe('The number of all its rows or requests.'),
+    }),
+  ),
+})
+export type DraftPreview = z.output<typeof preview>
+
+const parameters = z.object({ name })
+const change = { scope: 'admin', nodes: 'first', slow: true } as const
+const ofTable = { scope: 'admin', slow: true, body: tableRequest, answer: table } as const
+
+export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
+  connectors: {
+    summary: 'The connectors of the configuration, without secrets',
+    scope: 'read',
+    answer: z.object({ items: z.array(connector) }),
+  },
+  list: {
+    summary: 'The definitions of all stored outputs',
+    scope: 'admin',
+    answer: z.object({ items: z.array(stored) }),
+  },
+  show: { summary: 'The definition of a stored output', scope: 'admin', parameters, answer: stored },
+  nodes: {
+    summary: 'How far each node has applied a stored output',
+    scope: 'admin',
+    nodes: 'all',
+    slow: true,
+    parameters,
+    query: z.object({
+      connector: name.optional(),
+      after: z.literal('forwarded').optional().describe('Wait for the messages that other nodes have for its buffer.'),
+    }),
+    answer: nodeState,
+  },
+  create: {
+    ...change,
+    summary: 'Creates a stored output; it gets all messages that are published after the answer',
+    body: draft.extend({
+      resume: z.boolean().default(false).describe('Also send what a removed output of this name has left.'),
+      dryRun,
+    }),
+    answer: stored,
+  },
+  update: {
+    ...change,
+    summary: 'Replaces the definition of a stored output, which keeps its waiting messages',
+    parameters,
+    body: z.strictObject({
+      definition: storedDefinition,
+      revision: revision.optional().describe('Refuse the change unless the output still has this revision.'),
+      dryRun,
+    }),
+    answer: stored,
+  },
+  remove: {
+    ...change,
+    summary: 'Removes a stored output; its unsent messages stay until its buffer is deleted',
+    parameters,
+    answer: z.object({ unsent: int }),
+  },
+  preview: {
+    summary: 'The rows or requests of a definition that is not saved; nothing is sent',
+    scope: 'admin',
+    body: previewRequest,
+    bodyBytes,
+    answer: preview,
+  },
+  checkTable: { ...ofTable, summary: 'Compares a definition with its table in PostgreSQL' },
+  createTable: { ...ofTable, summary: 'Creates the table of a definition, unless it exists, and checks it' },
+}))

@@ -1,0 +1,34 @@
+import { api, type ApiCall } from '../../../api/index.ts'
+import type { StoredDefinition } from '../../../api/stored-outputs.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { plural } from '../../support/text.ts'
+import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
+
+/** An empty section is left out, so that earlier releases can import the file. */
+export async function readOutputs(call: ApiCall): Promise<DefinitionsFile> {
+  const { items } = await call(api.storedOutputs.list, {}).catch((error: unknown) => {
+    // The broker has an earlier release.
+    if (error instanceof CliError && error.exit === Exit.notFound) return { items: [] }
+    throw error
+  })
+  return items.length === 0 ? {} : { storedOutputs: Object.fromEntries(items.map((one) => [one.name, one.definition])) }
+}
+
+export async function changeOutputs(
+  call: ApiCall,
+  changes: readonly DefinitionChange[],
+  dryRun: boolean,
+  io: Io,
+): Promise<void> {
+  const { create, update, remove } = api.storedOutputs
+  for (const { action, name = '', after } of changes) {
+    const change = { name, definition: after as StoredDefinition, dryRun }
+    if (action === 'add') await call(create, change)
+    else if (action === 'change') await call(update, change)
+    else if (!dryRun) {
+      const { unsent } = await call(remove, { name })
+      if (unsent > 0)
+        note(io, `the removed output ${name} keeps ${plural(unsent, 'unsent message')} until godwit outputs rm`)
+    }
+  }
+}

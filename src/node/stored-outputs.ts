@@ -1,0 +1,189 @@
+import type { OutputStore } from '../admin/outputs/store.ts'
+import {
+  type ConnectorSummary,
+  type StoredDefinition,
+  storedDefinition,
+  type StoredOutput,
+} from '../api/stored-outputs.ts'
+import { type ChannelMember, ChannelKind, noChannel, type OpenChannel } from '../cluster-port/channel.ts'
+import type { Collection, Collections } from '../collections/collections.ts'
+import { type Connectors, storedOutputOf } from '../config/connectors.ts'
+import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefinition } from '../outputs/definition.ts'
+import type { Outputs } from '../outputs/outputs.ts'
+import { waitingOutput } from '../outputs/waiting.ts'
+import { fingerprint } from '../platform/fingerprint.ts'
+
+/** `kind` and `buffer` follow from the definition. With them, a node that cannot use the definition still keeps the messages. */
+interface StoredOutputRow {
+  readonly definition: StoredDefinition
+  readonly kind: string
+  readonly buffer: BufferDefinition
+}
+
+interface LoadedRow {
+  /** The row and its connector. */
+  readonly madeFrom: string
+  readonly output: LoadedOutput
+  readonly problem?: string
+}
+
+const hiddenProblem =
+  'the configuration and the store both have this output, and the stored one is not used: remove one'
+
+/** Gives the outputs of the configuration and of the store to `Outputs`. */
+export class NodeStoredOutputs implements OutputStore {
+  readonly #rows: Collection<StoredOutputRow>
+  /** See `withBuffer`. */
+  readonly #planned = new Map<string, LoadedOutput>()
+  #inFile: readonly LoadedOutput[] = []
+  #connectors: Connectors | undefined = undefined
+  #loaded = new Map<string, LoadedRow>()
+  #outputs: Outputs | undefined = undefined
+  #channel = noChannel
+  #applied = Promise.resolve()
+  #isLoadDue = false
+
+  constructor(collections: Collections) {
+    this.#rows = collections.of('stored-outputs')
+    this.#rows.onChange(() => this.#loadSoon())
+  }
+
+  /** At the start and at each reload. Stored outputs use the new connectors after `applied`. */
+  configure(inFile: readonly LoadedOutput[], connectors: Connectors | undefined): void {
+    this.#inFile = inFile
+    this.#connectors = connectors
+    this.#apply()
+    if (this.#rows.size > 0) this.#loadSoon()
+  }
+
+  /** Call it after `applied` and before the broker is restored, or the buffers would count as removed. */
+  start(outputs: Outputs, open: OpenChannel): void {
+    this.#outputs = outputs
+    // It only tells which nodes have this feature.
+    this.#channel = open(ChannelKind.storedOutputs, { frame() {} })
+    this.#apply()
+  }
+
+  stop(): void {
+    this.#outputs?.stop()
+    this.#outputs = undefined
+  }
+
+  get connectors(): ConnectorSummary[] {
+    return Array.from(this.#connectors?.values() ?? [], ({ name, kind, to }) => ({ name, kind, to }))
+  }
+
+  get names(): string[] {
+    return [...this.#rows.keys()].sort()
+  }
+
+  members(): readonly ChannelMember[] {
+    return this.#channel.members().filter(({ node }) => node !== this.#channel.self)
+  }
+
+  known(): Promise<boolean> {
+    return new Promise((resolve) => this.#channel.whenKnown(resolve))
+  }
+
+  whenForwarded(then: () => void): void {
+    this.#channel.whenForwarded(then)
+  }
+
+  get(name: string): StoredOutput | undefined {
+    const row = this.#rows.get(name)
+    if (row === undefined) return undefined
+    const { kind, definition } = row
+    const revision = fingerprint(JSON.stringify([this.#rows.incarnationOf(name), kind, definition]))
+    const problem = this.isInFile(name) ? hiddenProblem : this.#loaded.get(name)?.problem
+    return { name, kind, definition, revision, ...(problem !== undefined && { problem }) }
+  }
+
+  isInFile(name: string): boolean {
+    return this.#inFile.some((output) => output.name === name)
+  }
+
+  compile(name: string, definition: StoredDefinition): OutputDefinition | string {
+    // A later release may have written the row.
+    const [issue] = storedDefinition.safeParse(definition).error?.issues ?? []
+    return issue ? `definition: ${issue.message}` : storedOutputOf(name, definition, this.#connectors)
+  }
+
+  async withBuffer(output: OutputDefinition, work: () => Promise<void>): Promise<void> {
+    this.#planned.set(output.name, waitingOutput({ ...bufferOf(output), filters: [] }, output.kind))
+    try {
+      this.#apply()
+      await work()
+      await this.applied()
+    } finally {
+      this.#planned.delete(output.name)
+      this.#apply()
+    }
+  }
+
+  set(output: OutputDefinition, definition: StoredDefinition): void {
+    this.#rows.set(output.name, { definition, kind: output.kind, buffer: bufferOf(output) })
+  }
+
+  delete(name: string): void {
+    this.#rows.delete(name)
+  }
+
+  applied(): Promise<void> {
+    return this.#applied
+  }
+
+  #loadSoon(): void {
+    if (this.#isLoadDue) return
+    this.#isLoadDue = true
+    this.#applied = this.#applied.then(async () => {
+      this.#isLoadDue = false
+      const loaded = new Map<string, LoadedRow>()
+      for (const [name, row] of [...this.#rows.entries()]) loaded.set(name, await this.#load(name, row))
+      this.#loaded = loaded
+      this.#apply()
+    })
+  }
+
+  /** Never fails, because a stored output must prevent neither a start nor a reload. */
+  async #load(name: string, row: StoredOutputRow): Promise<LoadedRow> {
+    const { definition, kind, buffer } = row
+    const connector = this.#connectors?.get(definition.connector ?? '')
+    const madeFrom = JSON.stringify([row, connector?.fingerprint])
+    const known = this.#loaded.get(name)
+    if (known?.madeFrom === madeFrom && known.problem === undefined) return known
+    const blocked = (problem: string): LoadedRow => ({
+      madeFrom,
+      problem,
+      output: waitingOutput(buffer, kind, problem),
+    })
+    if (connector && connector.kind !== kind)
+      return blocked(`the connector ${connector.name} is of the kind ${connector.kind}, not ${kind}`)
+    try {
+      const output = this.compile(name, definition)
+      return typeof output === 'string' ? blocked(output) : { madeFrom, output: (await loadOutputs([output]))[0]! }
+    } catch (error) {
+      return blocked(`${(error as Error).message}; a reload tries again`)
+    }
+  }
+
+  #apply(): void {
+    const all = new Map(this.#planned)
+    for (const [name, { output }] of this.#loaded) all.set(name, { ...output, isStored: true })
+    for (const one of this.#inFile)
+      all.set(one.name, this.#loaded.has(one.name) ? { ...one, warning: hiddenProblem } : one)
+    this.#outputs?.configure([...all.values()])
+  }
+}
+
+function bufferOf({
+  name,
+  tenant,
+  filters,
+  stream,
+  maxBytes,
+  overflow,
+  keepSeconds,
+  node,
+}: BufferDefinition): BufferDefinition {
+  return { name, tenant, filters, stream, maxBytes, overflow, keepSeconds, node }
+}

@@ -1,0 +1,93 @@
+// Checks or creates the table of an output that does not run yet, on a connection of its own.
+
+import pg from 'pg'
+import type { Clock } from '../../host.ts'
+import { PostgresPrimary } from '../../platform/postgres/primary.ts'
+import { type TableReport, type TableRequest, TableRequestError } from '../table-setup.ts'
+import { defaultKey } from './default-table.ts'
+import { reasonOf, TableSetupError } from './failures.ts'
+import { type PostgresSinkSettings, rowShapeOf } from './sink.ts'
+import { existingTable } from './table.ts'
+import { findKey } from './upsert.ts'
+import type { RowShape } from './values.ts'
+
+/** Also for a URL that sets no limit for connecting. */
+const limitMs = 10_000
+const begin = `begin; set local lock_timeout = '2s'; set local statement_timeout = '5s';
+  set local idle_in_transaction_session_timeout = '10s'`
+const selectColumns = `select attname as name, format_type(atttypid, atttypmod) as type from pg_attribute
+  where attrelid = coalesce(to_regclass($1), to_regclass(lower($1))) and attnum > 0 and not attisdropped order by attnum`
+const selectRights = `select (select bool_and(has_column_privilege(c.oid, (parse_ident(name))[1], 'insert')) from unnest($3::text[]) name)
+    and (not $4 or has_any_column_privilege(c.oid, 'update')) as "mayWrite",
+  coalesce((select bool_and(has_table_privilege(to_regclass($2), one)) from unnest(array['select', 'insert', 'update']) one),
+    has_schema_privilege(relnamespace, 'create')) as "mayNote"
+  from pg_class c where c.oid = $1::regclass`
+
+/** See `SetUpTable`. */
+export async function setUpTable(
+  settings: PostgresSinkSettings,
+  request: TableRequest,
+  clock: Clock,
+): Promise<TableReport> {
+  const shape = rowShapeOf(settings)
+  const name = settings.table.map(pg.escapeIdentifier).join('.')
+  const statement = `create table ${name} (${partsOf(settings, shape, request).join(', ')})`
+  const work = async (client: pg.Client): Promise<TableReport> => {
+    const read = async () => (await client.query<TableReport['columns'][number]>(selectColumns, [name])).rows
+    await client.query(begin)
+    const isMissing = (await read()).length === 0
+    if (isMissing && !request.creates) return { exists: false, columns: [], statement }
+    if (isMissing) await client.query(statement)
+    const report = { exists: true, columns: await read(), problem: await problemOf(client, name, settings, shape) }
+    // A table that the output cannot use would stand in the way of the next attempt.
+    if (isMissing && report.problem !== undefined) throw new Error(`nothing was created: ${report.problem}`)
+    await client.query('commit')
+    return report
+  }
+  const primary = new PostgresPrimary(settings, clock, () => Promise.resolve())
+  let isLate = false
+  const stop = clock.every(limitMs, () => {
+    isLate = true
+    void primary.close()
+  })
+  try {
+    return await primary.connection().run(({ client }) => work(client), limitMs)
+  } catch (error) {
+    throw new Error(isLate ? `no answer within ${limitMs / 1000} s` : reasonOf(error as Error), { cause: error })
+  } finally {
+    stop()
+    await primary.close()
+  }
+}
+
+function partsOf(settings: PostgresSinkSettings, shape: RowShape, { types = {}, key = [] }: TableRequest): string[] {
+  for (const [field, names] of Object.entries({ types: Object.keys(types), key })) {
+    const unknown = names.find((name) => !shape.columns.some((column) => column.name === name))
+    if (unknown !== undefined) throw new TableRequestError(`${field}: ${JSON.stringify(unknown)} is not in columns`)
+  }
+  const given = new Map(Object.entries(types))
+  const parts = shape.columns.map(
+    ({ name, definition }) => `${pg.escapeIdentifier(name)} ${given.get(name) ?? definition}`,
+  )
+  const primaryKey = key.map(pg.escapeIdentifier).join(', ') || (settings.updatesConflicts && defaultKey(shape))
+  return primaryKey ? [...parts, `primary key (${primaryKey})`] : parts
+}
+
+async function problemOf(
+  client: pg.Client,
+  name: string,
+  { updatesConflicts = false }: PostgresSinkSettings,
+  shape: RowShape,
+): Promise<string | undefined> {
+  try {
+    const table = await existingTable(client, name, shape)
+    if (updatesConflicts) await findKey(client, table, shape)
+    const values = [table.name, table.positions, table.columns, updatesConflicts]
+    const { mayWrite, mayNote } = (await client.query<Record<string, boolean>>(selectRights, values)).rows[0]!
+    if (!mayWrite) return `the user of the connector may not write to ${table.name}`
+    return mayNote ? undefined : `the user of the connector may not create or change ${table.positions}`
+  } catch (error) {
+    if (error instanceof TableSetupError) return error.message
+    throw error
+  }
+}

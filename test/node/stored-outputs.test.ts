@@ -1,0 +1,188 @@
+// @run slow
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { settingsOf } from '../../src/config/settings.ts'
+import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
+import { startAdministered } from '../cli/administered.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { receiver } from '../support/http-outputs.ts'
+import { eventually, outputNode } from '../support/stored-outputs.ts'
+
+const definition = { connector: 'hook', filter: 't/#', body: 'text' }
+
+async function webhook() {
+  const { url, requests } = await receiver()
+  return { url, connectors: { hook: { to: url } }, bodies: () => requests.map(({ body }) => String(body)) }
+}
+
+test('an output is created once, changed by revision, and buffers through the loss of its connector', async () => {
+  const { connectors, bodies } = await webhook()
+  const first = await outputNode({ connectors })
+  const { revision } = await first.stored.create('out', definition)
+  first.publish('t/a', '1')
+  await expect(first.stored.create('out', definition)).rejects.toMatchObject({ code: 'exists' })
+  await first.stored.update('out', { ...definition, filter: 'u/#' }, { revision })
+  first.publish('u/a', '2')
+  await expect(first.stored.update('out', definition, { revision })).rejects.toMatchObject({ code: 'changed' })
+  await eventually(() => first.outputs.get('out')).toMatchObject({ isStored: true, offset: 2 })
+  await first.reload({ connectors: {} })
+  first.publish('u/a', '3')
+  await first.node.close()
+  const second = await outputNode({}, first.files)
+  second.publish('u/a', '4')
+  await eventually(() => second.outputs.get('out')).toMatchObject({ state: 'blocked', lagMessages: 2 })
+  await second.reload({ connectors })
+  await eventually(bodies).toEqual(['1', '2', '3', '4'])
+})
+
+test.each([
+  ['resumed', ['old', 'new']],
+  ['deleted', ['new']],
+])('a removal keeps unsent messages until they are %s', async (choice, expected) => {
+  const { connectors, bodies } = await webhook()
+  const { stored, outputs, publish, reload } = await outputNode({ connectors })
+  await stored.create('out', definition)
+  await reload({ connectors: {} })
+  publish('t/a', 'old')
+  expect(await stored.remove('out')).toEqual({ unsent: 1 })
+  publish('t/a', 'between')
+  await reload()
+  await expect(stored.create('out', definition)).rejects.toMatchObject({ code: 'unsent' })
+  if (choice === 'deleted') await outputs.delete('out')
+  await stored.create('out', definition, { resume: choice === 'resumed' })
+  publish('t/a', 'new')
+  await eventually(bodies).toEqual(expected)
+})
+
+test('an output of the file is read-only, and hides a stored one with a warning', async () => {
+  const { url, connectors } = await webhook()
+  const { stored, outputs, reload } = await outputNode({ connectors })
+  await stored.create('out', definition)
+  await reload({ outputs: { out: { to: url, filter: 'file' } } })
+  expect(await outputs.get('out')).toMatchObject({ filters: ['file'], warning: (await stored.show('out')).problem! })
+  await stored.remove('out')
+  for (const verb of ['create', 'update', 'remove'] as const)
+    await expect(stored[verb]('out', definition)).rejects.toMatchObject({ code: 'read-only' })
+})
+
+test('a definition reaches no other address or file, and no secret is shown or audited', async () => {
+  const { url } = await webhook()
+  const files = new AuthFiles()
+  files.write('token', 'SECRET-1')
+  const connectors = { hook: { to: `${url}?key=SECRET-2`, tokenFile: 'token', headers: { 'x-key': 'SECRET-3' } } }
+  const { stored, node } = await outputNode({ connectors, audit: { file: 'audit.log' } }, files)
+  for (const key of ['to', 'url', 'urlFile', 'tokenFile', 'ca', 'headers', 'password', 'org', 'clientId', 'stream'])
+    await expect(stored.create('out', { ...definition, [key]: 'SECRET-4' })).rejects.toThrow(key)
+  await expect(stored.create('out', { ...definition, body: '1 +' })).rejects.toThrow('definition.body: ')
+  await expect(stored.create('out', { ...definition, connector: 'no' })).rejects.toThrow('definition.connector: ')
+  const shown = [
+    await stored.preview(
+      'out',
+      { ...definition, body: '"${HOME}"' },
+      { messages: [{ topic: 't', payload: 'SECRET-5' }] },
+    ),
+    await stored.create('out', definition),
+    await stored.connectors(),
+    settingsOf(files.config(JSON.stringify({ connectors })), { flags: {}, env: {} }),
+  ]
+  await node.close()
+  const audit = readFileSync(join(files.folder, 'audit.log'), 'utf8')
+  expect(audit).toContain('/v1/stored-outputs')
+  expect(JSON.stringify(shown)).toContain('${HOME}')
+  expect(JSON.stringify(shown) + audit).not.toContain('SECRET')
+})
+
+test.each([
+  [{ to: 'topic' }, 'connectors.c.to'],
+  [{ to: 'mqtt://127.0.0.1', clientId: 'x' }, 'connectors.c.clientId'],
+  [{ to: 'mqtt://127.0.0.1', org: 'x' }, 'connectors.c.org'],
+  [{ to: 'postgres://127.0.0.1/d', passwordFile: 'no.txt' }, 'connectors.c.passwordFile'],
+])('the connector %j is refused at %s', (c, key) => {
+  expect(() => new AuthFiles().config(JSON.stringify({ connectors: { c } }))).toThrow(key)
+})
+
+test('a preview has the rows of recent messages, and names missing fields', async () => {
+  const { stored, publish } = await outputNode({ connectors: { db: { to: 'postgres://127.0.0.1/d' } } })
+  const preview = () =>
+    stored.preview('out', { connector: 'db', filter: 't', columns: { a: 'payload.a' } }, { topic: 't' })
+  await preview()
+  for (const text of ['{"a":1}', '{}']) publish('t', text)
+  expect((await preview()).messages).toMatchObject([
+    { preview: ['{"a":"1"}'] },
+    { preview: ['{"a":null}'], missingFields: [{ path: 'payload.a' }] },
+  ])
+})
+
+test('a loop of outputs ends, and their number is limited', async () => {
+  const { stored, outputs, publish } = await outputNode({ durability: 'memory' })
+  const create = (at: number) => stored.create(`o${at}`, { to: 'topic', filter: `t${at}`, topic: `'t${at ^ 1}'` })
+  for (let at = 0; at < 64; at++) await create(at)
+  await expect(create(64)).rejects.toThrow('at most 64')
+  publish('t0', 'x')
+  await eventually(async () => (await outputs.get('o0'))?.warning).toContain('in a loop')
+})
+
+test('two bridges of one connector have their own sessions', async () => {
+  const remote = await outputNode({})
+  const { stored } = await outputNode({ connectors: { far: { to: remote.node.listeners[0]!.url } } })
+  for (const name of ['a', 'b']) await stored.create(name, { connector: 'far', both: `${name}/#` })
+  await eventually(() => remote.node.clients).toBe(2)
+})
+
+test('the commands and defs create, change and remove outputs', async () => {
+  const { run } = await startAdministered()
+  const files = new AuthFiles()
+  const ok = async (...args: string[]): Promise<string> => {
+    const { code, out, err } = await run(args)
+    expect(code, err).toBe(0)
+    return out
+  }
+  const none = files.write('none.json', await ok('defs', 'export'))
+  await ok('outputs', 'add', 'o', files.write('o.yaml', `\ufeffto: topic\r\nfilter: old\r\ntopic: "'b'"\r\n`))
+  const changed = (await ok('outputs', 'definition', 'o')).replace('old', 'new')
+  await ok('outputs', 'update', 'o', files.write('o.json', changed))
+  const one = files.write('one.json', await ok('defs', 'export'))
+  await ok('outputs', 'rm', 'o', '--yes')
+  expect((await run(['defs', 'diff', one])).out).toContain('storedOutputs')
+  await ok('defs', 'import', one)
+  expect(await ok('outputs', 'definition', 'o')).toBe(changed)
+  await ok('defs', 'import', none, '--prune', '--yes')
+  expect(await ok('defs', 'export')).not.toContain('storedOutputs')
+})
+
+test('in a cluster, one creation wins, misses no message, and needs all nodes', { timeout: 120_000 }, async () => {
+  const { url, connectors, bodies } = await webhook()
+  const directory = join(temporaryFolder(), 'identity')
+  await initCluster(directory)
+  const start = (node: string, seed?: string) =>
+    outputNode({ connectors, cluster: { directory, node, listen: '127.0.0.1:0', ...(seed && { join: [seed] }) } })
+  const a = await start('a')
+  const [b, c] = [await start('b', a.node.cluster!.address), await start('c', a.node.cluster!.address)]
+  const nodes = [a, b, c]
+  for (const { node } of nodes)
+    await eventually(() => node.broker.destinations.outputNodes.reachable(['a', 'b', 'c'])).toHaveLength(3)
+  await c.reload({ connectors: {} })
+  await expect(a.stored.create('out', definition)).rejects.toThrow('is missing on node c')
+  await c.reload({ connectors: { hook: { to: `${url}/other` } } })
+  await expect(a.stored.create('out', definition)).rejects.toThrow('differs')
+  await c.reload()
+  const sent: string[] = []
+  const expectDelivery = async (topic: string): Promise<void> => {
+    for (const { publish } of nodes) publish(topic, sent[sent.push(`m${sent.length}`) - 1]!)
+    await eventually(() => bodies().sort()).toEqual(sent)
+    await eventually(() => a.outputs.get('out')).toMatchObject({ lagMessages: 0, dropped: 0 })
+  }
+  const attempts = nodes.map(({ stored }) => stored.create('out', definition))
+  await Promise.any(attempts)
+  await expectDelivery('t/a')
+  expect((await Promise.allSettled(attempts)).filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
+  await b.stored.update('out', { ...definition, filter: 'u/#' })
+  await expectDelivery('u/a')
+  expect(await c.stored.remove('out')).toEqual({ unsent: 0 })
+  await a.stored.create('out', definition)
+  await expectDelivery('t/a')
+  await c.node.close()
+  await expect(a.stored.update('out', definition)).rejects.toThrow('node c')
+})
