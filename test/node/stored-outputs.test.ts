@@ -115,6 +115,15 @@ test('a preview has the rows of recent messages, and names missing fields', asyn
   ])
 })
 
+test('a preview decodes a payload by its format', async () => {
+  const { stored } = await outputNode({ formats: [{ filter: 't', format: 'cbor' }] })
+  const messages = [
+    { topic: 't', payload: Buffer.from('a161616162', 'hex').toString('base64'), encoding: 'base64' },
+  ] as const
+  const answer = await stored.preview('out', { to: 'topic', filter: 't', topic: "'to/' + payload.a" }, { messages })
+  expect(answer.messages[0]!.preview[0]).toContain('to/b')
+})
+
 test('a loop of outputs ends, and their number is limited', async () => {
   const { stored, outputs, publish } = await outputNode({ durability: 'memory' })
   const create = (at: number) => stored.create(`o${at}`, { to: 'topic', filter: `t${at}`, topic: `'t${at ^ 1}'` })

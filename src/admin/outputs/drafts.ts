@@ -35,7 +35,7 @@ export class OutputDrafts {
   }
 
   async preview(request: DraftPreviewRequest, call: ApiCall): Promise<DraftPreview> {
-    const { host, limits, clock } = this.#broker.parts
+    const { host, limits, clock, formats } = this.#broker.parts
     const output = this.#compile(request)
     const sink = (await output.loadSink())({ host, broker: undefined })
     const recent = request.topic === undefined ? [] : await recentSamples(request.topic, output.tenant, call)
@@ -43,7 +43,7 @@ export class OutputDrafts {
     for (const sample of [...request.messages, ...recent]) {
       const one = new Preview(output, sink, clock)
       const atMs = sample.at === undefined ? clock.wall() : Date.parse(sample.at)
-      await one.addSample(sampleRecord(sample, output.tenant, limits, atMs), output.filters)
+      await one.addSample(sampleRecord(sample, output.tenant, limits, atMs, formats), output.filters)
       const { messages: outcomes, preview: all } = await one.read()
       let characters = 0
       const preview = all.slice(0, shown.rows).filter(({ length }) => (characters += length) <= shown.characters)
@@ -88,8 +88,8 @@ async function recentSamples(
     .filter(({ payload, truncated }) => payload !== undefined && !truncated)
     .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
     .slice(-maxSamples)
-    .map(({ at, payload = '', encoding = 'utf8', properties, qos, retain, client = '' }) => ({
-      ...{ topic, at, payload, encoding, properties },
+    .map(({ at, payload = '', encoding = 'utf8', properties, birthNote, qos, retain, client = '' }) => ({
+      ...{ topic, at, payload, encoding, properties, birthNote },
       ...{ qos: qos as 0 | 1 | 2, retain, client, user: '' },
     }))
 }
