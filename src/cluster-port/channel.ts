@@ -24,6 +24,7 @@ export const ChannelKind = {
   storedOutputs: 25,
   commits: 26,
   deletions: 27,
+  sharedCommits: 29,
   absentSubscriptions: 30,
   wills: 33,
 } as const

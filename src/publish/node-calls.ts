@@ -78,6 +78,14 @@ export class NodeCalls {
       })
   }
 
+  /** Calls all nodes with a link, and waits for the reachable ones. */
+  tellAll(timeoutMs: number, write: (writer: RecordWriter) => void, then: () => void): void {
+    const reachable = this.channel.nodes()
+    // A node has a link some time before it counts as reachable.
+    for (const node of this.linked()) if (!reachable.includes(node)) this.call(node, 0, write, () => {})
+    this.callAll(reachable, timeoutMs, write, then)
+  }
+
   #send(node: string, type: number, number: number, write: (writer: RecordWriter) => void): boolean {
     return this.channel.send(node, (writer) => {
       writer.u8(type)

@@ -181,3 +181,19 @@ test('a producer on a third node continues a transaction while it moves', () => 
   expect([producer.send('$tx/1/t/a', 'second'), producer.send('$tx/1/$commit', '2')]).toEqual([0, 0])
   expect(read()).toEqual(['first', 'second'])
 })
+
+test.each(['drained', 'evicted'])('a node gets the message ids of a %s node that it could not reach', (how) => {
+  const cluster = start('abc')
+  const read = offlineSubscriber(cluster, 'b')
+  cluster.partition(['a'], ['c'])
+  new Producer(cluster, 'a').send('t/a', 'once', withId('1'))
+  if (how === 'drained') beginDrain(cluster, 'a')()
+  else {
+    cluster.crash('a')
+    cluster.until(() => cluster.node('b').membership.state('a') === 'dead', 60_000)
+    cluster.node('b').evict('a')
+  }
+  cluster.run(500)
+  new Producer(cluster, 'c').send('t/a', 'once', withId('1'))
+  expect(read()).toEqual(['once'])
+})

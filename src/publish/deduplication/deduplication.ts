@@ -29,6 +29,7 @@ const messageId = Buffer.from('message-id')
 /** Longest time for which an acknowledgement waits until the other nodes know its id. */
 const confirmMs = 1000
 const idsPerCall = 1000
+const memberKey = 'member'
 
 /**
  * The ids of recent messages. An id is stored atomically with its message, and is not sent to another node before both
@@ -51,11 +52,17 @@ export class Deduplication {
   constructor(context: DeduplicationContext) {
     this.#context = context
     this.#known = new RecentKeys('message-ids', context, () => context.limits.deduplicationIds)
-    this.movable = new MovableKeys(['message id', 'message ids'], this.#known)
+    // A node that is drained or evicted may not have reached all others, so its ids are passed on.
+    this.movable = new MovableKeys(['message id', 'message ids'], this.#known, { arrived: (ids) => this.#share(ids) })
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
       called: (reader, answer) => this.#receive(reader, () => answer(0)),
       linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
+      announced: (_node, key, value) => {
+        if (key !== memberKey || value !== 0) return
+        for (const node of this.#calls.linked()) this.#sendAll(node, this.#known.all(), this.#known.size)
+      },
     })
+    this.#calls.channel.announce(memberKey, 1)
     this.marks = new ProducerMarks(context.store, this.#calls, context.limits)
     if (this.#calls.channel.self !== '') context.mesh.share = (keys) => this.#shareMeshKeys(keys)
     context.stored.onRestore('\0dedup/', (sessions) => {
@@ -112,12 +119,11 @@ export class Deduplication {
       ids.push([key, expirySeconds, scope])
       if (shared) waiting.push(shared)
     }
-    if (ids.length === 0) return
-    const write = (writer: RecordWriter): void => this.#write(writer, ids)
-    const reachable = this.#calls.channel.nodes()
-    // A node has a link some time before it counts as reachable.
-    for (const node of this.#calls.linked()) if (!reachable.includes(node)) this.#calls.call(node, 0, write, () => {})
-    this.#calls.callAll(reachable, confirmMs, write, () => waiting.forEach((shared) => shared()))
+    this.#share(ids, () => waiting.forEach((shared) => shared()))
+  }
+
+  #share(ids: readonly RecentKey[], then = (): void => {}): void {
+    if (ids.length > 0) this.#calls.tellAll(confirmMs, (writer) => this.#write(writer, ids), then)
   }
 
   #shareMeshKeys(keys: readonly MeshKey[]): void {

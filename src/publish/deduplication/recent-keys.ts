@@ -85,14 +85,18 @@ export class RecentKeys {
 
   /** @returns the lsn of its row */
   add(key: string, expirySeconds: number, owner: string): Lsn {
-    const before = this.#rows.get(key)
-    if (before !== undefined) this.#remove(key, before)
+    this.delete(key)
     const row = { expirySeconds: Math.ceil(expirySeconds), owner: this.#owners.add(owner) }
     if (row.expirySeconds !== this.#lastRow.expirySeconds || row.owner !== this.#lastRow.owner) this.#lastRow = row
     const lsn = this.#rows.set(key, this.#lastRow)
     this.#order.add(key)
     this.#trim(stepsPerKey)
     return lsn
+  }
+
+  delete(key: string): void {
+    const row = this.#rows.get(key)
+    if (row !== undefined) this.#remove(key, row)
   }
 
   /** Removes the oldest keys while they have expired or there are too many. The timer continues after `steps` keys. */

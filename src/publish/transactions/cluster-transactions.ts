@@ -78,7 +78,8 @@ export class ClusterTransactions {
   decide(request: TransactionRequest, then: OutcomeCallback): void {
     this.#askNodes(request, ({ holders, isComplete }) => {
       if (holders.some(({ status }) => status === TransactionOutcome.committed))
-        return this.#local.whenRecorded(() => then(TransactionOutcome.committed))
+        return this.#local.whenPublished(request, () => then(TransactionOutcome.committed))
+      if (holders.some(({ status }) => status === TransactionOutcome.inDoubt)) return then(TransactionOutcome.inDoubt)
       // A node that does not answer may have committed it, or have a part of it. A repeated commit aborts the part here.
       const isOpen = holders[0]?.status === TransactionOutcome.open
       const isUncertain = !isComplete && (request.action === Action.commit || !isOpen)

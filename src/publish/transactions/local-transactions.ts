@@ -26,9 +26,11 @@ import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { hasRoom, type RoomParts } from './room.ts'
+import { SharedCommits } from './shared-commits.ts'
 import {
   checkTopicBytes,
   keyOf,
+  maxOutcomes,
   outcomeSeconds,
   sessionPrefix,
   Transaction,
@@ -48,8 +50,6 @@ interface TransactionContext extends TransactionalParts, StoredContext {
   readonly transfer: StateTransfer
 }
 
-const maxOutcomes = 100_000
-
 /**
  * The transactions that began on this node, or that a drain has moved here.
  *
@@ -64,8 +64,9 @@ export class LocalTransactions {
   readonly movableOutcomes: MovableKeys
   readonly #context: TransactionContext
   readonly #states: Table<TransactionState>
-  /** Keys of ended transactions, behind "+" if they were committed and "-" if not. */
+  /** Keys of ended transactions, behind "+" if they were committed and "-" if not. Behind "?": publishing may have begun. */
   readonly #outcomes: RecentKeys
+  readonly #shared: SharedCommits
   /** The lsn of the last change that an answer may depend on. */
   #lsn: Lsn = 0
 
@@ -77,7 +78,9 @@ export class LocalTransactions {
     this.#states = context.store.table('transactions', jsonCodec<TransactionState>())
     this.#outcomes = new RecentKeys('transaction-outcomes', context, () => maxOutcomes)
     const nouns = ['outcome of a transaction', 'outcomes of transactions'] as const
-    this.movableOutcomes = new MovableKeys(nouns, this.#outcomes, (outcome) => this.#adoptOutcome(outcome))
+    const adopt = (outcome: RecentKey): void => this.#adoptOutcome(outcome)
+    this.movableOutcomes = new MovableKeys(nouns, this.#outcomes, { adopt })
+    this.#shared = new SharedCommits(context, this.#outcomes, adopt)
     context.stored.onRestore(sessionPrefix, (sessions) => this.#restore(sessions))
   }
 
@@ -132,7 +135,14 @@ export class LocalTransactions {
       (outcome === TransactionOutcome.unknown || outcome === TransactionOutcome.open)
     )
       then(outcome)
-    else this.whenRecorded(() => then(outcome))
+    else this.whenPublished(request, () => then(outcome))
+  }
+
+  /** Like `whenRecorded`, but also waits for a commit in progress, which the producer's next message must not overtake. */
+  whenPublished(request: TransactionRequest, then: () => void): void {
+    const transaction = this.byKey.get(keyOf(request))
+    if (transaction?.current.phase === 'publishing') transaction.answers.push(then)
+    else this.whenRecorded(then)
   }
 
   /** Calls `then` when all changes so far are durable. */
@@ -213,9 +223,22 @@ export class LocalTransactions {
   }
 
   #adoptOutcome(outcome: RecentKey): void {
-    const part = this.byKey.get(outcome[0].slice(1))
-    if (part?.current.phase === 'open') this.remove(part)
-    this.#lsn = this.#outcomes.add(...outcome)
+    const key = outcome[0].slice(1)
+    if (this.#outcomes.includes(`+${key}`)) return
+    const part = this.byKey.get(key)
+    this.#lsn = this.#context.store.atomically(() => {
+      if (part?.current.phase === 'open') this.remove(part)
+      return this.#addOutcome(outcome)
+    })
+  }
+
+  #addOutcome(outcome: RecentKey): Lsn {
+    if (outcome[0].startsWith('+')) this.#outcomes.delete(`?${outcome[0].slice(1)}`)
+    return this.#outcomes.add(...outcome)
+  }
+
+  #outcomeOf({ key, current }: Transaction, sign: '+' | '-' | '?'): RecentKey {
+    return [sign + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope]
   }
 
   #status(key: string): TransactionOutcome {
@@ -223,6 +246,7 @@ export class LocalTransactions {
     if (transaction)
       return transaction.current.phase === 'open' ? TransactionOutcome.open : TransactionOutcome.committed
     if (this.#outcomes.includes(`+${key}`)) return TransactionOutcome.committed
+    if (this.#outcomes.includes(`?${key}`)) return TransactionOutcome.inDoubt
     if (this.#outcomes.includes(`-${key}`)) return TransactionOutcome.aborted
     return this.#context.transfer.isMoving(key) ? TransactionOutcome.moved : TransactionOutcome.unknown
   }
@@ -305,12 +329,25 @@ export class LocalTransactions {
     wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.
-    this.whenRecorded(() => this.#publishAll(transaction))
+    this.whenRecorded(() => this.#announce(transaction))
     return TransactionOutcome.committed
   }
 
+  /** Other nodes store a commit before any subscriber gets its messages, so it cannot begin again if this node is lost. */
+  #announce(transaction: Transaction): void {
+    const { cluster, store, wheel } = this.#context
+    if (!cluster.ready) return this.#wait(transaction, 0)
+    if (cluster.alone) return this.#publishAll(transaction)
+    wheel.cancel(transaction)
+    // A power failure must not undo what they know, whatever the default durability is.
+    store.whenDurable(store.sync(), () => {
+      const begun = this.#outcomeOf(transaction, '?')
+      this.#addOutcome(begun)
+      this.#shared.tell(begun, () => this.#publishAll(transaction))
+    })
+  }
+
   #publishAll(transaction: Transaction): void {
-    if (!this.#context.cluster.ready) return this.#wait(transaction, 0)
     const { phase, published, messages } = transaction.current
     assert(phase === 'publishing', 'only what was committed is published')
     for (let seq = published; seq < messages; seq++)
@@ -319,6 +356,8 @@ export class LocalTransactions {
         this.#publish(transaction, transaction.copyOf(seq, true))
       })
     this.#end(transaction, '+')
+    this.#shared.tell(this.#outcomeOf(transaction, '+'))
+    for (const answer of transaction.answers) answer()
   }
 
   /** @param copy undefined: it is damaged */
@@ -358,12 +397,11 @@ export class LocalTransactions {
 
   /** Replaces a transaction by its outcome. @returns the lsn of that change */
   #end(transaction: Transaction, outcome: '+' | '-'): Lsn {
-    const { key, current } = transaction
-    const ended: RecentKey = [outcome + key, this.#outcomes.nowSeconds + outcomeSeconds, current.scope]
+    const ended = this.#outcomeOf(transaction, outcome)
     this.movableOutcomes.added(ended)
     return this.#context.store.atomically(() => {
       this.remove(transaction)
-      return this.#outcomes.add(...ended)
+      return this.#addOutcome(ended)
     })
   }
 
@@ -373,7 +411,7 @@ export class LocalTransactions {
 
   readonly #timedOut = (transaction: Transaction): void => {
     const { phase, checkTopic, checks } = transaction.current
-    if (phase === 'publishing') return this.#publishAll(transaction)
+    if (phase === 'publishing') return this.#announce(transaction)
     if (checkTopic === '' || checks >= this.#context.limits.transactionChecks) return void this.#abort(transaction)
     transaction.change({ checks: checks + 1 })
     this.#wait(transaction)

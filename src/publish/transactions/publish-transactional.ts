@@ -34,6 +34,13 @@ const unavailable = error(
 const failures = new Map<TransactionOutcome, MqttError>([
   [TransactionOutcome.unknown, error(Reason.implementationError, 'the transaction is not known')],
   [TransactionOutcome.committed, error(Reason.implementationError, 'the transaction is already committed')],
+  [
+    TransactionOutcome.inDoubt,
+    error(
+      Reason.unspecifiedError,
+      'in doubt: the node that began to commit the transaction is down or has lost its data',
+    ),
+  ],
   [TransactionOutcome.aborted, error(Reason.implementationError, 'the transaction was aborted')],
   [
     TransactionOutcome.incomplete,
@@ -216,6 +223,7 @@ export class PublishTransactional {
     if (
       request.action === Action.add &&
       outcome !== TransactionOutcome.committed &&
+      outcome !== TransactionOutcome.inDoubt &&
       fault.reason !== Reason.messageRateTooHigh
     )
       receipts.deny(from, message, receiptId, fault)

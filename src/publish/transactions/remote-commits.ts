@@ -7,7 +7,7 @@ import { keyOf, outcomeSeconds } from './transaction.ts'
 /** A producer repeats only a commit whose answer it has missed, which is one of the last. */
 const commitsPerNode = 4096
 
-/** The last commits of the other nodes, whose own outcomes end with an eviction. A frame is: fingerprint of the key (text). */
+/** The last commits of other nodes, for release 0.3.0, which lacks `SharedCommits`. A frame is: fingerprint of the key (text). */
 export class RemoteCommits {
   readonly #context: NodeCallsContext
   readonly #channel: Channel

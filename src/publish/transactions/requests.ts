@@ -34,6 +34,8 @@ export const TransactionOutcome = {
   forbidden: 11,
   /** Only for `status`: a drain is moving it to another node. */
   moved: 12,
+  /** Another node has stored the commit, and has not reported that the messages are published. */
+  inDoubt: 13,
 } as const
 export type TransactionOutcome = (typeof TransactionOutcome)[keyof typeof TransactionOutcome]
 

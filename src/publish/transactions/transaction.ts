@@ -33,6 +33,7 @@ export interface TransactionState {
 export const sessionPrefix = internalQueues.transaction.prefix
 /** How long the outcome of an ended transaction is kept. */
 export const outcomeSeconds = 24 * 3600
+export const maxOutcomes = 100_000
 
 /** A transaction that has not ended: its state, and the queue of its half messages. */
 export class Transaction extends StoredMessages implements Timed {
@@ -42,6 +43,8 @@ export class Transaction extends StoredMessages implements Timed {
   countedBytes = 0
   /** Frees the room in buffers that it holds from its commit until it is published. */
   freeRoom: (() => void) | undefined = undefined
+  /** Answers to its commit, which wait until it is published. */
+  readonly answers: (() => void)[] = []
   readonly #states: Table<TransactionState>
   readonly #timedOut: (transaction: Transaction) => void
 

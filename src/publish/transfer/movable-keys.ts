@@ -4,6 +4,13 @@ import { type ArrivingItems, type MovableState, type MovableItem, readToEnd } fr
 
 const keysPerRead = 2000
 
+interface KeyHandlers {
+  /** Adds a key of another node. */
+  readonly adopt?: (key: RecentKey) => void
+  /** Gets all keys of a batch, also those that were here already. */
+  readonly arrived?: (keys: readonly RecentKey[]) => void
+}
+
 /**
  * Copies `RecentKeys` to another node, which skips those that it has. They also stay here, where they do no harm. They
  * always fit, because a full set forgets its oldest keys.
@@ -13,17 +20,18 @@ export class MovableKeys implements MovableState {
   readonly limits = ''
   readonly #keys: RecentKeys
   readonly #adopt: (key: RecentKey) => void
+  readonly #arrived: KeyHandlers['arrived']
   /** Undefined: the copy has not begun. */
   #cursor: Iterator<RecentKey, void> | undefined = undefined
   #read = 0
   #isAtEnd = false
   readonly #waiting = new Set<RecentKey>()
 
-  /** @param adopt adds a key of another node */
-  constructor(nouns: MovableState['nouns'], keys: RecentKeys, adopt = (key: RecentKey): void => void keys.add(...key)) {
+  constructor(nouns: MovableState['nouns'], keys: RecentKeys, { adopt, arrived }: KeyHandlers = {}) {
     this.nouns = nouns
     this.#keys = keys
-    this.#adopt = adopt
+    this.#adopt = adopt ?? ((key) => void keys.add(...key))
+    this.#arrived = arrived
   }
 
   /** A key has originated on this node. */
@@ -66,6 +74,7 @@ export class MovableKeys implements MovableState {
         // A batch of this node has come back.
         if (this.#cursor !== undefined) this.#waiting.add(key)
       }
+      this.#arrived?.(keys)
     }
     return { fit: () => true, add }
   }

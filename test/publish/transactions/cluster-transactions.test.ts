@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { offlineSubscriber, powerCut, Producer, rejoin, runEvents, seeds, smallStore } from '../producer.ts'
 
@@ -130,8 +130,8 @@ test('a user at its limit of open transactions does not affect others, also afte
 test('an abort is not confirmed while a node that may have committed is unreachable', () => {
   const { cluster, a, b } = setUp()
   for (const text of ['w', 'x']) a.send('$tx/1/t', text)
-  expect(a.send('$tx/1/$commit', '2')).toBe(0)
   cluster.partition(['a'], ['b'])
+  expect(a.send('$tx/1/$commit', '2')).toBe(0)
   for (const id of [1, 2]) b.send(`$tx/${id}/t`, 'x')
   expect([b.send('$tx/1/$commit', '2'), b.send('$tx/1/$abort'), b.send('$tx/2/$abort')]).toEqual([0x80, 0x80, 0])
   cluster.heal()
@@ -152,4 +152,50 @@ test.each(['b', 'c'])('after an eviction, node %s tells a committed transaction 
   const producer = new Producer(cluster, node)
   const codes = ['done/$commit', 'done/$abort', 'open/$commit'].map((end) => producer.send(`$tx/${end}`))
   expect([codes, received()]).toEqual([[0, 0x83, 0x83], ['done']])
+})
+
+const losses = {
+  'is evicted': (cluster: TestCluster): void => {
+    cluster.until(() => cluster.node('b').membership.state('a') === 'dead', 60_000)
+    cluster.node('b').evict('a')
+  },
+  'returns without its data': (cluster: TestCluster): void => void cluster.add('a', ['b']),
+}
+
+describe.each(Object.entries(losses))('when the node of a commit %s', (_what, replace) => {
+  /** @returns the answers to the repeated commit, and to the whole transaction after it */
+  function loseAndRepeat(cluster: TestCluster): number[] {
+    cluster.partition(['a'], ['b'])
+    cluster.crash('a')
+    cluster.machines.delete('a')
+    cluster.run(100)
+    cluster.crash('b', 'power')
+    cluster.heal()
+    cluster.restart('b')
+    replace(cluster)
+    rejoin(cluster)
+    const producer = new Producer(cluster, cluster.machines.has('a') ? 'a' : 'b')
+    return [producer.send('$tx/1/$commit', '1'), producer.send('$tx/1/t', 'x'), producer.send('$tx/1/$commit', '1')]
+  }
+
+  test.each([false, true])('it stays committed (during a partition: %s)', (isCut) => {
+    const { cluster, received, a } = setUp()
+    a.send('$tx/1/t', 'x')
+    if (isCut) cluster.partition(['a'], ['b'])
+    cluster.run(20_000)
+    expect(a.send('$tx/1/$commit', '1')).toBe(0)
+    cluster.heal()
+    rejoin(cluster)
+    expect([loseAndRepeat(cluster), received()]).toEqual([[0, 0x83, 0], ['x']])
+  })
+
+  test('at the moment of publishing, it is in doubt and cannot begin again', () => {
+    const { cluster, received, a } = setUp()
+    a.send('$tx/1/t', 'x')
+    const { ledger } = cluster.machine('a').broker
+    const before = ledger.published
+    a.start('$tx/1/$commit')
+    cluster.until(() => ledger.published > before)
+    expect([loseAndRepeat(cluster), received()]).toEqual([[0x80, 0x80, 0x80], []])
+  })
 })

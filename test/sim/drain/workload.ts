@@ -49,8 +49,8 @@ interface Reading {
 interface OpenTransaction {
   readonly id: string
   readonly texts: readonly string[]
-  /** `lost`: it was open on a node that was destroyed. `forgotten`: it was committed, and its outcome was on that node. */
-  state: 'open' | 'committed' | 'lost' | 'forgotten'
+  /** `lost`: it was open on a node that was destroyed. */
+  state: 'open' | 'committed' | 'lost'
 }
 
 /** Producers and consumers of all kinds of state, and what the cluster has promised them. */
@@ -170,7 +170,7 @@ export class Workload {
     for (const transaction of this.#transactions) {
       if (ids.includes(transaction.id) && transaction.state === 'open') transaction.state = 'lost'
       if (!outcomes.has(`+${fingerprint(`[null,null]\0${transaction.id}`)}`)) continue
-      transaction.state = 'forgotten'
+      transaction.state = 'committed'
       for (const text of transaction.texts) this.accepted.add(text)
     }
     return { ...counts, transactions: ids.length }
@@ -295,7 +295,7 @@ export class Workload {
     const { id, texts } = transaction
     this.#send(client, `$tx/${id}/$commit`, String(texts.length), (reason) => {
       if (transaction.state === 'lost' && reason < 0x80) this.#faults.push(`the lost transaction ${id} is committed`)
-      if (transaction.state === 'lost' || transaction.state === 'forgotten') return
+      if (transaction.state === 'lost') return
       if (reason === Reason.implementationError) this.#faults.push(`transaction ${id} is aborted or forgotten`)
       if (reason >= 0x80) return
       transaction.state = 'committed'
