@@ -459,7 +459,9 @@ export class ClusterNode implements Cluster {
   #tableChanged(node: NodeId, key: string, value: number, before: number): void {
     this.#restarted.notice(node)
     if (this.#missedMoves.holds(node, key, value)) return
-    this.persistedTables.persist(node, key, value)
+    // After a restart, a stored relay without a claim means that its session has ended.
+    const isMissedMove = key.startsWith(KeyKind.relay) && this.#missedMoves.isFrom(node)
+    this.persistedTables.persist(node, key, isMissedMove ? 0 : value)
     if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
     else if (key.startsWith(KeyKind.relay)) this.handover.relayChanged(key, value)
     else if (key.startsWith(KeyKind.ended)) this.handover.endChanged(node, key, value)

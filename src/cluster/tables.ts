@@ -25,7 +25,7 @@ export interface ExportNote {
 
 /** The state of the cluster in the store, apart from its queues. */
 export interface ClusterTables {
-  /** The incarnation and the name of this node, and the rows of `EvictedSenders`, `Departures` and `LostRelays`. */
+  /** The incarnation and the name of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures` and `LostRelays`. */
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>

@@ -23,7 +23,7 @@ import { keepForOthers } from './eviction.ts'
 import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
-import { type Unserved, UnservedMessages } from './unserved.ts'
+import { UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
@@ -113,11 +113,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       change: (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
       fence: (node, id) => this.queueTo(node).fence(id),
     })
-    this.#unserved = new UnservedMessages(
-      () => this.now(),
-      (unserved, group) => this.#moveUnserved(unserved, group),
-      () => void this.unserved++,
-    )
+    this.#unserved = new UnservedMessages(this, {
+      reroute: this.#reroute.bind(this),
+      keepsRemoved: parts.keepsRemoved,
+      lost: () => void this.unserved++,
+    })
     this.#clock = clock
     this.fenceLsn = parts.fenceLsn
     this.exportedAt = parts.exportedAt
@@ -225,6 +225,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
    * @throws MqttError if the key has an invalid filter
    */
   changeSubscriptions(node: NodeId, key: string, value: number, before: number): void {
+    if (value > before) this.#unserved.keyRaised(key)
     if (!this.#delayedUnsubscribes.delay(node, key, value, before))
       this.#subscriptions.changed(this.queueTo(node), key, value)
   }
@@ -435,7 +436,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const persists = queue === fallback || this.#subscriptions.group(name)!.persists(queue)
     const options = new StreamDeliveryOptions(durabilityCode, false, [name], persists, tried)
     if (message.qos === 0) queue.sendQos0(message, options)
-    else if (queue.push(message, options, pendingWait)) {
+    else if (queue.push(message, options, pendingWait, pendingWait ? 'publisher' : 'record')) {
       const recordedAt = this.store.endMessage(message, durability)
       if (pendingWait && recordedAt > pendingWait.lsn) pendingWait.lsn = recordedAt
     }
@@ -531,21 +532,6 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // The node repeats this frame after a new link.
     if (stream === undefined || !stream.markRerouted(seq, name)) return
     this.#unserved.add({ to: queue, stream, seq }, name, this.#delayedUnsubscribes.mayMissMoves(node) ? delayMs : 0)
-  }
-
-  /** Sends a message for a shared subscription to another member. False if none is known. */
-  #moveUnserved({ to, stream, seq }: Unserved, name: string): boolean {
-    const found = stream.find(seq)
-    // Expired or dropped.
-    if (found === undefined) return true
-    const { message, options, wait } = found
-    if (isDestinationKey(name)) {
-      this.broker.backlog.keepReturned(name, message)
-      return true
-    }
-    if (this.#reroute(message, options.durabilityCode, name, [...options.tried, to.node], wait)) return true
-    // A repeated answer may be old, and the node may have a member again.
-    return seq < stream.resumedTo && this.#reroute(message, options.durabilityCode, name, options.tried, wait)
   }
 
   #onStoreProgress(): void {

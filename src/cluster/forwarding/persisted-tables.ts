@@ -142,6 +142,7 @@ export function persistentPart(key: string, value: number): number {
     case KeyKind.filter:
       return value & SubscriberKind.persistent ? value : 0
     case KeyKind.persistentGroup:
+    case KeyKind.relay:
     case KeyKind.channel:
     // Every node has this key, so nodes without sessions are stored as well.
     case KeyKind.nodeState:

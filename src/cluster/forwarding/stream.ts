@@ -112,8 +112,8 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
    * forget them. Invariant: resendFrom <= outbox.head.
    */
   resendFrom = 0
-  /** Messages before this one may have been sent on an earlier link. */
-  resumedTo = 0
+  /** Messages before this one are older than the link or than a member of a group, so an answer `unserved` may be outdated. */
+  outdatedTo = 0
   /** Sent on this link and not acknowledged. */
   readonly #inFlight = new InFlightBytes()
   readonly #link: StreamLink
@@ -221,7 +221,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   resume(): void {
     this.#inFlight.clear()
     this.#lastSent = -1
-    this.resumedTo = this.outbox.next
+    this.outdatedTo = this.outbox.next
     this.outbox.resume(packetIdCount, this)
   }
 

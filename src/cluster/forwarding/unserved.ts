@@ -1,8 +1,15 @@
+import type { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
+import { isDestinationKey } from '../../destinations/address.ts'
+import type { Message } from '../../message/message.ts'
+import { KeyKind } from '../gossip/keys.ts'
+import type { NodeId } from '../transport/peers.ts'
+import type { Forwarding } from './forwarding.ts'
+import { ReroutedMessages } from './rerouted.ts'
 import type { NodeQueue } from './node-queue.ts'
 import type { OutgoingStream } from './stream.ts'
 
 /** A message for a shared subscription that has no member on the node that it was sent to. */
-export interface Unserved {
+interface Unserved {
   readonly to: NodeQueue
   readonly stream: OutgoingStream
   readonly seq: number
@@ -12,39 +19,61 @@ interface HeldMessage extends Unserved {
   readonly untilMs: number
 }
 
+type UnservedContext = Pick<Forwarding, 'now' | 'nodes' | 'store' | 'storedTables' | 'broker'>
+
+interface UnservedEffects {
+  /** Gives a message to a member, or else to `fallback`. False if there is neither. */
+  reroute(
+    message: Message,
+    durabilityCode: number,
+    group: string,
+    tried: readonly NodeId[],
+    wait: RemoteAckCounter | undefined,
+    fallback?: NodeQueue,
+  ): boolean
+  /** See `ForwardingParts.keepsRemoved`. */
+  keepsRemoved(node: NodeId): boolean
+  /** A message is discarded. */
+  lost(): void
+}
+
 /**
  * Messages for shared subscriptions without a known member. The member may have moved to a node whose table has not arrived yet, so each
  * message stays in its queue until a member is known or a timeout is over.
  */
 export class UnservedMessages {
-  readonly #now: () => number
-  readonly #move: (unserved: Unserved, group: string) => boolean
-  readonly #lost: () => void
+  readonly #context: UnservedContext
+  readonly #effects: UnservedEffects
+  readonly #rerouted: ReroutedMessages
   /** By shared subscription, oldest first. */
   readonly #held = new Map<string, HeldMessage[]>()
 
-  /**
-   * @param move gives a message to another member; returns false when none is known
-   * @param lost called when a message is discarded
-   */
-  constructor(now: () => number, move: (unserved: Unserved, group: string) => boolean, lost: () => void) {
-    this.#now = now
-    this.#move = move
-    this.#lost = lost
+  constructor(context: UnservedContext, effects: UnservedEffects) {
+    this.#context = context
+    this.#effects = effects
+    this.#rerouted = new ReroutedMessages(context.storedTables.node)
+  }
+
+  /** A value in the table of another node has grown. A new member may be on a node that has returned messages before. */
+  keyRaised(key: string): void {
+    if (!key.startsWith(KeyKind.persistentGroup)) return
+    for (const { streams } of this.#context.nodes())
+      for (const stream of streams) stream.outdatedTo = stream.outbox.next
   }
 
   /** @param timeoutMs how long to wait for a member */
   add(unserved: Unserved, group: string, timeoutMs: number): void {
-    if (this.#move(unserved, group)) return
-    if (timeoutMs === 0) return this.#lost()
+    if (this.#move(unserved, group, timeoutMs === 0)) return
+    if (timeoutMs === 0) return this.#effects.lost()
     unserved.stream.hold(unserved.seq)
-    const message = { ...unserved, untilMs: this.#now() + timeoutMs }
+    const message = { ...unserved, untilMs: this.#context.now() + timeoutMs }
     const others = this.#held.get(group)
     if (others) others.push(message)
     else this.#held.set(group, [message])
   }
 
   tick(): void {
+    this.#rerouted.prune(this.#context.nodes())
     for (const [group, messages] of this.#held) {
       // If there is no member for the first one, there is none for the others.
       const left = messages.findIndex((message) => !this.#end(message, group))
@@ -55,11 +84,34 @@ export class UnservedMessages {
 
   /** Returns false if the message must wait longer. */
   #end(message: HeldMessage, group: string): boolean {
-    const isMoved = this.#move(message, group)
-    if (!isMoved && message.untilMs > this.#now()) return false
-    if (!isMoved) this.#lost()
+    const isLastTry = message.untilMs <= this.#context.now()
+    const isMoved = this.#move(message, group, isLastTry)
+    if (!isMoved && !isLastTry) return false
+    if (!isMoved) this.#effects.lost()
     message.stream.release(message.seq)
     message.to.pump()
     return true
+  }
+
+  /** Sends the message to another member. False if none is known. */
+  #move({ to, stream, seq }: Unserved, group: string, isLastTry: boolean): boolean {
+    const found = stream.find(seq)
+    // Expired, dropped, or moved before a restart.
+    if (found === undefined || this.#rerouted.has(stream, seq, group)) return true
+    const { message, options, wait } = found
+    const tried = seq < stream.outdatedTo ? [] : [...options.tried, to.node]
+    const fallback = isLastTry ? this.#unknownOwner(to) : undefined
+    return this.#context.store.atomically(() => {
+      if (isDestinationKey(group)) this.#context.broker.backlog.keepReturned(group, message)
+      else if (!this.#effects.reroute(message, options.durabilityCode, group, tried, wait, fallback)) return false
+      if (message.qos === 2 && stream.outbox.lsnOf(seq) !== 0) this.#rerouted.add(stream, seq, group)
+      return true
+    })
+  }
+
+  /** An unreachable node to which the member may have moved. It returns the message if it has no member either. */
+  #unknownOwner(from: NodeQueue): NodeQueue | undefined {
+    if (!this.#effects.keepsRemoved(from.node)) return undefined
+    return [...this.#context.nodes()].find((queue) => !queue.reachable && !queue.isEvicted && !queue.full)
   }
 }

@@ -192,6 +192,13 @@ export class HandoverContext {
     return false
   }
 
+  /** The highest epoch of a session of the client for which any node relays late messages; 0: there is none. */
+  relayedEpoch(clientId: string): number {
+    const { claims, gossip, nodes } = this.parts
+    const key = relayKeyOf(claims.keyOf(clientId))
+    return Math.max(1, gossip.own.get(key), ...Array.from(nodes.valuesOf(key), ([, value]) => value)) - 1
+  }
+
   /** May a node still send copies in place of a relay that was lost? See `LostRelays`. */
   get awaitsBacklog(): boolean {
     const { gossip, nodes } = this.parts

@@ -12,10 +12,11 @@ const byUser = '/user'
 /** The same for the time of the last clean start, by the clock of its node. */
 const atTime = '/time'
 
-/** A client has continued its session while some nodes were unreachable. */
+/** A client has continued its session. */
 export interface Resumption {
   readonly wallMs: number
-  readonly unreachable: readonly string[]
+  /** Nodes that have not answered since. */
+  readonly unconfirmed: ReadonlySet<string>
 }
 
 /**
@@ -56,12 +57,12 @@ export class EndedSessions {
   }
 
   /** Only clean starts that this node could not know have asked for the end, and the client has resumed the session after them. */
-  isBefore(claim: string, epoch: number, { wallMs, unreachable }: Resumption): boolean {
+  isBefore(claim: string, epoch: number, { wallMs, unconfirmed }: Resumption): boolean {
     const key = keyOf(claim, epoch)
     if ((this.#rows.get(key) ?? 0) >= epoch) return false
     const times = new Map(this.#nodes.valuesOf(key + atTime))
     const ends = [...this.#nodes.valuesOf(key)].filter(([, value]) => value >= epoch)
-    return ends.every(([node]) => unreachable.includes(node) && (times.get(node) || Infinity) < wallMs)
+    return ends.every(([node]) => unconfirmed.has(node) && (times.get(node) || Infinity) < wallMs)
   }
 
   /** The tables with the end are complete, so they also name its user. */

@@ -194,6 +194,7 @@ export class Handover implements ClusterModule {
   began(session: Session): void {
     this.#context.heldIds.sessionRestored(session)
     this.#exporter.sessionRestored(session)
+    this.#merger.resumptions.sessionRestored(session)
     this.#context.duplicates.sessionRestored(session)
     if (this.#replacing.delete(session.clientId)) {
       // The notes of the filter need the number of the session.
@@ -248,7 +249,7 @@ export class Handover implements ClusterModule {
       if (isBeaten || this.#context.isEnded(session.clientId, session.epoch)) return this.#retryLater(waiting)
       if (!request.clean && this.#mayBeOutdated(session)) return this.#retryLater(waiting)
       this.#exporter.resume(session)
-      if (!request.clean && !isForeign(session, request.claimant)) this.#merger.resumed(session)
+      if (!request.clean && !isForeign(session, request.claimant)) this.#merger.resumptions.add(session)
       this.#context.unused.delete(session)
       return decide({ epoch: epochs.clean(session.epoch) })
     }
@@ -262,13 +263,15 @@ export class Handover implements ClusterModule {
     const { absentOwner, claims, endedSessions, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting
     const epoch = missedMoves.epochOf(claims.keyOf(request.clientId))
-    // The claims that are left are of sessions that have ended.
-    const ended = Math.max(0, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
+    const mayBeElsewhere = epoch > 0 || this.#context.awaitsTables
+    // The claims and relays that are left are of sessions that have ended. The new epoch says so, which keeps their late messages out.
+    const relayed = request.clean || !mayBeElsewhere ? this.#context.relayedEpoch(request.clientId) : 0
+    const ended = Math.max(relayed, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
     const begin = (after: number) => decide({ epoch: after > 0 ? epochs.clean(after) : epochs.first() })
     if (request.clean && epoch > 0)
       endedSessions.add(claims.keyOf(request.clientId), movedEpoch(epoch), request.claimant, this.#parts.clock.wall())
     if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
-    if (absentOwner !== 'wait' || (epoch === 0 && !this.#context.awaitsTables)) return begin(ended)
+    if (absentOwner !== 'wait' || !mayBeElsewhere) return begin(ended)
     const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)
     if (waitedMs < tableWaitMs) this.#retryLater(waiting)
     else decide(refusedUnknownOwner)

@@ -4,7 +4,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
-import type { Resumption } from './ended-sessions.ts'
+import { Resumptions } from './resumptions.ts'
 import { readEntry, type TransferredEntry } from './entry-frame.ts'
 import { epochAbove, hasEnded, isLater, mayBeResumed } from './epochs.ts'
 import {
@@ -57,6 +57,7 @@ interface MergerEffects {
 
 /** Resolves two claims of one client id: the session of the lower one is merged into that of the higher one. */
 export class SessionMerger {
+  readonly resumptions: Resumptions
   readonly #context: HandoverContext
   readonly #exporter: SessionExporter
   readonly #effects: MergerEffects
@@ -64,13 +65,13 @@ export class SessionMerger {
   /** Sessions here for which another node has a higher claim or has announced the end, with the time since when. */
   readonly #superseded = new Map<Session, number>()
   readonly #reclaimed = new WeakSet<Session>()
-  readonly #resumptions = new WeakMap<Session, Resumption>()
   #firstTickMs = Infinity
 
   constructor(context: HandoverContext, exporter: SessionExporter, effects: MergerEffects) {
     this.#context = context
     this.#exporter = exporter
     this.#effects = effects
+    this.resumptions = new Resumptions(context)
     context.parts.store.onProgress(() => {
       for (const { progress } of this.#offers.values()) progress.reportIfDue()
     })
@@ -82,13 +83,7 @@ export class SessionMerger {
 
   ended(session: Session): void {
     this.#superseded.delete(session)
-  }
-
-  /** Its client connects without a clean start. */
-  resumed(session: Session): void {
-    const { nodes, clock } = this.#context.parts
-    const unreachable = [...nodes.all()].filter((node) => !this.#context.isLive(node) || !nodes.isCurrent(node))
-    if (unreachable.length > 0) this.#resumptions.set(session, { wallMs: clock.wall(), unreachable })
+    this.resumptions.delete(session)
   }
 
   /** Claims an imported session, and compares the claim with those of other nodes. */
@@ -149,8 +144,8 @@ export class SessionMerger {
   #applyEnd(session: Session, node: NodeId): void {
     const { sessions, parts } = this.#context
     const { clientId, epoch, username } = session
-    const resumption = this.#resumptions.get(session)
-    if ((username ?? resumption) === undefined || this.#exporter.wasExported(session))
+    const resumption = this.resumptions.of(session)
+    if (resumption === undefined && (username === undefined || this.#exporter.wasExported(session)))
       return this.#exporter.end(session, node)
     const key = parts.claims.keyOf(clientId)
     if (!parts.endedSessions.isComplete(key, epoch)) return
@@ -161,7 +156,10 @@ export class SessionMerger {
     if (!isByOthers && this.#context.now - this.#superseded.get(session)! < delayMs) return
     // The user may have been deleted while this node was down.
     if (!parts.broker().parts.collections.isCurrent) return
-    session.epoch = epochAbove(epoch, this.#context.bestClaim(clientId)?.epoch ?? 0)
+    // If the export has succeeded, this is an older copy.
+    if (this.#exporter.bySession(session) || this.#exporter.awaitsReceiver(session)) return
+    this.#exporter.resume(session)
+    session.epoch = epochAbove(session.epoch, this.#context.bestClaim(clientId)?.epoch ?? 0)
     this.#superseded.delete(session)
     this.#reclaimed.add(session)
     sessions.record(session)
@@ -386,6 +384,7 @@ export class SessionMerger {
     }
     for (const session of [...this.#superseded.keys()]) this.#retry(session)
     this.#endFilters()
+    this.resumptions.tick()
   }
 
   /** Ends the duplicate filters of sessions that can get no second copies any more. */

@@ -1,0 +1,160 @@
+// @run slow
+import { expect, test } from 'vitest'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
+
+// Clean starts, answers and messages that arrive after the session has changed.
+
+const persistent = { clean: false, expirySeconds: 10_000 }
+
+function withSession(filter: string): TestCluster {
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  cluster.persistentSubscriber('a', 's', filter).disconnect()
+  cluster.run(3000)
+  return cluster
+}
+
+function separate(cluster: TestCluster, node: string, others: readonly string[]): void {
+  cluster.partition([node], others)
+  cluster.run(8000)
+}
+
+function restart(cluster: TestCluster, node: string): void {
+  cluster.crash(node)
+  cluster.restart(node)
+  cluster.until(() => cluster.machine(node).ready)
+}
+
+function visit(cluster: TestCluster, node: string, options = persistent): readonly string[] {
+  const client = cluster.client(node, 's', options)
+  cluster.run(200)
+  client.disconnect()
+  cluster.run(200)
+  return client.texts
+}
+
+function textsAfterRepair(cluster: TestCluster): readonly string[] {
+  cluster.heal()
+  cluster.run(15_000)
+  return visit(cluster, 'a')
+}
+
+test('a session that was resumed after a clean start on the other side survives a restart and the repair', () => {
+  const cluster = withSession('t')
+  separate(cluster, 'a', ['b', 'c'])
+  visit(cluster, 'b', { ...persistent, clean: true })
+  visit(cluster, 'a')
+  cluster.publish(cluster.client('a', 'p'), 't', ['kept'])
+  restart(cluster, 'a')
+  expect(textsAfterRepair(cluster)).toEqual(['kept'])
+})
+
+test('a session survives an earlier clean start if it is resumed before its node notices the partition', () => {
+  const cluster = withSession('t')
+  cluster.partition(['a'], ['b', 'c'])
+  cluster.crash('b', 'kill', true)
+  cluster.restart('b')
+  cluster
+    .node('b')
+    .handover.locateSession({ clientId: 's', clean: true, connectNumber: 1, claimant: undefined }, () => {})
+  cluster.run(10)
+  expect(cluster.node('a').nodes.isCurrent('b')).toBe(true)
+  visit(cluster, 'a')
+  cluster.publish(cluster.client('a', 'p'), 't', ['kept'])
+  expect(textsAfterRepair(cluster)).toEqual(['kept'])
+})
+
+test('a clean start ends a session that was resumed before the partition, whatever the clocks say', () => {
+  const cluster = withSession('t')
+  cluster.machine('a').stepClock(60_000)
+  visit(cluster, 'a')
+  cluster.publish(cluster.client('a', 'p'), 't', ['ended'])
+  separate(cluster, 'a', ['b', 'c'])
+  visit(cluster, 'b', { ...persistent, clean: true })
+  restart(cluster, 'a')
+  expect(textsAfterRepair(cluster)).toEqual([])
+})
+
+/** Node c is cut off, and has a message for node a. The session has moved from there to b. */
+function withLateMessage(filter: string, qos: 1 | 2): TestCluster {
+  const cluster = withSession(filter)
+  separate(cluster, 'c', ['a', 'b'])
+  cluster.publish(cluster.client('c', 'p'), 't', ['late'], qos)
+  visit(cluster, 'b')
+  // Until node a has withdrawn its claim.
+  cluster.run(12_000)
+  return cluster
+}
+
+test.each([1, 2] as const)('a shared message of QoS %i reaches a member that moves away and back', (qos) => {
+  const cluster = withSession('$share/g/t')
+  const publisher = cluster.client('c', 'p')
+  separate(cluster, 'c', ['b'])
+  cluster.client('b', 's', persistent).disconnect()
+  publisher.publish('t', 'returned', qos)
+  cluster.run(20)
+  // Node c does not learn that the member is on b.
+  separate(cluster, 'c', ['a'])
+  expect([...visit(cluster, 'a'), ...textsAfterRepair(cluster)]).toEqual(['returned'])
+})
+
+test('a shared message that two nodes have returned reaches a member that is back on the first', () => {
+  const cluster = withSession('$share/g/t')
+  const publisher = cluster.client('c', 'p')
+  separate(cluster, 'c', ['b'])
+  cluster.client('b', 's', persistent).disconnect()
+  publisher.publish('t', 'returned', 1)
+  cluster.run(20)
+  cluster.heal()
+  cluster.crash('b')
+  cluster.restart('b')
+  cluster.until(() => cluster.node('c').forwarding.queueTo('b').messages > 0)
+  cluster.partition(['c'], ['b'])
+  cluster.breakLinks('c', 'b')
+  expect([...visit(cluster, 'a'), ...textsAfterRepair(cluster)]).toEqual(['returned'])
+})
+
+test('a returned shared message of QoS 1 survives a crash of its sender on the way to the member', () => {
+  const cluster = withLateMessage('$share/g/t', 1)
+  cluster.heal()
+  separate(cluster, 'c', ['a'])
+  cluster.heal()
+  cluster.until(() => cluster.node('c').forwarding.queueTo('a').linked)
+  cluster.cut('c', 'b')
+  cluster.run(500)
+  cluster.crash('b')
+  restart(cluster, 'c')
+  cluster.restart('b')
+  expect(textsAfterRepair(cluster)).toEqual(['late'])
+})
+
+test('a shared message that has gone to another member is not passed on again after a restart', () => {
+  const cluster = withSession('$share/g/t')
+  cluster.persistentSubscriber('a', 'other', 't').disconnect()
+  separate(cluster, 'c', ['a', 'b'])
+  cluster.publish(cluster.client('c', 'p'), 't', ['once'], 2)
+  const member = cluster.client('b', 's', persistent)
+  cluster.heal()
+  separate(cluster, 'c', ['a'])
+  // Node a returns the message at once, and acknowledges it after a sync.
+  cluster.syncMs = () => 100
+  cluster.heal()
+  cluster.until(() => cluster.node('c').forwarding.queueTo('b').messages > 0)
+  separate(cluster, 'c', ['a'])
+  restart(cluster, 'c')
+  cluster.heal()
+  cluster.run(15_000)
+  expect(member.texts).toEqual(['once'])
+})
+
+test.each([false, true].flatMap((clean) => [false, true].map((restarts) => ({ clean, restarts }))))(
+  'late messages for a session that has ended do not reach the next one: %o',
+  ({ clean, restarts }) => {
+    const cluster = withLateMessage('t', 2)
+    separate(cluster, 'a', ['b'])
+    visit(cluster, 'b', { clean: false, expirySeconds: 1 })
+    cluster.run(3000)
+    if (restarts) restart(cluster, 'b')
+    visit(cluster, 'b', { ...persistent, clean })
+    expect(textsAfterRepair(cluster)).toEqual([])
+  },
+)
