@@ -1,5 +1,8 @@
+import { readFileSync } from 'node:fs'
 import pg from 'pg'
 import { expect, test } from 'vitest'
+import { startAdministered } from '../cli/administered.ts'
+import { AuthFiles } from '../support/auth.ts'
 import { eventually, outputNode } from '../support/stored-outputs.ts'
 import { startPostgres } from './server.ts'
 
@@ -39,4 +42,20 @@ test('a table is checked, created and filled, also by a second output of the sam
   expect(await stored.checkTable('out', definition)).toMatchObject({ exists: true })
   await expect(stored.createTable('out', { ...definition, table: 'held' })).rejects.toThrow('lock timeout')
   await other.end()
+})
+
+test('the example of the guide stores a row', async () => {
+  const guide = readFileSync('docs/guides/stored-outputs.md', 'utf8')
+  const [yaml, json] = Array.from(guide.matchAll(/```\w+\n([^`]+)```/g), (match) => match[1]!)
+  const { url, query } = await startPostgres()
+  const files = new AuthFiles()
+  const { connectors } = files.config(yaml!.replace(/postgres:\S+/, url))
+  const { run, node } = await startAdministered({ config: { connectors } })
+  const words = /`godwit (outputs add [^`]+)`/.exec(guide)![1]!.split(' ')
+  expect(await run(words.map((word) => (word.endsWith('.json') ? files.write(word, json!) : word)))).toMatchObject({
+    code: 0,
+  })
+  expect((await run(['outputs', 'connectors'])).out).toContain('plant\tpostgres')
+  node.broker.inject({ topic: 'plant/1', payload: Buffer.from('{"temp":2.5}'), qos: 1, retain: false })
+  await eventually(() => query('select temp from readings')).toEqual([{ temp: 2.5 }])
 })
