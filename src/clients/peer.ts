@@ -49,7 +49,11 @@ export interface Peer {
   readonly heldBytes: number
   /** Memory of an incomplete packet and of topic aliases, which counts in `OutputTurn.input`. */
   readonly inputBytes?: number
-  readonly output: { readonly unsentBytes: number; readonly writes: number }
+  readonly output: {
+    readonly unsentBytes: number
+    readonly writes: number
+    readonly traffic?: { messagesIn: number; messagesOut: number }
+  }
   /** 0: it may be idle for ever. */
   readonly keepAliveSeconds: number
   readonly lastSeenMs: number

@@ -55,6 +55,8 @@ export interface QueueDefinition extends CommonDefinition {
 
 export interface StreamDefinition extends CommonDefinition {
   readonly kind: 'stream'
+  /** Of the Kafka client that has created it. See `Accounts`. */
+  readonly account?: string | undefined
   readonly maxAgeSeconds?: number | undefined
   /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
   readonly compact: boolean

@@ -114,6 +114,11 @@ export class HostedDestination extends InternalSubscriber {
     return this.isLeaving || this.state.arrival !== undefined
   }
 
+  /** Whether an offset that it lacks was stored in an earlier stream with its address. */
+  hasLostOffset(key: string): boolean {
+    return this.#context.knownReaders.hasReadOther(key, this.state.id ?? '')
+  }
+
   /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
   get shareOwner(): string {
     const { origin, owner = anonymous } = this.state

@@ -93,7 +93,7 @@ export interface OffsetCommit {
   /** Of the group at its coordinator. Commits with a lower one are refused. */
   readonly epoch: number
   readonly metadata: string
-  /** The committed offset, if the stream had not reached it. */
+  /** The committed offset, if it is negative or the stream had not reached it. */
   readonly ahead?: number | undefined
 }
 

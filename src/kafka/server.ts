@@ -10,6 +10,7 @@ import { type Api, type Call, type Handler, handler, type KafkaContext, type Kaf
 import { KafkaBrokers } from './brokers.ts'
 import { KafkaConnection, type KafkaConnectionEvents, type KafkaListener, type OpenRequest } from './connection.ts'
 import { missingApis } from './missing-apis.ts'
+import { RequestMemory } from './request-memory.ts'
 import { KafkaLogIns } from './sasl.ts'
 import { createServices } from './services.ts'
 import { KafkaTopics } from './topics.ts'
@@ -27,6 +28,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
   readonly topics: KafkaTopics
   readonly apis: readonly Api[]
   readonly #log: LogThrottle
+  readonly #memory: RequestMemory
   readonly #logIns: KafkaLogIns
   readonly #services: readonly KafkaService[]
   readonly #handlers: ReadonlyMap<number, Handler>
@@ -36,6 +38,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     this.brokers = new KafkaBrokers(broker.parts)
     this.topics = new KafkaTopics(broker.destinations)
     this.#log = new LogThrottle(broker.parts.clock)
+    this.#memory = new RequestMemory(broker.parts)
     this.#logIns = new KafkaLogIns(broker)
     this.#services = [this.#logIns, ...createServices(this)]
     const handlers = [
@@ -75,7 +78,9 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     reader.isFlexible = version >= api.flexibleFrom
     reader.skipTags()
     const request = api.request.read(reader)
+    const release = this.#memory.take(peer, reader.heapBytes)
     const respond = (response: unknown): void => {
+      release()
       if (peer.state === 'closed') return
       checkClient(peer, () => peer.answer(open, response ? encodeResponse(api, version, correlationId, response) : []))
     }
@@ -115,6 +120,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
 
   closed(peer: KafkaConnection, error: Error | undefined): void {
     for (const service of this.#services) service.closed?.(peer)
+    this.#memory.closed(peer)
     this.broker.peers.closed(peer, error)
   }
 }

@@ -88,7 +88,7 @@ class ClientRate implements Allowance, Timed {
 
   admits(message: Message): boolean {
     if (this.#slows) {
-      this.spend(1, message.contentBytes)
+      this.#spend(1, message.contentBytes)
       return true
     }
     const { now, ledger } = this.#parts
@@ -101,10 +101,19 @@ class ClientRate implements Allowance, Timed {
 
   /** Always slows: UNSUBACK has no reason code for this, and a client may not notice a refused subscription. */
   charge(filters: readonly string[]): void {
-    this.spend(
+    this.#spend(
       filters.length,
       filters.reduce((sum, filter) => sum + Buffer.byteLength(filter), 0),
     )
+  }
+
+  lend(messages: number, bytes: number): void {
+    this.#rate.lend(bytes, messages, this.#client.session!.owner, this.#parts.now())
+    if (this.hasLoan()) this.#countSlowed()
+  }
+
+  hasLoan(): boolean {
+    return this.#rate.hasLoan(this.#client.session!.owner, this.#parts.now())
   }
 
   due(nowMs: number): void {
@@ -129,17 +138,21 @@ class ClientRate implements Allowance, Timed {
   }
 
   /** Takes tokens, and holds the client while the bucket is below zero. */
-  spend(messages: number, bytes: number): void {
+  #spend(messages: number, bytes: number): void {
     const nowMs = this.#parts.now()
     const waitMs = this.#rate.spend(bytes, nowMs, messages)
     // After a disconnect only a few packets remain to be handled, so they are not delayed.
     if (waitMs > 0 && !this.#held && !this.#client.ended) this.#hold(nowMs, waitMs)
   }
 
-  #hold(nowMs: number, waitMs: number): void {
+  #countSlowed(): void {
     this.#warn('is not read until it has paid for it')
     this.#slowed++
     this.#parts.ledger.slowed++
+  }
+
+  #hold(nowMs: number, waitMs: number): void {
+    this.#countSlowed()
     this.#held = true
     this.#client.hold()
     this.#wait(nowMs, waitMs)

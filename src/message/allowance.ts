@@ -6,7 +6,9 @@ export interface Allowance {
   admits(message: Message): boolean
   /** Counts the filters of a SUBSCRIBE or UNSUBSCRIBE. They are never refused, but may pause the client. */
   charge(filters: readonly string[]): void
-  /** Counts a batch in the same way. One that is larger than the burst would be refused for ever. */
-  spend(messages: number, bytes: number): void
+  /** Counts a batch, which may be larger than the burst. The protocol must take no further one while `hasLoan`. */
+  lend(messages: number, bytes: number): void
+  /** Its user has sent batches above the rate, on this connection or another one. */
+  hasLoan(): boolean
   end(): void
 }

@@ -47,14 +47,12 @@ export class PublishBatch {
     const address = admission.address('publish', topic)
     assert(!(address instanceof MqttError), 'the topic of a stream is an address')
     assert(from.state === 'connected' && from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
-    from.allowance?.spend(
-      messages.length,
-      messages.reduce((sum, { contentBytes }) => sum + contentBytes, 0),
-    )
     const publisher = admission.publishers.connected(from)
     const authorize = (message: Message, next: () => void): void =>
       admission.authorize('publish', publisher, address, message, (denied) => {
         if (denied === undefined) return next()
+        // As one message, so that a user without permissions cannot use up the rate of its tenant.
+        from.allowance?.lend(1, 0)
         this.#receipts.refuseBatch(from, messages, denied, true)
         then({ refusal: 'denied', why: denied.message })
       })
@@ -66,6 +64,10 @@ export class PublishBatch {
   #accept(from: Peer, { messages, sequence, target }: Batch): BatchResult {
     const { store } = this.#parts
     const { owner } = from.session!
+    from.allowance?.lend(
+      messages.length,
+      messages.reduce((sum, { contentBytes }) => sum + contentBytes, 0),
+    )
     const hosted = target()
     if (!(hosted?.destination instanceof MessageStream)) return { refusal: 'not-here' }
     const stream = hosted.destination
@@ -110,6 +112,7 @@ export class PublishBatch {
     const { length } = messages
     const account = ledger.topics.of(messages[0]!.topic)
     session.published += length
+    if (from.output.traffic) from.output.traffic.messagesIn += length
     account.published += length
     account.copies += length
     ledger.matched += length

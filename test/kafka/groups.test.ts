@@ -255,3 +255,92 @@ test('members use the share of their user', () => {
   expect([errors[0], errors.at(-1)]).toEqual([ErrorCode.none, ErrorCode.groupMaxSizeReached])
   new Consumer(cluster, host, 'ann').lead()
 })
+
+function allowOnly(cluster: TestCluster, user: string): void {
+  const policy = compileRules([
+    { effect: 'allow', who: { users: [user] }, actions: ['subscribe', 'shared'], topics: ['$stream/s'] },
+  ])
+  cluster.machine(host).broker.replacePermissions({ policies: [policy], named: (name) => ({ user: name }) })
+}
+
+test.each([
+  { protocolType: 'connect' },
+  { protocols: [{ name: 'range', metadata: Buffer.alloc(6) }] },
+  subscription('no/name'),
+])('a member without topics needs the permission for some topic (%#)', (changes) => {
+  const cluster = start([host], { logIns: true })
+  allowOnly(cluster, 'ann')
+  expect(new Consumer(cluster, host, 'eve').join(changes)().errorCode).toBe(ErrorCode.groupAuthorizationFailed)
+  const ann = new Consumer(cluster, host, 'ann').lead(changes)
+  cluster.run(2000)
+  expect(ann.beat()).toBe(ErrorCode.none)
+})
+
+test.each(['ban', 'rule'])('a %s removes a member that has disconnected', (how) => {
+  const cluster = start([host], { logIns: true })
+  new Consumer(cluster, host, 'eve').lead({ sessionMs: 1_800_000 }).close()
+  cluster.run(2000)
+  if (how === 'ban') cluster.machine(host).broker.bans.add({ user: 'eve', reason: 'test', createdMs: 0 })
+  else allowOnly(cluster, 'ann')
+  expect(new Consumer(cluster, host, 'ann').join()().members).toHaveLength(1)
+})
+
+test('each of many topics gets its own verdict', () => {
+  const cluster = start([host], { logIns: true })
+  allowOnly(cluster, 'ann')
+  const topics = Array.from({ length: 50 }, (_, at) => ({ name: at === 37 ? 's' : `t${at}`, partitions: [0] }))
+  const answers = new Consumer(cluster, host, 'ann').call(offsetFetch, { group: 'g', topics }, 7).topics
+  expect(answers.filter(({ partitions }) => partitions[0]!.errorCode === 0)).toMatchObject([{ name: 's' }])
+})
+
+test('a negative offset is stored and returned', () => {
+  const cluster = start()
+  cluster.publish(cluster.client(host, 'p'), '$stream/s', ['0', '1', '2'])
+  const client = new Consumer(cluster)
+  for (const [offset, position] of [
+    [-2, 0],
+    [2, 2],
+    [-1, 2],
+    [-2, 0],
+    [1, 1],
+  ] as const)
+    expect([client.commit(offset), client.fetch().offset, streamOf(cluster).group('g')?.offset]).toEqual([
+      0,
+      offset,
+      position,
+    ])
+})
+
+test('a group whose offset was lost with its stream begins at the oldest new record', () => {
+  const cluster = start()
+  const { destinations } = cluster.machine(host).broker
+  const [client, publisher] = [new Consumer(cluster), cluster.client(host, 'p')]
+  cluster.publish(publisher, '$stream/s', ['0', '1'])
+  client.commit(1)
+  destinations.delete('$stream/s')
+  destinations.declare('$stream/s', streamDefaults, 'configuration')
+  cluster.publish(publisher, '$stream/s', ['new'])
+  const oldest = streamOf(cluster).log.end - 1
+  expect([client.fetch().offset, client.commit(1), client.fetch().offset]).toEqual([oldest, 0, oldest])
+})
+
+test.each(['leaves', 'loses its coordinator'])('a node that returns gets a group only when its member %s', (how) => {
+  const cluster = start(nodes)
+  const coordinators = () =>
+    nodes.map((node) => new Consumer(cluster, node).call(findCoordinator, { key: 'g' }, 0).host)
+  new Consumer(cluster, first).lead()
+  cluster.run(2000)
+  cluster.crash(first)
+  cluster.run(30_000)
+  const member = new Consumer(cluster, second).lead({ sessionMs: 600_000 })
+  cluster.restart(first)
+  cluster.run(10_000)
+  expect([member.beat(), member.commit(0), ...coordinators()]).toEqual([0, 0, second, second, second])
+  if (how === 'leaves') member.call(leaveGroup, member.claim, 0)
+  else {
+    cluster.crash(second)
+    cluster.restart(second)
+  }
+  cluster.run(10_000)
+  expect(coordinators()).toEqual([first, first, first])
+})

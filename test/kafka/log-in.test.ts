@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import type { Api } from '../../src/kafka/api.ts'
-import { createTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
+import { createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
 import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
 import { topicIdOf } from '../../src/kafka/topics.ts'
@@ -126,4 +126,18 @@ test('a large first request is refused before its end if the listener needs a lo
   head.writeUInt32BE(900_000)
   client.connection.data(head)
   await expect.poll(() => client.closed, often).toBe(true)
+})
+
+test('a new user does not own the topics of a deleted one with its name', async () => {
+  const { client, open, files, server } = await start()
+  await client.plain()
+  await client.ask(createTopics, { topics: [{ name: 'own' }] })
+  for (const user of ['bob', 'ann']) {
+    await files.users({ [user]: { password: 'secret' } })
+    const { auth, permissions } = files.config(settings)
+    await server.reload(undefined, { auth, permissions })
+  }
+  const later = open()
+  await later.plain()
+  expect((await later.ask(deleteTopics, { names: ['own'] }, 5))?.topics[0]?.errorMessage).toContain('it has created')
 })

@@ -134,6 +134,15 @@ export class MessageRate {
     return waitMs
   }
 
+  /** Counts a batch. See `TokenBucket.lend`. */
+  lend(bytes: number, messages: number, borrower: string, nowMs: number): void {
+    for (const { counts, bucket } of this.#buckets) bucket.lend(counts === 'bytes' ? bytes : messages, borrower, nowMs)
+  }
+
+  hasLoan(borrower: string, nowMs: number): boolean {
+    return this.#buckets.some(({ bucket }) => bucket.hasLoan(borrower, nowMs))
+  }
+
   /** Counts a message if it is within all limits. Otherwise nothing is counted. */
   take(bytes: number, nowMs: number): boolean {
     for (let at = 0; at < this.#buckets.length; at++) {

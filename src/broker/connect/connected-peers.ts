@@ -55,6 +55,8 @@ export class ConnectedPeers {
     assert(watchdogs.has(peer) && peer.state === 'connecting' && !peer.session, 'an open peer logs in once')
     if (memory.refusesNew) return memory.refuse(peer)
     this.identify(peer, request, (data) => {
+      if (this.#bans.refuses(peer)) return
+      this.#avoidForeignId(peer)
       const sessionId = this.sessionIdOf(peer)
       if (this.refuses(peer, sessionId)) return
       this.attach(peer, new TransientSession(sessionId, peer, this.#parts))
@@ -62,6 +64,15 @@ export class ConnectedPeers {
       accept(data)
       watchdogs.get(peer)?.connectAccepted(now())
     })
+  }
+
+  /**
+   * Libraries have default ids, so a refusal would let one MQTT session lock out all their users. With another id, the peer gets
+   * nothing that rules and hooks allow for the id of that session.
+   */
+  #avoidForeignId(peer: Peer): void {
+    if (peer.listener.userNameAsClientId) return
+    while (this.#foreignSession(peer, this.sessionIdOf(peer))) peer.clientId += '~'
   }
 
   /** Calls `then` when client id, user and tenant of the peer are known; else closes it. */

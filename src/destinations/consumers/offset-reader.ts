@@ -56,6 +56,7 @@ export class OffsetReader {
   read(log: MessageLog, range: { next: number; readonly end: number }, take: (entry: LogEntry) => boolean): ReadEnd {
     const { ledger, warnings, now } = this.#parts
     const session = this.#peer.session!
+    const { traffic } = this.#peer.output
     const end = Math.min(log.durable, range.end)
     const nowMs = now()
     const read = log.scanner()
@@ -72,6 +73,7 @@ export class OffsetReader {
         ledger.lose('not-allowed', session, undefined)
       } else if (take(entry)) {
         ledger.delivered++
+        if (traffic) traffic.messagesOut++
         ledger.topics.of(message.topic).copies++
       } else return 'full'
       ledger.copies++

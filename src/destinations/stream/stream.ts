@@ -130,6 +130,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     return keepSeconds === undefined ? undefined : `${this.address}/client/${client}`
   }
 
+  groupKeyOf(name: string): string {
+    return this.#groupPrefix + name
+  }
+
   storedReader(key: string | undefined): StreamReader | undefined {
     return key === undefined ? undefined : this.#stored.get(key)
   }

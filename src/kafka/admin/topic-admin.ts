@@ -46,7 +46,17 @@ export class TopicAdmin implements KafkaService {
         if (assignments.length > 0) return done(noAssignments)
         if (Math.abs(replicationFactor) !== 1) return done(oneReplica)
         authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#changes.run({ action: 'create', base, owner, count, definition, validatesOnly }, done),
+          this.#changes.run(
+            {
+              action: 'create',
+              base,
+              owner,
+              count,
+              definition: { ...definition, account: peer.session!.account },
+              validatesOnly,
+            },
+            done,
+          ),
         )
       },
       (results) =>

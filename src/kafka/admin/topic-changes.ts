@@ -1,6 +1,7 @@
 import { maxPartitions, type StreamDefinition } from '../../destinations/definition.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { whyFull } from '../../store/port.ts'
+import { userOfOwner } from '../../store/quotas.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { type ConfigEntry, topicConfigs } from './configs.ts'
@@ -25,13 +26,11 @@ export function refused(errorCode: ErrorCode, errorMessage: string): Outcome {
   return { errorCode, errorMessage }
 }
 
-export function isCreatedBy({ state }: HostedDestination, owner: string): boolean {
+export function isCreatedBy({ broker }: KafkaContext, { state }: HostedDestination, owner: string): boolean {
+  const { partitions, account } = state.definition as StreamDefinition
   // A stream that a subscription has created has no `partitions`.
-  return (
-    state.origin === 'client' &&
-    state.owner === owner &&
-    (state.definition as StreamDefinition).partitions !== undefined
-  )
+  if (state.origin !== 'client' || state.owner !== owner || partitions === undefined) return false
+  return !broker.parts.accounts.hasEnded(userOfOwner(owner) || undefined, account)
 }
 
 const callMs = 15_000
@@ -67,7 +66,7 @@ export class TopicChanges {
     const { state } = hosted
     const definition = state.definition as StreamDefinition
     if (command.action === 'describe') return done({ ...success, configs: topicConfigs(definition, parts.limits) })
-    if (!isCreatedBy(hosted, owner))
+    if (!isCreatedBy(this.#context, hosted, owner))
       return done(refused(ErrorCode.topicAuthorizationFailed, 'a user can change only the topics that it has created'))
     if (hosted.isLeaving) return done(unavailable)
     if (command.action === 'grow') {

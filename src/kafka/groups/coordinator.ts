@@ -1,12 +1,12 @@
 import type { Peer } from '../../clients/peer.ts'
 import { isGroupName } from '../../destinations/consumers/consume-port.ts'
 import { anonymous } from '../../store/quotas.ts'
-import { rankedNodes } from '../../util/hash.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
 import { OffsetCalls } from './offset-calls.ts'
+import { GroupPlacement } from './placement.ts'
 import {
   groupKey,
   type GroupPartition,
@@ -19,23 +19,36 @@ import {
 type OffsetAccess = (address: string, action: PartitionAction, then: (result: OffsetResult) => void) => void
 
 const maxKeepSeconds = 600
+const reviewMs = 1000
+const maxOpenCallBytes = 64 * 1024 * 1024
 
 /** The groups that this node coordinates. Members are only in memory: when the coordinator changes, they join again. */
 export class Coordinator {
   readonly context: KafkaContext
   /** By `groupKey`. */
   readonly #groups = new Map<string, Group>()
+  readonly #placement = new GroupPlacement()
   readonly #calls: OffsetCalls
   readonly #groupContext: GroupContext
   /** The highest one that was used or seen here. */
   #epoch = 0
   #keptMs = 0
+  #reviewedMs = 0
 
   constructor(context: KafkaContext) {
     this.context = context
-    const { cluster, clock, sessions, host, now } = context.broker.parts
+    const { cluster, clock, sessions, host, memory, now } = context.broker.parts
     const offsets = new StoredOffsets(context.broker.destinations, sessions.sessionQuota, (key) => this.#nodeOf(key))
-    this.#calls = new OffsetCalls(cluster.channel, offsets, clock, sessions.quotas)
+    const quota = sessions.quotas.unlisted('open requests for offsets', () =>
+      Math.min(maxOpenCallBytes, memory.tableBytes / 4),
+    )
+    const { announced } = this.#placement
+    this.#calls = new OffsetCalls(
+      (kind, listener) => cluster.channel(kind, { ...listener, announced }),
+      offsets,
+      clock,
+      quota,
+    )
     const newMemberId = (): string => Buffer.from(host.random.bytes(16)).toString('hex')
     this.#groupContext = { quota: sessions.sessionQuota, now, newMemberId }
   }
@@ -72,7 +85,10 @@ export class Coordinator {
   join(peer: Peer, name: string, request: JoinRequest, answer: Answer<Joined>): void {
     const group = this.group(peer, name) ?? new Group(this.#nextEpoch(), this.#groupContext)
     group.join(request, answer)
-    if (group.state !== 'Empty') this.#groups.set(keyOf(peer, name), group)
+    if (group.state === 'Empty') return
+    const key = keyOf(peer, name)
+    if (!this.#groups.has(key)) this.#placement.announce(this.#calls.channel, key, true)
+    this.#groups.set(key, group)
   }
 
   /** Reads or changes the offsets of a group on the nodes of its partitions. All calls have one epoch, also after one was fenced. */
@@ -112,10 +128,15 @@ export class Coordinator {
     const { brokers, broker } = this.context
     this.#calls.tick(nowMs)
     const nodes = brokers.nodes()
+    const isReviewDue = nowMs >= this.#reviewedMs + reviewMs
+    if (isReviewDue) this.#reviewedMs = nowMs
     for (const [key, group] of this.#groups) {
-      if (rankedNodes(nodes, key)[0] === brokers.self) group.tick(nowMs)
+      if (isReviewDue) group.expelRevoked()
+      if (this.#placement.nodeOf(nodes, key) === brokers.self) group.tick(nowMs)
       else group.dissolve()
-      if (group.state === 'Empty') this.#groups.delete(key)
+      if (group.state !== 'Empty') continue
+      this.#groups.delete(key)
+      this.#placement.announce(this.#calls.channel, key, false)
     }
     const keepSeconds = Math.min(maxKeepSeconds, broker.parts.limits.unusedSeconds / 4 || Infinity)
     if (this.#groups.size === 0 || nowMs < this.#keptMs + keepSeconds * 1000) return
@@ -126,7 +147,7 @@ export class Coordinator {
 
   #nodeOf(key: string): string | undefined {
     const { broker, brokers } = this.context
-    return broker.parts.cluster.ready ? rankedNodes(brokers.nodes(), key)[0] : undefined
+    return broker.parts.cluster.ready ? this.#placement.nodeOf(brokers.nodes(), key) : undefined
   }
 
   /** The time is a guess at an epoch above all stored ones. A wrong guess costs one rebalance. Random digits keep those of two nodes apart. */

@@ -113,6 +113,11 @@ export class Group {
     this.#expel([...this.members.values()].filter(isLate), ErrorCode.unknownMemberId)
   }
 
+  expelRevoked(): void {
+    const revoked = [...this.members.values()].filter(({ request }) => request.isRevoked())
+    this.#expel(revoked, ErrorCode.unknownMemberId)
+  }
+
   /** Removes all members, because another coordinator has or had the group. */
   dissolve(): void {
     this.#expel([...this.members.values()], ErrorCode.notCoordinator)

@@ -24,6 +24,7 @@ export interface JoinRequest extends MemberClaim {
   /** The preferred one first. */
   readonly protocols: readonly Protocol[]
   readonly topics: readonly string[]
+  readonly isRevoked: () => boolean
 }
 
 export interface Joined {

@@ -15,7 +15,7 @@ import {
   noBytes,
   subscribedTopics,
 } from './member.ts'
-import { deniedTopics, topicsOfOthers } from './permissions.ts'
+import { deniedTopics, qualifyingTopics, revocationTest, topicsOfOthers } from './permissions.ts'
 
 export const findCoordinator = {
   key: 10,
@@ -160,6 +160,21 @@ function join(coordinator: Coordinator, sent: RequestOf<typeof joinGroup>, call:
   const answer: Answer<Joined> = (result) => respond(joinResponse(result, memberId, protocolType))
   const request = coordinator.refusal(peer, name) ?? parseJoin(peer, sent)
   if (typeof request === 'number') return answer(request)
+  qualifyingTopics(coordinator.context, peer, name, request.topics, (topics) => {
+    if (topics === undefined) return answer(ErrorCode.groupAuthorizationFailed)
+    const isRevoked = revocationTest(coordinator.context, peer, name, topics)
+    admit(coordinator, name, { ...request, isRevoked }, call, answer)
+  })
+}
+
+function admit(
+  coordinator: Coordinator,
+  name: string,
+  request: JoinRequest,
+  call: Call<typeof joinGroup>,
+  answer: Answer<Joined>,
+): void {
+  const { peer } = call
   const ofOthers = (): string[] | undefined => topicsOfOthers(peer, coordinator.group(peer, name))
   const asked = new Set([...request.topics, ...(ofOthers() ?? [])])
   deniedTopics(coordinator.context, peer, name, [...asked], 'use', (denied) => {
@@ -176,7 +191,7 @@ function join(coordinator: Coordinator, sent: RequestOf<typeof joinGroup>, call:
   })
 }
 
-function parseJoin(peer: Peer, sent: RequestOf<typeof joinGroup>): JoinRequest | ErrorCode {
+function parseJoin(peer: Peer, sent: RequestOf<typeof joinGroup>): Omit<JoinRequest, 'isRevoked'> | ErrorCode {
   const { sessionMs, rebalanceMs, protocolType, protocols } = sent
   if (sessionMs < sessionLimitMs.least || sessionMs > sessionLimitMs.most) return ErrorCode.invalidSessionTimeout
   if (protocols.length > maxProtocols) return ErrorCode.inconsistentGroupProtocol

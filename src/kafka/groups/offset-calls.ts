@@ -1,11 +1,10 @@
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import type { Clock } from '../../host.ts'
 import { CorruptRecordError, type RecordReader } from '../../store/records/codec.ts'
-import type { Quota, Quotas } from '../../store/quotas.ts'
+import type { Quota } from '../../store/quotas.ts'
 import { type OffsetCall, type OffsetResult, type StoredOffsets, tryAgain } from './stored-offsets.ts'
 
 const answerMs = 4000
-const maxOpenBytes = 64 * 1024 * 1024
 const callSize = 1000
 
 /** As JSON. */
@@ -32,10 +31,10 @@ export class OffsetCalls {
   readonly #links = new Map<string, object>()
   #ids = 0
 
-  constructor(open: OpenChannel, offsets: StoredOffsets, clock: Clock, quotas: Quotas) {
+  constructor(open: OpenChannel, offsets: StoredOffsets, clock: Clock, quota: Quota) {
     this.#offsets = offsets
     this.#clock = clock
-    this.#quota = quotas.unlisted('open requests for offsets', () => maxOpenBytes)
+    this.#quota = quota
     this.channel = open(ChannelKind.kafkaGroups, {
       frame: (from, reader) => this.#receive(from, readFrame(reader)),
       linked: (node) => this.#links.set(node, {}),

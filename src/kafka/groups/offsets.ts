@@ -1,5 +1,6 @@
 import type { Peer } from '../../clients/peer.ts'
 import { partitionIndex } from '../../destinations/address.ts'
+import { inOrder } from '../../util/in-order.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import {
@@ -96,10 +97,16 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
         return respond({
           groups: request.groups.map(({ group }) => ({ group, topics: [], errorCode: ErrorCode.invalidRequest })),
         })
-      gather<AskedGroup, FetchedGroup>(
+      const groups: FetchedGroup[] = []
+      // One at a time, to limit the memory.
+      inOrder(
         [...new Map(request.groups.map((asked) => [asked.group, asked])).values()],
-        (asked, answer) => fetchGroup(coordinator, peer, asked, answer),
-        (groups) => respond({ groups }),
+        (asked, next) =>
+          fetchGroup(coordinator, peer, asked, (group) => {
+            groups.push(group)
+            next()
+          }),
+        () => respond({ groups }),
       )
     }),
   ]
@@ -124,7 +131,7 @@ function commit(
         else if (error !== ErrorCode.none) answer({ error })
         else if (address === undefined) answer({ error: ErrorCode.unknownTopicOrPartition })
         else if (metadata.length > maxMetadataChars) answer({ error: ErrorCode.offsetMetadataTooLarge })
-        else if (offset < 0 || !Number.isSafeInteger(offset)) answer({ error: ErrorCode.offsetOutOfRange })
+        else if (!Number.isSafeInteger(offset)) answer({ error: ErrorCode.offsetOutOfRange })
         else offsets(address, { type: 'commit', offset, metadata }, answer)
       },
       (results) => respond({ topics: results }),

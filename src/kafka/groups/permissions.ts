@@ -1,3 +1,4 @@
+import { notAllowed } from '../../authorization/authorization.ts'
 import type { Peer } from '../../clients/peer.ts'
 import { shownAddress } from '../../destinations/address.ts'
 import {
@@ -6,11 +7,15 @@ import {
   type FilterToCheck,
 } from '../../destinations/consumers/subscribe-checks.ts'
 import { parseFilter } from '../../message/topic.ts'
+import { inOrder } from '../../util/in-order.ts'
 import type { KafkaContext } from '../api.ts'
 import type { Group } from './group.ts'
 import { consumerProtocol } from './member.ts'
 
 // A group has no rules of its own. Using it for a topic needs the permission to subscribe to `$share/GROUP/$stream/TOPIC`.
+
+/** Each filter has a copy of the group's name, so those of a whole request could fill the heap. */
+const filtersPerStep = 16
 
 /**
  * Asks the rules and the hook. A name that no stream can have needs no permission.
@@ -26,16 +31,71 @@ export function deniedTopics(
 ): void {
   if (peer.state === 'closed') return
   const valid = [...new Set(names)].filter((name) => topics.baseOf(peer, name) !== undefined)
-  const checks = valid.map((name): FilterToCheck => {
+  const checkOf = (name: string): FilterToCheck => {
     const filter = `$share/${group}/$stream/${name}`
     const parsed = parseFilter(peer.topicPrefix?.filter(filter) ?? filter)
     return { entry: { filter, qos: 1 }, parsed, denied: undefined }
+  }
+  const refused = new Set<string>()
+  const step = (first: number, next: () => void): void => {
+    const checks = valid.slice(first, first + filtersPerStep).map(checkOf)
+    authorizeFilters(broker.parts, peer, checks, () => {
+      for (const [at, { entry, denied }] of checks.entries()) {
+        if (!denied) continue
+        if (refused.size === 0 && purpose === 'use') countRefusedFilter(broker.parts, peer, entry.filter, denied)
+        refused.add(valid[first + at]!)
+      }
+      next()
+    })
+  }
+  const firsts = Array.from({ length: Math.ceil(valid.length / filtersPerStep) }, (_, at) => at * filtersPerStep)
+  inOrder(firsts, step, () => then(refused))
+}
+
+/**
+ * The topics whose permissions make a client a member. One that names none could still block the group, so it needs any one.
+ * @param then gets undefined if there is none
+ */
+export function qualifyingTopics(
+  context: KafkaContext,
+  peer: Peer,
+  group: string,
+  named: readonly string[],
+  then: (topics: readonly string[] | undefined) => void,
+): void {
+  const { broker, topics } = context
+  const valid = named.filter((name) => topics.baseOf(peer, name) !== undefined)
+  if (valid.length > 0) return then(valid)
+  if (!broker.parts.hooks.authorizeSubscribe && peer.session!.rights?.mayConsume('$stream/+', group) !== false)
+    return then(['+'])
+  const all = [...topics.namesOf(peer).values()]
+  deniedTopics(context, peer, group, all, 'filter', (denied) => {
+    const found = all.find((name) => !denied.has(name) && topics.baseOf(peer, name) !== undefined)
+    if (found !== undefined) return then([found])
+    countRefusedFilter(broker.parts, peer, `$share/${group}/$stream/+`, notAllowed.subscribe)
+    then(undefined)
   })
-  authorizeFilters(broker.parts, peer, checks, () => {
-    const refused = checks.find(({ denied }) => denied)
-    if (refused && purpose === 'use') countRefusedFilter(broker.parts, peer, refused.entry.filter, refused.denied)
-    then(new Set(valid.filter((_, at) => checks[at]!.denied)))
-  })
+}
+
+/** Tells whether a member was banned or deleted, or has lost a permission. It also works after its connection has ended. */
+export function revocationTest(
+  { broker }: KafkaContext,
+  peer: Peer,
+  group: string,
+  topics: readonly string[],
+): () => boolean {
+  const { pastBans, sessions } = broker.parts
+  const session = peer.session!
+  const who = { client: session.clientId, username: peer.username, account: session.account, remote: peer.remote }
+  const by = { ...who, leftMs: pastBans.leftMs(who) }
+  let checkedVersion = -1
+  return () => {
+    if (broker.revocation.withdrawal(by)) return true
+    if (checkedVersion === sessions.rulesVersion) return false
+    if (topics.some((topic) => session.rights?.mayConsume(`$stream/${topic}`, group) === false)) return true
+    checkedVersion = sessions.rulesVersion
+    return false
+  }
 }
 
 /**

@@ -3,6 +3,7 @@ import type { Destinations } from '../../destinations/destinations.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { Quota } from '../../store/quotas.ts'
+import { logStartOf } from '../records/leader.ts'
 import { ErrorCode } from '../wire/errors.ts'
 
 interface Commit {
@@ -41,6 +42,8 @@ export interface OffsetResult {
 /** Clients repeat the request after a pause, and stay in their group. */
 export const tryAgain: OffsetResult = { error: ErrorCode.coordinatorLoadInProgress }
 const done: OffsetResult = { error: ErrorCode.none }
+/** KafkaJS resets a group by committing this or -1, and expects to read it back. */
+const earliest = -2
 
 export function groupKey(tenant: string | undefined, group: string): string {
   return `${tenant ?? ''}/${group}`
@@ -88,13 +91,18 @@ export class StoredOffsets {
     if (call.type !== 'fetch' && reader && reader.dispatcher.members.all.length > 0)
       return { error: call.type === 'delete' ? ErrorCode.nonEmptyGroup : ErrorCode.inconsistentGroupProtocol }
     if (call.type === 'commit') return this.#commit(stream, call, epoch)
-    if (reader === undefined) return done
+    const hosted = this.#destinations.hosted.get(stream.address)!
+    // Without an offset, a client would begin at the end, and skip what came after the loss.
+    if (reader === undefined)
+      return hosted.hasLostOffset(stream.groupKeyOf(call.group)) ? { ...done, offset: logStartOf(stream) } : done
     if (call.type === 'delete') stream.removeReader(reader)
     else {
       if (epoch > stored.epoch) stream.setCommit(reader, { ...stored, epoch })
       reader.save()
     }
-    return { ...done, offset: Math.max(reader.offset, stored.ahead ?? 0), metadata: stored.metadata }
+    const { ahead = 0, metadata } = stored
+    // Offsets below `first` are of an earlier stream with this name.
+    return { ...done, offset: ahead < 0 ? ahead : Math.max(reader.offset, ahead, hosted.state.first ?? 0), metadata }
   }
 
   #commit(
@@ -108,8 +116,9 @@ export class StoredOffsets {
     try {
       const reader = known ?? stream.seekGroup(group, 'latest', owner)
       // `seekGroup` would skip gaps, but clients expect the offset that they have committed.
-      reader.seek(Math.min(offset, stream.log.end))
-      stream.setCommit(reader, { epoch, metadata, ahead: offset > stream.log.end ? offset : undefined })
+      if (offset >= 0) reader.seek(Math.min(offset, stream.log.end))
+      else if (offset === earliest) reader.seek(logStartOf(stream))
+      stream.setCommit(reader, { epoch, metadata, ahead: offset < 0 || offset > stream.log.end ? offset : undefined })
       reader.usedMs = this.#destinations.clock.now()
       reader.save()
       return done

@@ -62,7 +62,7 @@ function trim(
   const refuse = (errorCode: ErrorCode): void => done({ index, errorCode })
   const hosted = ledPartition(context, peer, name, index)
   if (typeof hosted === 'number') return refuse(hosted)
-  if (!isCreatedBy(hosted, peer.session!.owner)) return refuse(ErrorCode.topicAuthorizationFailed)
+  if (!isCreatedBy(context, hosted, peer.session!.owner)) return refuse(ErrorCode.topicAuthorizationFailed)
   // The new node may have copied these records already.
   if (hosted.isLeaving) return refuse(ErrorCode.notLeaderOrFollower)
   const stream = hosted.destination

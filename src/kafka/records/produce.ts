@@ -21,6 +21,7 @@ import {
 } from '../api.ts'
 import { ErrorCode, malformedRequest } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int64, nullableString, string, struct, type Written } from '../wire/fields.ts'
+import { whenWithinRate } from '../within-rate.ts'
 import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
 import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
@@ -100,7 +101,9 @@ interface ProducedPartition {
 /** Produce and InitProducerId. */
 export class Producers implements KafkaService {
   readonly handlers = [
-    handler(produce, (request, call) => this.#produce(request, call)),
+    handler(produce, (request, call) =>
+      whenWithinRate(this.#context, call.peer, request.acks !== 0, () => this.#produce(request, call)),
+    ),
     handler(initProducerId, ({ transactionalId }, { respond }) => respond(this.#newProducer(transactionalId))),
   ]
   readonly #context: KafkaContext

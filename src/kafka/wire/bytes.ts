@@ -2,6 +2,8 @@ import { malformedRequest } from './errors.ts'
 
 /** A byte of a request can become an object, so the size of a request alone would not limit the memory. */
 const maxItemsPerRequest = 50_000
+/** With what a handler builds for it. */
+const itemBytes = 500
 
 /** Reads one request. All methods throw `MqttError` for malformed input. */
 export class KafkaReader {
@@ -9,6 +11,8 @@ export class KafkaReader {
   version = 0
   /** Lengths are varints, and structures end with tagged fields (KIP-482). */
   isFlexible = false
+  /** An estimate for what was read. */
+  heapBytes = 0
   #at = 0
   #items = 0
 
@@ -41,6 +45,7 @@ export class KafkaReader {
 
   countItems(count: number): number {
     this.#items += count
+    this.heapBytes += count * itemBytes
     if (this.#items > maxItemsPerRequest) throw malformedRequest(`more than ${maxItemsPerRequest} array items`)
     return count
   }

@@ -88,6 +88,7 @@ export const nullableString = new Field<string | null>(
     if (length < 0) return null
     const text = reader.view(length)
     if (!isUtf8(text)) throw malformedRequest('a string is not UTF-8')
+    reader.heapBytes += 2 * length
     return text.toString()
   },
   (writer, value) => stringBytes.write(writer, value === null ? null : Buffer.from(value)),

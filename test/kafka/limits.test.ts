@@ -1,0 +1,97 @@
+import { expect, test } from 'vitest'
+import { compileRules } from '../../src/access/rules/rules.ts'
+import { streamDefaults } from '../../src/destinations/definition.ts'
+import { fetch } from '../../src/kafka/records/fetch.ts'
+import { produce } from '../../src/kafka/records/produce.ts'
+import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
+import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { kafkaOf, KafkaTestClient } from './support/client.ts'
+import { encodeBatch, fetched, produced, produceRequest } from './support/record-batches.ts'
+
+const batch = (length: number): Buffer => encodeBatch(Array.from({ length }, () => ({ value: '' })))
+const rate = { messages: { perSecond: 10, burst: 10 } }
+
+function start() {
+  const destinations = new Map([['$stream/s@north', streamDefaults]])
+  const cluster = new TestCluster(['a'], { destinations, withBroker: kafkaOf, logIns: true })
+  cluster.run(3000)
+  const { broker } = cluster.machine('a')
+  const connect = (user: string, clientId = 'test'): KafkaTestClient => {
+    const client = new KafkaTestClient(kafkaOf(broker), (isDone) => cluster.until(isDone, 2000))
+    client.clientId = clientId
+    client.call(saslHandshake, { mechanism: 'PLAIN' })
+    client.call(saslAuthenticate, { data: Buffer.from(`\0${user}@north\0x`) })
+    return client
+  }
+  const allow = (topic: string): void => {
+    const policy = compileRules([{ effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: [topic] }])
+    broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  }
+  const stored = (): number => broker.destinations.hosted.get('$stream/s@north')!.destination.logs[0]!.end
+  return { cluster, broker, connect, allow, stored }
+}
+
+test.each(['client', 'user', 'tenant'])(
+  'the rate of a %s holds across connections, and stops no other user',
+  (level) => {
+    const { cluster, broker, connect, stored } = start()
+    if (level === 'tenant') broker.tenants.rates = () => rate
+    else broker.parts.throttle.reload({ client: {}, user: {}, over: 'slow', [level]: rate }, false, [])
+    for (const acks of [-1, -1, 0]) {
+      const client = connect('eve')
+      client.send(produce, { ...produceRequest(batch(200)), acks })
+      client.close()
+    }
+    const ann = connect('ann')
+    for (let count = 0; count < 5; count++) produced(ann, batch(1))
+    cluster.run(15_000)
+    expect(stored()).toBe(205)
+    cluster.run(7000)
+    // Only the records with acks=0 were kept, which no client sends again.
+    expect([stored(), broker.connections]).toEqual([405, 1])
+  },
+)
+
+test('a denied batch counts as one message', () => {
+  const { broker, connect, allow } = start()
+  broker.tenants.rates = () => rate
+  allow('other')
+  const eve = connect('eve')
+  expect(produced(eve, batch(1000)).errorCode).toBe(ErrorCode.topicAuthorizationFailed)
+  expect(eve.connection.allowance!.hasLoan()).toBe(false)
+})
+
+test('waiting requests use the share of their user until they end', () => {
+  const { cluster, broker, connect } = start()
+  broker.parts.memory.setLimit(12_000_000)
+  const wait = (user: string, length = 2000): KafkaTestClient => {
+    const client = connect(user)
+    client.send(fetch, { maxWaitMs: 5000, minBytes: 1, topics: Array.from({ length }, () => ({ name: 's' })) }, 4)
+    cluster.run(300)
+    return client
+  }
+  const first = wait('eve')
+  expect([first.closed, wait('eve').closed, wait('ann', 100).closed]).toEqual([false, true, false])
+  first.close()
+  cluster.run(300)
+  expect(wait('eve').closed).toBe(false)
+  cluster.run(6000)
+  expect(wait('eve').closed).toBe(false)
+})
+
+test("the id of another user's session is accepted, without the permissions for that id", () => {
+  const { cluster, connect, allow } = start()
+  for (const id of ['s', 's~']) cluster.client('a', id, { username: 'ann@north' })
+  allow('$stream/%c')
+  const errors = ['ann', 'eve'].map((user) => produced(connect(user, 's'), batch(1)).errorCode)
+  expect(errors).toEqual([ErrorCode.none, ErrorCode.topicAuthorizationFailed])
+})
+
+test('records count in the traffic of their tenant', () => {
+  const { broker, connect } = start()
+  const ann = connect('ann')
+  produced(ann, batch(3))
+  fetched(ann, 1)
+  expect(broker.tenants.get('north').traffic).toMatchObject({ messagesIn: 3, messagesOut: 2 })
+})
