@@ -9,7 +9,7 @@ import { publishActions, publishDenial } from '../publish/admission/permission-c
 import { explainPublishing } from '../publish/admission/rule-test.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Limits } from '../limits/limits.ts'
-import { isAboutDeadLetters, originalOf } from '../message/dead-letter-topic.ts'
+import { originalOf } from '../message/dead-letter-topic.ts'
 import { Message } from '../message/message.ts'
 import { MqttError } from '../message/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../message/topic.ts'
@@ -26,6 +26,7 @@ import { counted } from './alarms/alarm.ts'
 import { missing, parseField } from './problem.ts'
 import { subscriptionOptions } from './sessions.ts'
 import { consumerCheck } from './destinations/why.ts'
+import { hasOriginal } from '../message/original-topic.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {
@@ -198,7 +199,7 @@ function receivePermission(session: Session, { topic }: Message): Check {
   const { policies, subject } = rights.basis
   const { allowed, why } = explain(policies, subject, 'receive', topic.shown)
   if (rights.receives(topic)) return { check, result: 'ok', found: why }
-  if (!allowed || !isAboutDeadLetters(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
+  if (!allowed || !hasOriginal(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
   const original = originalOf(topic.shown)
   return notPermitted(
     session,

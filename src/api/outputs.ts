@@ -8,7 +8,7 @@ import { bodyBytes, messageContent, messageFields, tenantName } from './messages
 import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { firstArrival } from './stored-messages.ts'
+import { birthNote, firstArrival } from './stored-messages.ts'
 
 // Outputs and bridges as the admin API shows them. No request names a destination: only the configuration does.
 
@@ -80,11 +80,7 @@ export const sampleFields = {
   qos: z.literal([0, 1, 2]).default(1),
   retain: z.boolean().default(false),
   client: z.string().default('').describe('Client id of the publisher.'),
-  birthNote: z
-    .string()
-    .regex(/^[["][^\x00-\x1f]*$/, 'must be `birthNote` of a value of a topic')
-    .optional()
-    .describe('As in a value of a topic.'),
+  birthNote: birthNote.describe('As in a value of a topic.'),
   user: z.string().default('').describe('User name of the publisher.'),
 }
 const sample = z.strictObject(sampleFields)

@@ -74,11 +74,17 @@ export const delayedContract = contractOf(paths.delayed, () => ({
   },
 }))
 
+export const birthNote = z
+  .string()
+  .regex(/^[["][^\x00-\x1f]*$/, 'must be `birthNote` of an earlier answer')
+  .optional()
+
 export const firstArrival = z
   .strictObject({
     atMs: z.number().min(-8.64e15).max(8.64e15).describe('Arrival time, in Unix milliseconds.'),
     offset: z.int().min(0),
     retain: z.boolean(),
+    birthNote: birthNote.describe('Names from its Sparkplug birth; only with the payload.'),
   })
   .describe('How a message that an output has rejected had reached it. A replay keeps these values.')
 

@@ -127,6 +127,7 @@ export class Broker implements BrokerSide {
         this.destinations.configured.has(address) || this.destinations.directory.nodesOf(address).length > 0,
       extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
       withdrawal: (by) => this.revocation.withdrawal(by),
+      reservesCertificates: () => this.parts.births.isOn,
       reservesEvents: () => this.#presence.isOn,
     }
   }
@@ -269,7 +270,8 @@ export class Broker implements BrokerSide {
     this.mqtt.context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
-    this.parts.formats.rules = settings.formats ?? []
+    parts.formats.rules = settings.formats ?? []
+    parts.births.configure()
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
     this.destinations.configure(settings.destinations)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)

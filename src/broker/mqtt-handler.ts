@@ -181,6 +181,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const { host, events, now } = this.parts
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
+    if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
     this.#consuming.closed(from, error)
     this.parts.peers.closed(from, error)
     const session = from.session

@@ -44,6 +44,7 @@ import type { BrokerServices } from '../broker-services.ts'
 import type { Broker } from './broker.ts'
 import type { RouterParts } from '../publish/message-router.ts'
 import { Formats } from '../formats/formats.ts'
+import { SparkplugBirths } from '../publish/sparkplug/births.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -144,6 +145,13 @@ export function createParts(
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const collections = options.collections ?? new Collections(store, clock)
+  const formats = new Formats(options.formats)
+  const senders = new Senders()
+  const births = new SparkplugBirths({
+    ...{ store, sessions, memory, formats, cluster, retained, topics, hooks, senders },
+    publish: (message) => later.publishing.submit('certificate', message),
+    hasEarlierRelease: () => later.destinations.partitions.hasEarlierRelease,
+  })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {
     host,
@@ -156,14 +164,15 @@ export function createParts(
     access,
     limits,
     durabilityPolicy,
-    formats: new Formats(options.formats),
+    formats,
     sessions,
     stored,
     delayed,
     deadLetters,
     fullQueues,
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
-    senders: new Senders(),
+    senders,
+    births,
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
     absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log, topics }, later),
     partitionRoutes: new PartitionRoutes(),

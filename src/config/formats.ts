@@ -52,7 +52,7 @@ export function formatsOf(
 }
 
 /** @throws Error that names the file */
-export function readSchema(path: string, readFile: ReadFile): ProtobufSchema {
+function readSchema(path: string, readFile: ReadFile): ProtobufSchema {
   const fail = (message: string): never => {
     throw new Error(message)
   }

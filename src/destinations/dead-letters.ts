@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
 import { MqttError, orRefusal } from '../message/reason.ts'
-import { type FirstArrival, firstArrivalOf, noteAbout, parseSenderNote } from '../message/sender-note.ts'
+import { birthNoteOf, type FirstArrival, firstArrivalOf, noteAbout, parseSenderNote } from '../message/sender-note.ts'
 import { asPropertyText } from '../message/text.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { timeText } from '../platform/host.ts'
@@ -45,6 +45,7 @@ export interface DeadLetter {
   /** Who has published a message that an output has rejected. */
   readonly publisher?: { readonly client: string; readonly user: string } | undefined
   /** What a replay restores of such a message. Letters of earlier releases do not have it. */
+  readonly birthNote?: string | undefined
   readonly arrival?: FirstArrival | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
@@ -255,7 +256,7 @@ export class DeadLetters extends StoredMessages {
       topic,
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
-      ...(sender !== undefined && { publisher: { client, user } }),
+      ...(sender !== undefined && { publisher: { client, user }, birthNote: birthNoteOf(sender) }),
       ...(arrival && { arrival }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }

@@ -25,9 +25,9 @@ export class ValueBudget {
   #spent = 0
   #pauseAt = valuesPerStep
 
-  constructor(payloadBytes: number) {
+  constructor(payloadBytes: number, most = maxValues) {
     if (payloadBytes > maxPayloadMiB * 2 ** 20) throw new FormatError(`it is larger than ${maxPayloadMiB} MiB`)
-    this.#limit = Math.min(maxValues, 4096 + 32 * payloadBytes)
+    this.#limit = Math.min(most, 4096 + 32 * payloadBytes)
   }
 
   /** True: the decoder should pause. */

@@ -9,10 +9,10 @@ export function isAboutDeadLetters(text: string): boolean {
 
 /**
  * The topic of the lost message in that of a dead letter, or the topics of lost messages that a filter covers.
- * @param text one for which `isAboutDeadLetters` holds
+ * @param text one for which `hasOriginal` holds
  * @returns "#" if it does not say: a topic that would be too long is left out
  */
 export function originalOf(text: string): string {
-  const reasonEnd = text.indexOf('/', deadLetterLevel.length + 1)
+  const reasonEnd = text.indexOf('/', text.indexOf('/') + 1)
   return reasonEnd < 0 || reasonEnd === text.length - 1 ? '#' : text.slice(reasonEnd + 1)
 }

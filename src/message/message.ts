@@ -1,6 +1,7 @@
 import { copyBytes, copyInto } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import type { QoS, Topic } from './topic.ts'
+import { birthNoteBytes } from './sender-note.ts'
 
 /**
  * Estimated memory of a message in addition to its bytes. It counts for all byte limits, so that they also limit tiny
@@ -14,6 +15,7 @@ class MessageOrigin {
   serial = 0
   sender: string | undefined = undefined
   owner: string | undefined = undefined
+  birthNoteBytes = 0
 }
 
 /**
@@ -108,7 +110,10 @@ export class Message {
   }
 
   set sender(sender: string | undefined) {
-    if (sender !== this.sender) (this.#clusterData ??= new MessageOrigin()).sender = sender
+    if (sender === this.sender) return
+    const data = (this.#clusterData ??= new MessageOrigin())
+    data.sender = sender
+    data.birthNoteBytes = birthNoteBytes(sender)
   }
 
   /** Whose share it uses as a retained message: a result of `ownerOf`. Undefined: that of anonymous clients. */
@@ -126,12 +131,14 @@ export class Message {
 
   /** Memory that the message counts for limits. */
   get bytes(): number {
-    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0)
+    // The names of Sparkplug metrics can be many times as large as the payload.
+    const noteBytes = this.#clusterData === undefined ? 0 : this.#clusterData.birthNoteBytes
+    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0) + noteBytes
   }
 
   /** Bytes of the topic, payload and properties. */
   get contentBytes(): number {
-    return this.bytes - overheadBytes - this.topic.hiddenBytes
+    return this.topic.wire.length + this.payloadLength + (this.properties?.length ?? 0)
   }
 
   /** The payload as a view, which must not be changed. */

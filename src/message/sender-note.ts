@@ -87,6 +87,11 @@ export function birthNoteOf(note: string | undefined): string | undefined {
     : note!.slice(start + 1, note!.indexOf(birthMark, start + 1))
 }
 
+export function birthNoteBytes(note: string | undefined): number {
+  // The usual note begins with its client, and needs no search.
+  return note === undefined || note.charCodeAt(0) === 0 ? 0 : (birthNoteOf(note)?.length ?? 0)
+}
+
 /** Replaces or removes the part about the birth. */
 export function withBirthNote(note = '\0\0', birthNote: string | undefined): string | undefined {
   const start = note.search(/[\0\x04-\x06]/)

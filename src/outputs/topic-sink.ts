@@ -4,7 +4,7 @@ import { asBuffer } from '../message/bytes.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import { parseSenderNote, senderNote } from '../message/sender-note.ts'
+import { birthNoteOf, withBirthNote, parseSenderNote, senderNote } from '../message/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { type QoS, type Topic, TopicTable } from '../message/topic.ts'
 import { userPropertyOf } from '../message/user-properties.ts'
@@ -204,6 +204,8 @@ export class TopicSink implements Sink {
         publisher,
       )
       copy.sender = senderNote(name, record.client, record.user, parseSenderNote(message.sender).shareUser)
+      const birthNote = computed === undefined ? birthNoteOf(message.sender) : undefined
+      if (birthNote !== undefined) copy.sender = withBirthNote(copy.sender, birthNote)
       return copy
     } catch (error) {
       throw error instanceof MqttError

@@ -19,6 +19,7 @@ import { wrap, wrappedFor } from '../destinations/partitions/envelope.ts'
 import type { PartitionRoutes, PartitionTarget } from '../destinations/partitions/routes.ts'
 import { PartitionCopies } from './partition-copies.ts'
 import { assert } from '../message/reason.ts'
+import type { SparkplugBirths } from './sparkplug/births.ts'
 
 export interface RouterParts extends Pick<
   BrokerServices,
@@ -38,6 +39,7 @@ export interface RouterParts extends Pick<
   readonly deadLetters: DeadLetters
   readonly fullQueues: FullQueues
   readonly senders: Senders
+  readonly births: SparkplugBirths
   readonly mesh: BridgeMesh
   readonly partitionRoutes: PartitionRoutes
   readonly absentDestinations: AbsentDestinations
@@ -203,7 +205,7 @@ export class MessageRouter {
       partitionRoutes.any && message !== this.#partitioned ? partitionRoutes.targetsOf(message) : undefined
     if (targets !== undefined)
       return this.#routeWithPartitions(message, targets, publisher, packetId, durability, repeatedBy)
-    if (senders.areNoted) senders.note(message)
+    if (senders.isActive) senders.noteAll(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++

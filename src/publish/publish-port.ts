@@ -122,6 +122,8 @@ export class PublishPort {
     const message =
       origin === 'dead-letter' || origin === 'tx-check' || origin === 'output' ? sent : withoutBrokerProperties(sent)
     const durability = router.durabilityOf(address.topic)
+    if (origin === 'delayed' || origin === 'will') this.#parts.births.markLate(message)
+    if (address.kind === 'delayed' && origin !== 'will') this.#parts.births.withheld(undefined, address.topic)
     if (address.kind === 'delayed') return this.delayed.submit(message, options?.publisher, durability)
     assert(address.kind === 'plain', 'only peers have transactions')
     if (origins[origin].whenFull === 'skip') return this.#routePastFull(message, durability)
@@ -129,7 +131,10 @@ export class PublishPort {
     if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
       return noRoom('the shares of the buffer of an output are not counted yet')
     const why = router.refusal(message, undefined, durability, true, options?.ignoresShares)
-    if (why !== undefined) return noRoom(why)
+    if (why !== undefined) {
+      if (origin !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
+      return noRoom(why)
+    }
     const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
   }
@@ -147,6 +152,7 @@ export class PublishPort {
   #admit(from: Peer, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
     const address = this.admission.address('publish', message.topic)
+    if (!(address instanceof MqttError) && address.kind !== 'plain') this.#parts.births.withheld(from, address.topic)
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
     else if (address instanceof MqttError) this.receipts.deny(from, message, id, address)
     else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)

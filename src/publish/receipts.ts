@@ -13,8 +13,11 @@ import type { AwaitedStorage } from './message-router.ts'
 import type { QoS } from '../message/topic.ts'
 import type { AckSender } from '../durability/ack-gate.ts'
 import type { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
+import type { SparkplugBirths } from './sparkplug/births.ts'
 
-type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'>
+type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & {
+  readonly births: SparkplugBirths
+}
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {
@@ -126,6 +129,7 @@ export class Receipts {
   #count(from: Peer, message: Message, reason: Reason, problem: MessageProblem | undefined): void {
     const session = from.session!
     from.producer?.refused()
+    this.#parts.births.withheld(from, message.topic)
     this.#parts.ledger.refuse(reason, from.clientId, message, problem)
     session.published++
     session.refused++

@@ -45,7 +45,7 @@ test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'partit
 test('the stores of the current format have a row in each table from format 7 on', async () => {
   const golden = join(here, `state-${format}`)
   const used = new Set<string>()
-  for (const folder of ['services', 'mesh']) {
+  for (const folder of ['services', 'mesh', 'sparkplug']) {
     const listed = new Godwit(['store', 'ls', '--json', join(golden, folder)])
     expect(await listed.code).toBe(0)
     for (const table of Object.keys((JSON.parse(listed.out.text) as { tables: object }).tables)) used.add(table)

@@ -1,4 +1,4 @@
-import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { originalOf } from '../../message/dead-letter-topic.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicFilter } from '../../message/topic.ts'
 import { Decisions } from './decisions.ts'
@@ -16,6 +16,7 @@ import {
   unusable,
   verdict,
 } from './rules.ts'
+import { hasOriginal } from '../../message/original-topic.ts'
 
 /** The parts of an identity that permissions depend on. */
 export interface Holder extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source'>> {
@@ -191,7 +192,7 @@ export class ClientPermissions {
   receivesAll(filter: TopicFilter): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
-    if (isAboutDeadLetters(clientFilter(filter))) return false
+    if (hasOriginal(clientFilter(filter))) return false
     const requested = new RequestedTopic(clientFilter(filter))
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
@@ -210,7 +211,7 @@ export class ClientPermissions {
 
   /** A dead letter has the payload of the lost message, so it needs the permission for that message too. */
   #receivesOriginal(topic: string): boolean {
-    if (this.#policies.length === 0 || !isAboutDeadLetters(topic)) return true
+    if (this.#policies.length === 0 || !hasOriginal(topic)) return true
     const original = originalOf(topic)
     if (original === '#') return this.receivesAll(original as TopicFilter)
     return (this.#granted(new RequestedTopic(original)) & Act.receive) !== 0 && this.#receivesOriginal(original)

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import { resolvedStart } from '../../destinations/stream/start.ts'
 import type { Message } from '../../message/message.ts'
-import { replayNote, senderNote } from '../../message/sender-note.ts'
+import { replayNote, withBirthNote, senderNote } from '../../message/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../outputs/fields.ts'
@@ -104,6 +104,7 @@ export class OutputAdmin {
     const message = addedMessage(this.#broker, topic, tenant, content)
     if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
     message.sender = arrival ? replayNote(client, user, arrival) : senderNote('', client, user)
+    message.sender = withBirthNote(message.sender, arrival?.birthNote)
     await this.#durably(name, () => {
       if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
     })
@@ -113,6 +114,7 @@ export class OutputAdmin {
   async #publishIncoming(name: string, message: Message): Promise<void> {
     const { publishing, parts } = this.#broker
     message.sender = senderNote(name, bridgeClientId(name), '')
+    parts.births.markLate(message)
     const result = publishing.submit('bridge', message)
     if (result instanceof MqttError) throw new AdminProblem(409, 'full', result.message)
     await untilDurable(parts, parts.store.sync())

@@ -60,7 +60,9 @@ export class DeadLetterAdmin {
   show(id: number): FullLetter {
     const letter = this.#letters.letter(id)
     if (!letter) throw missing('message', String(id))
-    return { ...this.#item(id, letter), ...contentOf(letter.message) } as FullLetter
+    const { arrival, birthNote } = letter
+    const named = arrival && birthNote !== undefined && { arrival: { ...arrival, birthNote } }
+    return { ...this.#item(id, letter), ...contentOf(letter.message), ...named } as FullLetter
   }
 
   removeAll(selection: LetterSelection): Promise<Affected> {
@@ -96,7 +98,7 @@ export class DeadLetterAdmin {
   }
 
   #item(id: number, found = this.#letters.letter(id)): DeadLetterItem {
-    const { message, ...letter } = found ?? {}
+    const { message, birthNote: _content, ...letter } = found ?? {}
     return { id, node: this.#node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
   }
 

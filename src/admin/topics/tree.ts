@@ -3,9 +3,10 @@ import { naturalOrder } from '../../api/natural-order.ts'
 import { previewBytes, type TopicItem, type TopicPage, type TopicQuery, type TopicSearch } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { Topic } from '../../message/topic.ts'
-import { seenValue } from '../../monitoring/topic-values.ts'
+import { followedPayloadBytes, seenValue } from '../../monitoring/topic-values.ts'
 import { TopicNames } from './names.ts'
 import { payloadStartOf, shownValue } from './values.ts'
+import { AnswerDecoder } from './decoded.ts'
 
 /** Lists the topics of this node that have retained messages or traffic, with one item more than `limit` if there is a next page. */
 export class TopicTree {
@@ -41,12 +42,22 @@ export class TopicTree {
   *#page(names: Steps<string[]>, prefix: string, payload: boolean): Steps<TopicPage> {
     this.watch()
     const items: TopicItem[] = []
+    const decoder = new AnswerDecoder(this.#parts.formats)
     for (const topic of yield* names) {
-      items.push(this.#item(topic, topic.slice(prefix.length), payload))
+      const item = this.#item(topic, topic.slice(prefix.length), payload)
+      if (payload && this.#parts.formats.ofTopic(topic)) yield* this.#addDecoded(item, decoder)
+      items.push(item)
       yield
     }
     const { incomplete, valuesLeftOut } = this.#parts.activity
     return { items, incomplete, valuesLeftOut }
+  }
+
+  *#addDecoded({ topic, latest, retained }: TopicItem, decoder: AnswerDecoder): Steps<void> {
+    const seen = latest && this.#parts.activity.ordered.find(topic)!.latest!
+    const kept = retained && seenValue(this.#parts.retained.get(topic)!, 0, followedPayloadBytes)
+    if (seen) Object.assign(latest, yield* decoder.fields(topic, seen))
+    if (kept) Object.assign(retained, yield* decoder.fields(topic, kept))
   }
 
   #item(topic: string, level: string, payload: boolean): TopicItem {

@@ -18,8 +18,9 @@ import { decimal, integer, qos, repeatedly, topicFilter } from '../support/flags
 import { usageError, type Io, note } from '../support/io.ts'
 import { consumes } from '../../destinations/address.ts'
 import type { QoS } from '../../message/topic.ts'
+import type { DecodeFlags } from '../support/client/decoding.ts'
 
-interface SubFlags extends ClientFlags, OutputFlags, InboxFlags {
+interface SubFlags extends ClientFlags, OutputFlags, InboxFlags, DecodeFlags {
   readonly topic?: readonly string[]
   readonly unsubscribe?: readonly string[]
   readonly wait?: number
@@ -63,6 +64,11 @@ export function subCommand(io: Io): Command {
     )
     .option('--random-filter <percent>', 'show only this percentage of the messages, chosen at random', decimal(0, 100))
   outputFlags(command)
+    .addOption(
+      new Option('--decode <format>', 'show binary payloads as JSON').choices(['sparkplug', 'protobuf', 'cbor']),
+    )
+    .option('--schema <file>', 'the .proto file, for --decode protobuf')
+    .option('--type <name>', 'the message in that file, with its package')
     .option('-w, --watch', 'on a terminal, keep the last message of each topic on a line of its own')
     .addOption(
       new Option('--message-rate', 'print the number of messages of each second in place of the messages').conflicts([
@@ -98,9 +104,13 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
     count++
     return ''
   }
-  const printer = flags.messageRate ? counted : printerFor(flags, io)
+  const decodes = (flags.decode ?? flags.schema ?? flags.type) !== undefined
+  const decoding = decodes ? new (await import('../support/client/decoding.ts')).Decoding(flags) : undefined
+  const plain = printerFor(flags, io)
+  const printer = flags.messageRate ? counted : (decoding?.printer(plain, io) ?? plain)
   const inbox = new Inbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io.stdout)
-  const { receive, closed } = inbox
+  const { closed } = inbox
+  const receive = decoding?.following(inbox.receive) ?? inbox.receive
   await withConnection(
     flags.retainedOnly ? askingForMarkers(settings) : settings,
     io,

@@ -48,6 +48,7 @@ export class Conversion {
     const values = {
       ...this.#access(kept, global.get('dynamic_security') !== undefined),
       ...storage,
+      ...(global.get('sparkplug_aware') && { formats: [{ filter: 'spBv1.0/#', format: 'sparkplug' }] }),
       user: userOf(global),
       ...loggingOf(global),
       maxConnections: global.get('global_max_connections')?.number() || undefined,

@@ -41,8 +41,10 @@ export class Plugins {
       else if (name === 'persist_sqlite') {
         line.mark('unsupported', 'godwit stores its data on disk, but does not import the SQLite file')
         global.add(line, name)
-      } else if (name === 'sparkplug_aware') line.mark('unsupported', 'godwit loads no plugins')
-      else {
+      } else if (name === 'sparkplug_aware') {
+        for (const used of [line, ...uses.map(([, use]) => use)]) used.mark('converted', 'formats')
+        if (uses.length > 0) global.add(line, name)
+      } else {
         line.mark('unsupported', 'godwit loads no plugins', true)
         for (const [section, use] of uses)
           section.restrict(use, 'godwit loads no plugins; use password_file and acl_file')

@@ -1,7 +1,7 @@
 import { notAllowed } from '../../authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { clientInfo, type Peer } from '../../clients/peer.ts'
-import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { originalOf } from '../../message/dead-letter-topic.ts'
 import { isAboutEvents } from '../../message/event-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
@@ -9,6 +9,7 @@ import { type ParsedFilter, parseFilter, type QoS, type TopicFilter } from '../.
 import { isPropertyEntry } from '../../sessions/property-entries.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import { type DestinationFilter, parseDestinationFilter } from '../address.ts'
+import { hasOriginal } from '../../message/original-topic.ts'
 
 // Decides what a peer may subscribe to: for every protocol, and for `godwit acl test`.
 
@@ -125,9 +126,9 @@ export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: Parsed
   return undefined
 }
 
-/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters and events. */
+/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates and events. */
 function isReservedFilter(filter: string, hasTenant: boolean): boolean {
-  if (hasTenant) return filter.startsWith('$') && !isAboutDeadLetters(filter) && !isAboutEvents(filter)
+  if (hasTenant) return filter.startsWith('$') && !hasOriginal(filter) && !isAboutEvents(filter)
   return isTenantTopic(filter) || isPropertyEntry(filter)
 }
 
@@ -148,7 +149,7 @@ function hookFilters({ entry, parsed, denied, destination }: FilterToCheck, { to
   if (parsed === undefined || denied) return []
   const prefix = topicPrefix?.text ?? ''
   const withOriginals = (filter: string): string[] =>
-    isAboutDeadLetters(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
+    hasOriginal(filter) ? [filter, ...withOriginals(originalOf(filter))] : [filter]
   const questions = ({ filter, group }: ParsedFilter, isForCreation: boolean): HookFilter[] =>
     withOriginals(filter).map((one) => ({ filter: prefix + one, group, isForCreation }))
   const asSent = topicPrefix ? parseFilter(entry.filter) : parsed

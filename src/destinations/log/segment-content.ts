@@ -4,10 +4,12 @@ import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../mess
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { withShortenedTopic } from './long-topics.ts'
+import { withBirthNote } from '../../message/sender-note.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
 //
-//   content   encoding u8 · PUBLISH packets · a row for each · number of rows u32     encoding 1: the rest is deflated
+//   content   encoding u8 · PUBLISH packets · birth notes · a row for each packet · number of rows u32     encoding 1: the rest is deflated
+//   note      offset in the segment u16 · text                                         earlier releases skip them
 //   row       offset in the segment u16 · QoS u8 · bytes of properties that the broker added u8 · bytes of the packet u32
 //             · arrival time f64 · expiry in the store's time f64
 //
@@ -30,6 +32,7 @@ export class SegmentEncoder {
   latestMs = 0
   readonly #packets = new RecordWriter(segmentBytes + 4096)
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
+  readonly #birthNotes = new RecordWriter(64)
   readonly #offsetMs: number
 
   /** @param offsetMs `Store.offsetMs` */
@@ -39,7 +42,7 @@ export class SegmentEncoder {
   }
 
   get bytes(): number {
-    return this.#packets.at + this.#rows.at
+    return this.#packets.at + this.#rows.at + this.#birthNotes.at
   }
 
   /** @param addedBytes so many bytes at the start of the message's properties were added by the broker */
@@ -47,6 +50,13 @@ export class SegmentEncoder {
     const start = this.#packets.at
     this.#addPacket(message)
     this.#addRow(index, message, message.qos, atMs, addedBytes, start)
+  }
+
+  /** For a message without its sender. */
+  addBirthNote(index: number, note: string | undefined): void {
+    if (note === undefined) return
+    this.#birthNotes.u16(index)
+    this.#birthNotes.text(note)
   }
 
   addWithSender(index: number, message: Message, atMs: number): void {
@@ -68,6 +78,7 @@ export class SegmentEncoder {
 
   finish(compresses: boolean): Buffer {
     const rows = this.#rows
+    this.#packets.bytes(this.#birthNotes.buffer, 0, this.#birthNotes.at)
     this.#packets.bytes(rows.buffer, 0, rows.at)
     this.#packets.u32(rows.at / Row.bytes)
     const plain = this.#packets.view()
@@ -100,6 +111,8 @@ export class SegmentContent {
   /** Where the row and the packet of each message begin, by index. */
   readonly #rows: Uint32Array
   readonly #packets: Uint32Array
+  /** Where the birth note of each message begins; 0: it has none. */
+  #birthNotes: Uint32Array | undefined = undefined
   readonly #reader = new RecordReader()
   /** Of the packet whose topic was read last. */
   #payloadEnd = 0
@@ -152,6 +165,8 @@ export class SegmentContent {
     const message = new Message(topic, qos, retain, bytes, payloadStart, this.#payloadEnd, properties, expiresAtMs)
     reader.at = this.#payloadEnd
     if (reader.left > 0) message.sender = reader.text()
+    const noteAt = this.#birthNotes?.[index]
+    if (noteAt) message.sender = withBirthNote(undefined, reader.over(bytes, noteAt, bytes.length).text())
     return message
   }
 
@@ -163,13 +178,20 @@ export class SegmentContent {
   }
 
   #index(rowsEnd: number): void {
-    for (let row = rowsEnd - this.count * Row.bytes, at = 0; row < rowsEnd; row += Row.bytes) {
+    const rowsStart = rowsEnd - this.count * Row.bytes
+    let at = 0
+    for (let row = rowsStart; row < rowsEnd; row += Row.bytes) {
       const index = this.#view.getUint16(row + Row.index, true)
       this.#rows[index] = row
       this.#packets[index] = at
       const length = this.#view.getUint32(row + Row.length, true)
       if (length > maxTopicBytes && this.#repair(row, at, at + length)) return this.#index(this.#bytes.length - 4)
       at += length
+    }
+    for (const reader = this.#reader.over(this.#bytes, at, rowsStart); reader.left > 0; reader.block()) {
+      const index = reader.u16()
+      this.#birthNotes ??= new Uint32Array(this.#rows.length)
+      this.#birthNotes[index] = reader.at
     }
   }
 

@@ -120,6 +120,16 @@ export const payloadType = message('Payload', {
   body: bytes,
 })
 
+const outlineFields = new Set(['metrics', 'seq', 'uuid', 'name', 'alias', 'type', 'int', 'long', 'template'])
+const outlines = new Map([payloadType, metric, template].map((type) => [type, message(type.name)]))
+for (const [{ fields }, outline] of outlines)
+  for (const [number, field] of fields)
+    if (outlineFields.has(field.name))
+      outline.fields.set(number, { ...field, type: outlines.get(field.type as MessageType) ?? field.type })
+
+/** Only the fields that are needed when a message arrives. */
+export const outlineType = outlines.get(payloadType)!
+
 /** The `uuid` with which the libraries of Eclipse Tahu mark a compressed payload. */
 export const compressedMark = 'SPBV1.0_COMPRESSED'
 

@@ -1,5 +1,36 @@
+import { hasOriginal } from '../../message/original-topic.ts'
+import { hiddenPrefixLength } from '../../message/tenant-name.ts'
+
 /** Before the topic of a birth, for its retained copy. */
 export const certificatePrefix = '$sparkplug/certificates/'
 
 /** The state of a host application is JSON, or text before version 3.0. */
 export const isStateTopic = (name: string): boolean => /(?:^|(?:^|\/)spBv1\.0\/)STATE\/[^/]+$/.test(name)
+
+export interface SparkplugTopic {
+  /** The topic of the edge node's NBIRTH, with all levels before the namespace, such as those of a tenant or bridge. */
+  readonly edge: string
+  /** Empty: the message is about the edge node itself. */
+  readonly device: string
+  readonly kind: 'BIRTH' | 'DATA' | 'DEATH' | 'CMD'
+}
+
+const ending = /(?<=^|\/)spBv1\.0\/([^/]+)\/([ND])(BIRTH|DATA|DEATH|CMD)\/([^/]+)(?:\/([^/]+))?$/
+
+/** Undefined: it is no topic of an edge node or device. */
+export function parseSparkplugTopic(name: string): SparkplugTopic | undefined {
+  const found = ending.exec(name)
+  if (found === null || hasOriginal(name.slice(hiddenPrefixLength(name)))) return undefined
+  const [, group, level, kind, node, device = ''] = found
+  if ((level === 'N') !== (device === '')) return undefined
+  return {
+    edge: `${name.slice(0, found.index)}spBv1.0/${group}/NBIRTH/${node}`,
+    device,
+    kind: kind as SparkplugTopic['kind'],
+  }
+}
+
+export function certificateTopic(birth: string): string {
+  const tenantEnd = hiddenPrefixLength(birth)
+  return birth.slice(0, tenantEnd) + certificatePrefix + birth.slice(tenantEnd)
+}

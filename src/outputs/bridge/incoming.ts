@@ -321,6 +321,7 @@ export class BridgeIncoming {
     if (isCopy && memory.tooLarge.get(message.topic.name) === sum) return error
     if (message.retain) memory.tooLarge.set(message.topic.name, sum)
     message.sender = senderNote('', bridgeClientId(name), '')
+    this.#broker.parts.births.withheld(undefined, message.topic)
     this.#broker.parts.deadLetters.add(loss, bufferAddress(name), message, 1, `an incoming message: ${why}`)
     return error
   }

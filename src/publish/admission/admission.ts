@@ -15,6 +15,7 @@ import { addressFor, type Origin, republishedBy } from './origins.ts'
 import { publishActions, publishDenial } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { isAboutCertificates } from '../../message/original-topic.ts'
 
 type AdmissionParts = PublisherParts &
   Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'>
@@ -27,6 +28,7 @@ export interface AdmissionRules {
   readonly withdrawal: (by: LeftBy) => MqttError | undefined
   /** Presence is on, so only the broker publishes to `$events/…`. */
   readonly reservesEvents: () => boolean
+  readonly reservesCertificates: () => boolean
 }
 
 /** The origins that are published for a client that was allowed to send them earlier. */
@@ -72,6 +74,7 @@ export class Admission {
   }
 
   eventDenial({ topic }: Address): MqttError | undefined {
+    if (isAboutCertificates(topic.shown) && this.rules.reservesCertificates()) return reservedTopic
     return this.rules.reservesEvents() && isAboutEvents(topic.shown) ? reservedTopic : undefined
   }
 

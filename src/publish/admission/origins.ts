@@ -25,6 +25,8 @@ export const origins = {
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
   'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
   presence: { kinds: ['plain'], whenFull: 'skip' },
+  /** The retained copy of a Sparkplug birth. */
+  certificate: { kinds: ['plain'], whenFull: 'skip' },
   admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */

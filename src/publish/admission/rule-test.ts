@@ -9,7 +9,7 @@ import {
 import { Permissions } from '../../access/rules/permissions.ts'
 import type { Subject } from '../../access/rules/placeholders.ts'
 import { type Action, actionsOf, type Policy, type RulePlace, type Statement } from '../../access/rules/rules.ts'
-import { isAboutDeadLetters, originalOf } from '../../message/dead-letter-topic.ts'
+import { originalOf } from '../../message/dead-letter-topic.ts'
 import { MqttError } from '../../message/reason.ts'
 import { tenantLevel } from '../../message/tenant-name.ts'
 import { parseFilter, parseTopicName, Topic } from '../../message/topic.ts'
@@ -19,6 +19,7 @@ import { addressFor } from './origins.ts'
 import { forbiddenFeature, publishActions, publishDenial } from './permission-checks.ts'
 import { neededFilters, reservedFilter, subscribeDenial } from '../../destinations/consumers/subscribe-checks.ts'
 import type { Permitted } from '../../sessions/rights.ts'
+import { hasOriginal } from '../../message/original-topic.ts'
 
 // The functions of the broker decide. This file only finds the rules that explain their answers.
 
@@ -104,7 +105,7 @@ function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
 /** A dead letter also needs the permission for the lost message. */
 function receivingOf(basis: Basis, filter: string): Receiving {
   const own = explainReceiving(basis.policies, basis.subject, filter)
-  if (own.delivered === 'none' || !isAboutDeadLetters(filter)) return own
+  if (own.delivered === 'none' || !hasOriginal(filter)) return own
   const original = receivingOf(basis, originalOf(filter))
   return original.delivered === 'all' ? own : { ...original, why: `by their original topics: ${original.why}` }
 }

@@ -37,12 +37,13 @@ import {
   type TransactionState,
 } from './transaction.ts'
 import { assert } from '../../message/reason.ts'
+import type { SparkplugBirths } from '../sparkplug/births.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
   'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate'
 > &
-  RoomParts & { readonly senders: Senders }
+  RoomParts & { readonly senders: Senders; readonly births: SparkplugBirths }
 
 interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
@@ -367,6 +368,7 @@ export class LocalTransactions {
     const { message, note } = copy
     const publish = (): Lsn => {
       const sent = this.#sentBy(message, transaction.current, note).keep()
+      this.#context.births.markLate(sent)
       observer.published?.(sent, clientIdOf(transaction.current.client))
       return steps.router.inject(sent, store.highestDurability, 'record')
     }

@@ -80,6 +80,16 @@ const rows: Record<Origin, Row> = {
       return () => site.connect('eve')
     },
   },
+  certificate: {
+    isOfClient: false,
+    topic: '$sparkplug/certificates/door/spBv1.0/g/NBIRTH/n',
+    async prepare(site) {
+      site.settings = { formats: [{ filter: 'door/#', format: 'sparkplug' }] }
+      await site.reload()
+      const topic = `${site.prefix}door/spBv1.0/g/NBIRTH/n`
+      return () => site.broker.node.broker.inject({ topic, payload, qos: 0, retain: false })
+    },
+  },
   admin: {
     isOfClient: false,
     prepare({ broker, prefix }) {
@@ -136,7 +146,8 @@ describe.each(schemes)('with %s', (scheme) => {
     const publish = await row.prepare(site)
     const [door, spy] = [await site.connect('door'), await site.connect('spy')]
     expect(await door.subscribe(row.topic ?? 'door/#')).toBe(0)
-    for (const filter of ['#', '+/+/door/open', '$dlq/#', '$dlq/+/door/#', '$events/#']) await spy.subscribe(filter)
+    for (const filter of ['#', '+/+/door/open', '$dlq/#', '$dlq/+/door/#', '$sparkplug/#', '$events/#'])
+      await spy.subscribe(filter)
     if (isRevoked) await site.revoke()
     await publish()
     await site.clock.advance('1s')

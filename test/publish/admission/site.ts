@@ -14,7 +14,7 @@ import { RawClient, type Received } from '../../support/raw.ts'
 type User = 'eve' | 'door' | 'spy'
 
 const all = ['publish', 'retain', 'will', 'subscribe', 'receive', 'shared']
-const everything = ['#', '$dlq/#', '$queue/#', '$stream/#']
+const everything = ['#', '$dlq/#', '$queue/#', '$stream/#', '$sparkplug/#']
 export const rule = (effect: string, user: User, topics: string[], actions = all) => ({
   effect,
   who: { users: [user] },
@@ -36,9 +36,11 @@ user door
 topic #
 topic $dlq/#
 topic $events/#
+topic $sparkplug/#
 user spy
 topic read #
 topic read $dlq/#
+topic read $sparkplug/#
 topic deny door/#
 `
 
@@ -121,17 +123,17 @@ export class Site {
       hooks: { auth: { users } },
       tenants: { auth: { users }, permissions: rules(isRevoked), tenants: { north: {} } },
     }[this.scheme]
-    const { auth, permissions, tenants, deadLetters, destinations, presence } = this.files.config(
+    const { auth, permissions, tenants, deadLetters, destinations, presence, formats } = this.files.config(
       JSON.stringify({ ...settings, deadLetters: {}, ...this.settings }),
     )
-    return { auth, permissions, tenants, deadLetters, destinations, presence }
+    return { auth, permissions, tenants, deadLetters, destinations, presence, formats }
   }
 
   #hooks(): Hooks {
     return {
       authorizePublish: ({ username }, { topic }) =>
         Promise.resolve(username !== 'eve' || (!this.#isRevoked && topic.startsWith('door/'))),
-      authorizeSubscribe: ({ username }, { filter }) => username === 'door' || filter.startsWith('$dlq/'),
+      authorizeSubscribe: ({ username }, { filter }) => username === 'door' || /^\$(dlq|sparkplug)\//.test(filter),
     }
   }
 }

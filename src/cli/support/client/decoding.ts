@@ -1,0 +1,83 @@
+import { ProtobufSchema } from '../../../formats/protobuf/schema.ts'
+import { FormatError } from '../../../formats/decoded.ts'
+import { cborFormat, type PayloadFormat, protobufFormat, sparkplugFormat } from '../../../formats/formats.ts'
+import { EdgeNodes } from '../../../formats/sparkplug/edge-nodes.ts'
+import { isStateTopic, parseSparkplugTopic } from '../../../formats/sparkplug/topic.ts'
+import { toJson } from '../../../outputs/json.ts'
+import { finish } from '../../../util/steps.ts'
+import { type Io, note, usageError } from '../io.ts'
+import { readFile } from '../read-file.ts'
+import { escapeControls } from '../terminal.ts'
+import type { Receive } from './link.ts'
+import type { Printer } from './output.ts'
+
+export interface DecodeFlags {
+  readonly decode?: PayloadFormat['name']
+  readonly schema?: string
+  readonly type?: string
+}
+
+const maxBirthBytes = 256 * 2 ** 20
+
+/** For `sub --decode`. It follows the births itself, so it works with any broker. */
+export class Decoding {
+  readonly #format: PayloadFormat
+  readonly #edges = new EdgeNodes({ resize: (_, bytes) => this.#resize(bytes) })
+  #birthBytes = 0
+  /** Of the last message. */
+  #birthNote: string | undefined = undefined
+
+  /** @throws CliError */
+  constructor(flags: DecodeFlags) {
+    this.#format = formatOf(flags)
+  }
+
+  /** Births and sequence numbers count also in messages that are not shown. */
+  following(receive: Receive): Receive {
+    return (name, packet, client) => {
+      const topic = this.#format === sparkplugFormat ? parseSparkplugTopic(name) : undefined
+      if (topic && packet.retain) this.#edges.miss(topic, 'was retained')
+      this.#birthNote = topic && !packet.retain ? this.#edges.follow(topic, packet.payload as Buffer, '') : undefined
+      return receive(name, packet, client)
+    }
+  }
+
+  /** A payload that cannot be decoded is printed as it is, because a queue may have given it to nobody else. */
+  printer(print: Printer, io: Io): Printer {
+    return (message) => {
+      const { topic, payload, packet } = message
+      if ((packet.retain && payload.length === 0) || (this.#format === sparkplugFormat && isStateTopic(topic)))
+        return print(message)
+      try {
+        return print({
+          ...message,
+          payload: Buffer.from(toJson(finish(this.#format.decode(payload, this.#birthNote)))),
+        })
+      } catch (error) {
+        if (!(error instanceof FormatError)) throw error
+        note(io, escapeControls(`${topic}: ${error.message}`))
+        return print(message)
+      }
+    }
+  }
+
+  #resize(bytes: number): boolean {
+    if (this.#birthBytes + bytes > maxBirthBytes) return false
+    this.#birthBytes += bytes
+    return true
+  }
+}
+
+function formatOf({ decode, schema, type }: DecodeFlags): PayloadFormat {
+  if (decode !== 'protobuf') {
+    if ((schema ?? type) !== undefined) throw usageError('--schema and --type need --decode protobuf')
+    return decode === 'cbor' ? cborFormat() : sparkplugFormat
+  }
+  if (schema === undefined || type === undefined)
+    throw usageError('--decode protobuf needs --schema FILE and --type NAME')
+  try {
+    return protobufFormat(new ProtobufSchema(schema, readFile), type)
+  } catch (error) {
+    throw usageError((error as Error).message)
+  }
+}

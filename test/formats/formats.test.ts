@@ -1,0 +1,283 @@
+import { readFileSync } from 'node:fs'
+import { posix } from 'node:path'
+import protobuf from 'protobufjs'
+import { describe, expect, test } from 'vitest'
+import { Preview, sampleRecord } from '../../src/admin/outputs/preview.ts'
+import { silentLog } from '../../src/api/log-level.ts'
+import { loadConfig } from '../../src/config/config.ts'
+import { FormatError } from '../../src/formats/decoded.ts'
+import { cborFormat, Formats, type PayloadFormat, sparkplugFormat } from '../../src/formats/formats.ts'
+import { EdgeNodes } from '../../src/formats/sparkplug/edge-nodes.ts'
+import { comparedSettings } from '../../src/node/compared-settings.ts'
+import { DecodedPayload } from '../../src/outputs/decoded-payload.ts'
+import { toJson } from '../../src/outputs/json.ts'
+import { inTurns } from '../../src/outputs/pausable.ts'
+import { defaultShape } from '../../src/outputs/postgres/values.ts'
+import { nodeHost } from '../../src/platform/host.ts'
+import { finish } from '../../src/util/steps.ts'
+import { recordOf } from '../support/http-outputs.ts'
+import { birth, encoded } from './sparkplug-payloads.ts'
+
+const hex = (text: string): Buffer => Buffer.from(text, 'hex')
+const json = (format: PayloadFormat, bytes: Uint8Array, note?: string): string =>
+  toJson(finish(format.decode(bytes, note)))
+
+function configOf(formats: object[], files: Record<string, string> = {}, config = 'godwit.yaml') {
+  const all: Record<string, string> = { 'godwit.yaml': JSON.stringify({ formats }), ...files }
+  const readFile = (path: string): string => all[posix.normalize(path)] ?? expect.fail('no such file')
+  return loadConfig({ flags: { config }, env: {}, readFile })
+}
+
+const entry = { filter: 'a', format: 'protobuf', schema: 'acme/m.proto', type: 'acme.M' }
+const source = (fields: string, head = '', syntax = 'proto3'): string =>
+  `syntax = "${syntax}"; package acme; ${head} enum E { OFF = 0; ON = 1; } message M { ${fields} }`
+const formatOf = (text: string, files = {}): PayloadFormat =>
+  configOf([entry], { 'acme/m.proto': text, ...files }).formats![0]!.format
+
+describe('CBOR', () => {
+  test.each([
+    ['1bffffffffffffffff', '18446744073709551615'],
+    ['3bffffffffffffffff', '-18446744073709551616'],
+    ['c249010000000000000000', '18446744073709551616'],
+    ['c48221196ab3', '273.15'],
+    ['83f93e00fa41ad999af7', '[1.5,21.7,null]'],
+    ['a201022160', '{"1":2,"-2":""}'],
+    ['bf61619f0102ffff', '{"a":[1,2]}'],
+    ['7f616160626263ff', '"abc"'],
+    ['5f41014102ff', '"AQI="'],
+    ['d9d9f7c11a514b67b0', '"2013-03-21T20:04:00.000Z"'],
+    ['d8206161', '{"tag":32,"value":"a"}'],
+    ['a1695f5f70726f746f5f5fa1616101', '{"__proto__":{"a":1}}'],
+  ])('%s is %s', (bytes, text) => expect(json(cborFormat(), hex(bytes))).toBe(text))
+
+  test.each([
+    ['not enough data', ''],
+    ['not enough data', '9affffffff'],
+    ['more data follows', '0101'],
+    ['twice', 'a20101613102'],
+    ['not UTF-8', '61ff'],
+    ['ends nothing', '81ff'],
+    ['64 levels', '81'.repeat(100_000)],
+    ['4 MiB', '00'.repeat(2 ** 22 + 1)],
+  ])('refusal: %s', (why, bytes) => expect(() => json(cborFormat(), hex(bytes))).toThrow(why))
+
+  test('a large payload pauses, and the default table gets its value and its bytes', () => {
+    const bytes = `994e20${'01'.repeat(20_000)}`
+    const record = { ...recordOf(hex(bytes)), decoded: new DecodedPayload(cborFormat()) }
+    expect([...inTurns(() => record.decoded.value(record))].length).toBeGreaterThan(3)
+    expect(finish(inTurns(() => defaultShape.row(record, []))).slice(2)).toEqual([
+      JSON.stringify(Array(20_000).fill(1)),
+      `\\x${bytes}`,
+    ])
+  })
+})
+
+describe('Protobuf', () => {
+  const signed = ['0', '-1', '2147483647', '-2147483648']
+  const long = [...signed, '9007199254740993', '-4503599627370497', '-9223372036854775808', '9223372036854775807']
+  test.each([
+    ...['int32', 'sint32', 'sfixed32'].map((type) => [type, signed] as const),
+    ...['int64', 'sint64', 'sfixed64'].map((type) => [type, long] as const),
+    ...['uint32', 'fixed32'].map((type) => [type, ['4294967295']] as const),
+    ...['uint64', 'fixed64'].map((type) => [type, ['4294967296', '18446744073709551615']] as const),
+    ...['float', 'double'].map((type) => [type, ['21.7', '-1e-7']] as const),
+  ])('%s is exact, packed or not', (type, values) => {
+    for (const syntax of ['proto2', 'proto3']) {
+      const text = source(`repeated ${type} v = 1;`, '', syntax)
+      const reference = protobuf.parse(text).root.lookupType('M')
+      expect(json(formatOf(text), reference.encode(reference.fromObject({ v: values })).finish())).toBe(
+        `{"v":[${values.join()}]}`,
+      )
+    }
+  })
+
+  const imports = ['timestamp', 'duration', 'wrappers', 'struct', 'descriptor']
+    .map((name) => `import "google/protobuf/${name}.proto";`)
+    .join('')
+  test.each([
+    [
+      'int32 a_b = 1; E e = 2; optional bool o = 3; M m = 4; repeated M r = 5; string constructor = 6;',
+      '',
+      '{"a_b":0,"e":"OFF","r":[],"constructor":""}',
+    ],
+    ['repeated E e = 1;', '080108071001', '{"e":["ON",7]}'],
+    ['oneof o { int32 a = 1; int32 b = 2; }', '08011000', '{"b":0}'],
+    ['map<string, E> m = 1;', '0a0b0a095f5f70726f746f5f5f', '{"m":{"__proto__":"OFF"}}'],
+    ['map<sint64, M> m = 1;', '0a020801', '{"m":{"-1":{"m":{}}}}'],
+    ['google.protobuf.Timestamp t = 1;', '0a0208010a0410c0843d', '{"t":"1970-01-01T00:00:01.001Z"}'],
+    ['google.protobuf.Duration d = 1; google.protobuf.Int32Value i = 2;', '0a0208051200', '{"d":5,"i":0}'],
+    ['google.protobuf.Struct s = 1;', '0a120a070a0161120220010a070a016212020800', '{"s":{"a":true,"b":null}}'],
+  ])('%s', (fields, bytes, text) => expect(json(formatOf(source(fields, imports)), hex(bytes))).toBe(text))
+
+  test('proto2 has groups, declared defaults and required fields', () => {
+    const format = formatOf(
+      source(
+        'required int32 r = 1; optional E e = 2 [default = ON]; optional int64 n = 3 [default = -5]; optional group G = 4 { optional int32 x = 1; }',
+        '',
+        'proto2',
+      ),
+    )
+    expect(json(format, hex('080123080224'))).toBe('{"r":1,"e":"ON","n":-5,"g":{"x":2}}')
+    expect(() => json(format, hex(''))).toThrow('the required field r')
+  })
+
+  test('an import is found from the root of its project', () => {
+    const format = formatOf(source('U u = 1;', 'import "base/u.proto";'), {
+      'base/u.proto': 'syntax = "proto3"; message U { bool b = 1; }',
+    })
+    expect(json(format, hex('0a00'))).toBe('{"u":{"b":false}}')
+  })
+
+  test.each([
+    ['values', '0a00'.repeat(1000)],
+    ['the field f0 of acme.M has another type', '1200'],
+    ['ends inside a field', '0a0510'],
+    ['64 levels', '0b'.repeat(1000)],
+  ])('refusal: %s', (why, bytes) => {
+    const fields = Array.from({ length: 200 }, (_, at) => `int32 f${at} = ${at + 2};`).join('')
+    expect(() => json(formatOf(source(`repeated M m = 1; ${fields}`)), hex(bytes))).toThrow(why)
+  })
+})
+
+describe('Sparkplug', () => {
+  const dataSet = { columns: ['a'], types: [1], rows: [{ elements: [{ intValue: 255 }] }] }
+  test.each([
+    [1, { intValue: 0xe9 }, '-23'],
+    [1, { intValue: 0xffffffe9 }, '-23'],
+    [2, { intValue: 0x8000 }, '-32768'],
+    [2, { intValue: 0xffff8000 }, '-32768'],
+    [3, { intValue: 0x80000000 }, '-2147483648'],
+    [3, { longValue: -2 }, '-2'],
+    [4, { longValue: '-9223372036854775807' }, '-9223372036854775807'],
+    [7, { intValue: 0xffffffff }, '4294967295'],
+    [7, { longValue: 0xffffffff }, '4294967295'],
+    [8, { longValue: '18446744073709551615' }, '18446744073709551615'],
+    [9, { floatValue: 21.7 }, '21.7'],
+    [10, { doubleValue: 1, isNull: true }, 'null'],
+    [11, { booleanValue: false }, 'false'],
+    [13, { longValue: 5 }, '"1970-01-01T00:00:00.005Z"'],
+    [16, { datasetValue: dataSet }, '{"columns":["a"],"types":["Int8"],"rows":[[-1]]}'],
+    [23, { bytesValue: hex('d08a3075') }, '[-30000,30000]'],
+    [32, { bytesValue: hex('0300000020') }, '[false,false,true]'],
+    [33, { bytesValue: hex('4100004200') }, '["A","","B"]'],
+  ])('type %i: %j', (datatype, value, text) => {
+    const payload = encoded({ timestamp: 1000, metrics: [{ name: 'm', datatype, ...value }] })
+    expect(json(sparkplugFormat, payload)).toContain(`"value":${text},"timestamp":"1970-01-01T00:00:01.000Z"`)
+  })
+
+  test.each([
+    [{ datatype: 1, intValue: 300 }, '300 is no Int8'],
+    [{ datatype: 3, stringValue: '1' }, 'its value is no Int32'],
+    [{ intValue: 1 }, 'it has no data type'],
+    [{ datatype: 32, bytesValue: hex('ffffffff') }, 'its BooleanArray ends inside'],
+  ])('refusal of %j', (metric, why) =>
+    expect(() => json(sparkplugFormat, encoded({ metrics: [{ name: 'm', ...metric }] }))).toThrow(`metric "m": ${why}`),
+  )
+
+  function after(first: Buffer, metrics: object[]): string {
+    const edges = new EdgeNodes({ resize: () => true })
+    const payload = encoded({ seq: 1, metrics })
+    edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, first, '')
+    return json(sparkplugFormat, payload, edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, ''))
+  }
+
+  test('the members of a template have the types from the birth', () => {
+    const first = encoded({
+      metrics: [{ name: 'motor', alias: 0, datatype: 19, templateValue: { metrics: [{ name: 'rpm', datatype: 2 }] } }],
+    })
+    const properties = { keys: ['__proto__'], values: [{ type: 3, intValue: 192 }] }
+    expect(
+      after(first, [{ alias: 0, properties, templateValue: { metrics: [{ name: 'rpm', intValue: 0xffff }] } }]),
+    ).toContain(
+      '{"name":"motor","type":"Template","value":{"metrics":[{"name":"rpm","type":"Int16","value":-1}],"parameters":[]},"alias":0,"properties":{"__proto__":192}}',
+    )
+  })
+
+  test('long names cannot multiply a small message', () => {
+    expect(() => after(birth(0, 'n'.repeat(4000)), Array<object>(100).fill({ alias: 1 }))).toThrow(
+      'too long for a message',
+    )
+  })
+
+  test('any damaged byte gives a value or a reason', () => {
+    const whole = encoded({ timestamp: 1, metrics: [{ name: 'm', datatype: 16, datasetValue: dataSet }] })
+    for (const format of [sparkplugFormat, cborFormat()])
+      for (let change = 0; change < 256 * whole.length; change++)
+        try {
+          json(format, whole.with(change >> 8, change & 255))
+        } catch (error) {
+          if (!(error instanceof FormatError)) throw error
+        }
+  })
+})
+
+describe('the key formats', () => {
+  test.each([
+    [{ filter: 'a/#/b' }, 'must be a topic filter'],
+    [{ format: 'cbor' }, 'only the format protobuf has a schema'],
+    [{ type: undefined }, 'needs a type'],
+    [{ type: 'M' }, 'it has acme.M'],
+    [{ schema: 'none' }, 'cannot read none'],
+    [{ schema: 'bad' }, /bad: .*line 2/],
+  ])('%j is refused', (change, why) => {
+    expect(() => configOf([{ ...entry, ...change }], { 'acme/m.proto': source(''), bad: '\nmessage {' })).toThrow(why)
+  })
+
+  test('the first filter applies, also in tenants and to certificates', () => {
+    const formats = new Formats(
+      configOf([
+        { filter: 'spBv1.0/#', format: 'sparkplug' },
+        { filter: '#', format: 'cbor' },
+      ]).formats,
+    )
+    const topics = [
+      '$tenant/t/$sparkplug/certificates/spBv1.0/g/NBIRTH/n',
+      '$tenant/t/a',
+      'spBv1.0/STATE/host',
+      '$SYS/a',
+    ]
+    expect(topics.map((topic) => formats.ofTopic(topic)?.name)).toEqual(['sparkplug', 'cbor', undefined, undefined])
+    expect(formats.ofMessage('a', true, 0)).toBeUndefined()
+  })
+
+  test('nodes compare their schemas without comments', () => {
+    const compared = (fields: string) =>
+      finish(comparedSettings(configOf([entry], { 'acme/m.proto': source(fields) }), {}))
+    expect(compared('bool a = 1;')).toEqual(compared('/** a */ bool a = 1;'))
+    expect(compared('bool a = 1;')).not.toEqual(compared('bool b = 1;'))
+  })
+
+  test("Mosquitto's plugin becomes an entry", () => {
+    const { formats } = configOf(
+      [],
+      { 'mosquitto.conf': 'plugin /usr/lib/mosquitto_sparkplug_aware.so\n' },
+      'mosquitto.conf',
+    )
+    expect(formats).toEqual([{ filter: 'spBv1.0/#', format: sparkplugFormat }])
+  })
+})
+
+test('the output of the guide gives a row for each metric, or a dead letter without the birth', async () => {
+  const yaml = /```yaml\n([^`]*)/.exec(readFileSync('docs/guides/formats.md', 'utf8'))![1]!
+  const { outputs, formats, limits } = configOf([], { 'godwit.yaml': yaml })
+  const [output, host] = [outputs![0]!, nodeHost(silentLog)]
+  const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
+  const payload = encoded({ timestamp: 86_400_000, metrics: [{ alias: 1, intValue: 255 }] }).toString('base64')
+  const sample = {
+    topic: 'spBv1.0/g/DDATA/n/pump',
+    payload,
+    encoding: 'base64',
+    qos: 0,
+    retain: false,
+    client: '',
+    user: '',
+  } as const
+  for (const birthNote of ['[["rpm",1]]', undefined])
+    await preview.addSample(
+      sampleRecord({ ...sample, birthNote }, undefined, limits, 0, new Formats(formats)),
+      output.filters,
+    )
+  const { messages, preview: rows } = await preview.read()
+  expect(messages.map(({ result }) => result)).toEqual(['sent', 'dead-letter'])
+  expect(rows.join()).toMatch(/1970-01-02.*pump.*rpm.*-1/s)
+})
