@@ -142,6 +142,18 @@ export function mergePages(
   return { items: shown.map(({ item }) => item), total, ...partial, ...(last && { next: cursorOf(last) }) }
 }
 
+/** One page of two lists of this node that have the same order. */
+export function joinPages<Item>(pages: readonly Page<Item>[], { limit, natural }: PageRequest): Page<Item> {
+  const { descending } = pages[0]!
+  const compare = comparisonOf(natural)
+  const rows = pages
+    .flatMap(({ items, keys }) => items.map((item, at) => ({ item, key: keys[at]! })))
+    .sort((a, b) => (descending ? -1 : 1) * compareKeys(a.key, b.key, compare))
+    .slice(0, limit)
+  const total = pages.reduce((sum, page) => sum + page.total, 0)
+  return { items: rows.map(({ item }) => item), keys: rows.map(({ key }) => key), total, descending }
+}
+
 interface Movable {
   readonly state?: string
   readonly since?: string

@@ -1,10 +1,13 @@
+import type { TransientSession } from '../broker/connect/transient-session.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Compare } from './pages.ts'
 import { partitionPoint } from '../util/search.ts'
 
+export type ListedSession = Session | TransientSession
+
 /** One field of all sessions. It may only depend on what `Sessions.onChange` reports. */
 export interface SessionColumn<Value> {
-  of(session: Session): Value
+  of(session: ListedSession): Value
   /**
    * Reads the objects that the values refer to. A search mostly waits for memory, and in a short loop without calls the
    * CPU loads several at once.

@@ -1,7 +1,6 @@
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Outbox } from '../sessions/outbox.ts'
-import type { Session } from '../sessions/session.ts'
-import type { SessionColumn } from './session-block.ts'
+import type { ListedSession, SessionColumn } from './session-block.ts'
 
 /** Its counts change with each message, so the column has the object. */
 const outbox: SessionColumn<Outbox | undefined> = {
@@ -18,10 +17,10 @@ export const columns = {
   client: textColumn(({ clientId }) => clientIdOf(clientId)),
   user: textColumn(({ username }) => username),
   address: textColumn(({ connection }) => connection?.remote),
-  tenant: { of: ({ tenant }: Session) => tenant?.name },
-  online: { of: ({ online }: Session) => online },
-  sinceSeconds: { of: ({ sinceSeconds }: Session) => sinceSeconds },
-  subscriptions: { of: ({ subscriptions }: Session) => subscriptions.size },
+  tenant: { of: ({ tenant }: ListedSession) => tenant?.name },
+  online: { of: ({ online }: ListedSession) => online },
+  sinceSeconds: { of: ({ sinceSeconds }: ListedSession) => sinceSeconds },
+  subscriptions: { of: ({ subscriptions }: ListedSession) => subscriptions.size },
   outbox,
 }
 
@@ -29,7 +28,7 @@ export const columns = {
 const maxCopied = 100
 
 /** Stores copies of the texts. They are allocated next to each other, so a search has fewer cache misses. */
-function textColumn(textOf: (session: Session) => string | undefined): SessionColumn<string | undefined> {
+function textColumn(textOf: (session: ListedSession) => string | undefined): SessionColumn<string | undefined> {
   return {
     preload: preloadTexts,
     of(session) {

@@ -1,8 +1,7 @@
 import { AddressRange } from '../access/address-range.ts'
 import type { SessionFilter } from '../api/sessions.ts'
-import type { Session } from '../sessions/session.ts'
 import { malformed } from './problem.ts'
-import { type BlockExpression, expression } from './session-block.ts'
+import { type BlockExpression, expression, type ListedSession } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { TextPattern } from './text-pattern.ts'
 
@@ -28,7 +27,7 @@ export function sessionConditions(filter: SessionFilter, nowMs: number): BlockEx
 }
 
 /** `sessionConditions` for single sessions. */
-export function sessionTest(filter: SessionFilter, nowMs: number): (session: Session) => boolean {
+export function sessionTest(filter: SessionFilter, nowMs: number): (session: ListedSession) => boolean {
   const conditions = sessionConditions(filter, nowMs)
   return (session) => conditions.every(({ column, evaluate }) => evaluate(column.of(session)))
 }

@@ -1,4 +1,4 @@
-import { Slices } from '../util/steps.ts'
+import { inSlices, Slices } from '../util/steps.ts'
 import type { Page, PageRequest } from '../api/pages.ts'
 import type {
   DisconnectOptions,
@@ -11,6 +11,7 @@ import type {
   SubscriptionOptions,
 } from '../api/sessions.ts'
 import type { Broker } from '../broker/broker.ts'
+import { TransientSession } from '../broker/connect/transient-session.ts'
 import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../message/reason.ts'
@@ -23,10 +24,11 @@ import type { Session } from '../sessions/session.ts'
 import type { Lsn } from '../store/port.ts'
 import { AdminProblem } from './problem.ts'
 import { untilDurable } from './publishing.ts'
+import type { ListedSession } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { sessionConditions, sessionTest } from './session-filter.ts'
-import { SessionIndex, type SessionQuery } from './session-index.ts'
-import { showPage } from './pages.ts'
+import { positionOf, SessionIndex, type SessionQuery } from './session-index.ts'
+import { joinPages, pageSteps, showPage } from './pages.ts'
 import { refuseStalled } from './full-disk.ts'
 
 /** Lists and changes the sessions of this node. */
@@ -55,11 +57,26 @@ export class SessionAdmin {
       : this.index
     const page = await index.page({ where, sortBy: sortBy[sort], descending, limit, after })
     const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
-    return showPage({ ...page, keys }, (session) => this.#summary(session))
+    const { peers, parts } = this.#broker
+    const order = {
+      value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds + offset : 0),
+      // Many connections can have one client id.
+      id: ({ clientId, connection }: TransientSession) =>
+        `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
+      where: sessionTest(request, parts.clock.now()),
+      descending,
+    }
+    const others = await inSlices(
+      pageSteps(peers.transient, request, order, (session) => session),
+      parts.clock,
+    )
+    return showPage(joinPages<ListedSession>([{ ...page, keys }, others], request), (session) => this.#summary(session))
   }
 
   /** @throws AdminProblem when there is none */
   details(name: SessionName): SessionDetails {
+    const [transient] = this.#transientNamed(name)
+    if (transient) return this.#transientDetails(transient)
     const session = this.find(name)
     const { limits, throttle, store } = this.#broker.parts
     const { connection, will, expirySeconds, clientId, window } = session
@@ -102,12 +119,28 @@ export class SessionAdmin {
     }
   }
 
+  #transientDetails(session: TransientSession): SessionDetails {
+    const { messages, bytes } = this.#broker.parts.throttle.rates.client
+    const rates = { messagesPerSecond: messages?.perSecond, bytesPerSecond: bytes?.perSecond }
+    const limits = { queueMessages: 0, queueBytes: 0, inflight: 0, subscriptions: 0, ...rates }
+    return { ...this.#summary(session), expirySeconds: 0, filters: [], limits, disconnects: [] }
+  }
+
+  /** The connections of other protocols with a name that no MQTT session has. */
+  #transientNamed(name: SessionName): TransientSession[] {
+    if (this.#lookUp(name)) return []
+    return [...this.#broker.peers.transient].filter(
+      ({ clientId, tenant, username }) =>
+        clientIdOf(clientId) === name.id && tenant?.name === name.tenant && (name.user ?? username) === username,
+    )
+  }
+
   /** @throws AdminProblem when there is none, or its client is offline */
   disconnect(name: SessionName, options: DisconnectOptions): SessionSummary {
-    const session = this.find(name)
+    const [session = this.find(name), ...others] = this.#transientNamed(name)
     if (!session.online) throw new AdminProblem(409, 'offline', 'the client is not connected')
     const summary = this.#summary(session)
-    disconnect(session, options)
+    for (const each of [session, ...others]) disconnect(each, options)
     return summary
   }
 
@@ -117,6 +150,7 @@ export class SessionAdmin {
    * @throws AdminProblem when there is none
    */
   async remove(name: SessionName, will: boolean): Promise<SessionSummary> {
+    if (this.#transientNamed(name).length > 0) return this.disconnect(name, {})
     const session = this.find(name)
     const summary = this.#summary(session)
     await untilDurable(this.#broker.parts, this.#end(session, will), this.#broker.parts.gate)
@@ -132,14 +166,16 @@ export class SessionAdmin {
   async removeAll(filter: SessionFilter, will: boolean, dryRun: boolean): Promise<SelectedSessions> {
     let last: Lsn = 0
     const removed = await this.#each(filter, (session) => {
-      if (!dryRun) last = Math.max(last, this.#end(session, will))
+      if (dryRun) return
+      if (session instanceof TransientSession) disconnect(session, {})
+      else last = Math.max(last, this.#end(session, will))
     })
     await untilDurable(this.#broker.parts, last, this.#broker.parts.gate)
     return removed
   }
 
   /** Calls `act` for all sessions that the filter selects. Serves other clients in between. */
-  async #each(filter: SessionFilter, act: (session: Session) => void): Promise<SelectedSessions> {
+  async #each(filter: SessionFilter, act: (session: ListedSession) => void): Promise<SelectedSessions> {
     const { sessions, clock } = this.#broker.parts
     const test = sessionTest(filter, clock.now())
     const counts = { sessions: 0, online: 0, messages: 0 }
@@ -156,6 +192,12 @@ export class SessionAdmin {
       }
       if (slices.isOver()) await slices.next()
     }
+    for (const session of [...this.#broker.peers.transient].filter(test)) {
+      counts.sessions++
+      counts.online++
+      act(session)
+      if (slices.isOver()) await slices.next()
+    }
     return counts
   }
 
@@ -169,14 +211,20 @@ export class SessionAdmin {
   }
 
   /** @throws AdminProblem when there is none */
-  find({ id, tenant, user }: SessionName): Session {
+  find(name: SessionName): Session {
+    const session = this.#lookUp(name)
+    if (session) return session
+    throw new AdminProblem(404, 'no-such-session', this.#whyMissing(name.id))
+  }
+
+  #lookUp({ id, tenant, user }: SessionName): Session | undefined {
     const { sessions } = this.#broker.parts
     const keys = [sessionKey(tenant, undefined, id), ...(user === undefined ? [] : [sessionKey(tenant, user, id)])]
     for (const key of keys) {
       const session = sessions.get(key)
       if (session && (user === undefined || session.username === user)) return session
     }
-    throw new AdminProblem(404, 'no-such-session', this.#whyMissing(id))
+    return undefined
   }
 
   #whyMissing(id: string): string {
@@ -203,7 +251,7 @@ export class SessionAdmin {
     return timeText(this.#wallSeconds(seconds) * 1000)
   }
 
-  #summary(session: Session): SessionSummary {
+  #summary(session: ListedSession): SessionSummary {
     const { clientId, online, username, tenant, connection, subscriptions, outbox, sinceSeconds } = session
     return {
       client: clientIdOf(clientId),
@@ -233,7 +281,7 @@ const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
 }
 
 function disconnect(
-  { connection }: Session,
+  { connection }: ListedSession,
   { reasonCode = Reason.administrativeAction, reason }: DisconnectOptions,
 ): void {
   connection?.close(reasonCode, reason)

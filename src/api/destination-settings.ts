@@ -5,6 +5,7 @@ import type { TopicFilter } from '../message/topic.ts'
 import {
   type Binding,
   type ClientDefinition,
+  type StreamDefinition,
   maxPartitions,
   overflows,
   queueDefaults,
@@ -161,10 +162,12 @@ export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(
 export function settingsOf(definition: ClientDefinition): Settings {
   const {
     kind: _,
+    account: _account,
+    keepsKeys: _keepsKeys,
     bindings,
     maxAgeSeconds,
     ...settings
-  }: ClientDefinition & { maxAgeSeconds?: number | undefined } = definition
+  }: ClientDefinition & Pick<StreamDefinition, 'maxAgeSeconds' | 'account' | 'keepsKeys'> = definition
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),

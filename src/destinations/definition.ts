@@ -61,6 +61,8 @@ export interface StreamDefinition extends CommonDefinition {
   /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
   readonly compact: boolean
   readonly compactAfterSeconds: number
+  /** At `maxBytes` it refuses messages, because the oldest may be the only ones of their keys. */
+  readonly keepsKeys?: boolean | undefined
 }
 
 /** The stream that an output has for itself. */

@@ -5,6 +5,7 @@ import type { Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/connection.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Output } from '../mqtt/output.ts'
+import { largeMessageBytes, RoomAccount } from '../sessions/message-room.ts'
 import type { Durability } from '../store/port.ts'
 import { RequestFrames } from './wire/request-frames.ts'
 
@@ -67,6 +68,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   readonly #events: KafkaConnectionEvents
   readonly #frames: RequestFrames
   readonly #open: OpenRequest[] = []
+  #room: RoomAccount | undefined
   #openBytes = 0
   #holds = 0
   #isPaused = false
@@ -80,7 +82,12 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.listenerName = listener.name
     this.durability = listener.durability ?? parts.durabilityPolicy.durability
     this.output = new Output(stream, parts.turn, parts.limits.unsentBytes)
-    this.output.listener = { drained: () => this.#continueLater() }
+    this.output.listener = {
+      drained: () => {
+        this.#room?.reached(this.output.writes)
+        this.#continueLater()
+      },
+    }
     this.#parts = parts
     this.#events = events
     this.#frames = new RequestFrames(parts.turn.input)
@@ -121,6 +128,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   closed(): void {
     this.ended = true
     this.output.close()
+    this.#room?.close()
     this.endedWhileHeld?.()
     this.#continue()
   }
@@ -139,9 +147,17 @@ export class KafkaConnection implements Peer, StreamEvents {
     for (let first = this.#open[0]; first?.answer; first = this.#open[0]) {
       this.#open.shift()
       this.#openBytes -= first.bytes
-      if (!this.ended) for (const piece of first.answer) this.output.frame(piece)
+      if (!this.ended) this.#send(first.answer)
     }
     this.#continueLater()
+  }
+
+  /** Whether the answers that sockets have not taken leave room for records. After false, `onRoom` is called when they do. */
+  hasRoom(onRoom: () => void): boolean {
+    if (this.ended) return false
+    this.#room ??= new RoomAccount(this.#parts.sessions.messageRoom, this.session!.owner, ignore)
+    this.#room.onRoom = onRoom
+    return this.#room.admits()
   }
 
   authenticate(_reason: number, data: Uint8Array | undefined): void {
@@ -160,6 +176,15 @@ export class KafkaConnection implements Peer, StreamEvents {
 
   destroy(): void {
     this.transport.destroy()
+  }
+
+  #send(pieces: readonly Uint8Array[]): void {
+    for (const piece of pieces) this.output.frame(piece)
+    if (this.#room === undefined) return
+    // It refers to the records of the request.
+    this.#room.onRoom = ignore
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0)
+    if (bytes >= largeMessageBytes) this.#room.holdCopy(bytes, this.output.lastWrite)
   }
 
   get #mustWait(): boolean {
@@ -221,3 +246,5 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#events.closed(this, error)
   }
 }
+
+function ignore(): void {}

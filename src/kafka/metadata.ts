@@ -16,8 +16,10 @@ import {
   uuid,
   type Written,
 } from './wire/fields.ts'
+import { Operation } from './wire/operations.ts'
 
 const unknownOperations = int32.or(-(2 ** 31))
+const describing = Operation.describe | Operation.describeConfigs
 
 const topicMetadata = struct({
   errorCode: int16,
@@ -59,8 +61,14 @@ export const metadata = {
 } satisfies Api
 
 export function metadataService(context: KafkaContext): KafkaService {
-  const answer = handler(metadata, ({ topics }, { peer, version, respond }) =>
-    respond(describeCluster(context, peer, version === 0 && topics?.length === 0 ? null : topics)),
+  const answer = handler(metadata, (request, { peer, version, respond }) =>
+    respond(
+      describeCluster(
+        context,
+        peer,
+        version === 0 && request.topics?.length === 0 ? { ...request, topics: null } : request,
+      ),
+    ),
   )
   return { handlers: [answer] }
 }
@@ -69,19 +77,23 @@ export function metadataService(context: KafkaContext): KafkaService {
 export function topicError({ broker, topics }: KafkaContext, peer: KafkaConnection, name: string): ErrorCode {
   const base = topics.baseOf(peer, name)
   if (base === undefined) return ErrorCode.invalidTopic
-  const { rights } = peer.session!
-  const mayNotRead = rights?.mayConsume(shownAddress(base), undefined) === false
-  if (mayNotRead && !rights.publishes(broker.parts.topics.named(topicOfAddress(base))))
-    return ErrorCode.topicAuthorizationFailed
+  if (operationsOn(broker, peer, base) === 0) return ErrorCode.topicAuthorizationFailed
   if (topics.partitionsOf(base).length > 0) return ErrorCode.none
   return broker.parts.cluster.ready ? ErrorCode.unknownTopicOrPartition : ErrorCode.leaderNotAvailable
 }
 
-/** @param asked null: all topics */
+function operationsOn({ parts }: KafkaContext['broker'], peer: KafkaConnection, base: string): number {
+  const { rights } = peer.session!
+  const reading = rights?.mayConsume(shownAddress(base), undefined) === false ? 0 : Operation.read
+  const writing = rights?.publishes(parts.topics.named(topicOfAddress(base))) === false ? 0 : Operation.write
+  return reading || writing ? reading | writing | describing : 0
+}
+
+/** With null as `topics`, all of them. */
 function describeCluster(
   context: KafkaContext,
   peer: KafkaConnection,
-  asked: RequestOf<typeof metadata>['topics'],
+  { topics: asked, includesClusterOperations, includesTopicOperations }: RequestOf<typeof metadata>,
 ): ResponseOf<typeof metadata> {
   const { broker, brokers, topics } = context
   const endpoints = new Map(brokers.nodes().map((node) => [node, brokers.endpointOf(node, peer)]))
@@ -103,7 +115,13 @@ function describeCluster(
       answers.push({ errorCode, name, id: topicIdOf(name), partitions })
     } else if (asked) answers.push({ errorCode, name })
   }
+  if (includesTopicOperations)
+    for (const answer of answers)
+      answer.authorizedOperations = answer.partitions
+        ? operationsOn(broker, peer, topics.baseOf(peer, answer.name!)!)
+        : 0
   return {
+    authorizedOperations: includesClusterOperations ? describing : undefined,
     brokers: [...endpoints.values()].filter((endpoint) => endpoint !== undefined),
     clusterId: broker.parts.cluster.id || 'godwit',
     // Every node takes the requests for a controller.

@@ -344,3 +344,23 @@ test.each(['leaves', 'loses its coordinator'])('a node that returns gets a group
   cluster.run(10_000)
   expect(coordinators()).toEqual([first, first, first])
 })
+
+test('an absent static member stays until its session ends, and does not lead', () => {
+  const cluster = start()
+  new Consumer(cluster).lead({ instanceId: 'one', sessionMs: 6000, rebalanceMs: 1000 }).close()
+  const other = new Consumer(cluster)
+  expect(other.join({ rebalanceMs: 1000 })().members).toHaveLength(2)
+  expect([other.sync(other), other.beat()]).toEqual(['part 0', ErrorCode.none])
+  cluster.until(() => other.beat() === ErrorCode.rebalanceInProgress)
+  expect(other.join()().members).toHaveLength(1)
+})
+
+test('a user sees and deletes its part of an idle group', () => {
+  const cluster = start([host], { logIns: true })
+  const ann = new Consumer(cluster, host, 'ann')
+  expect([ann.commit(0), new Consumer(cluster, host, 'eve').commit(0, '', 'open')]).toEqual([0, 0])
+  allowOnly(cluster, 'ann')
+  const { groups } = ann.call(describeGroups, { groups: ['g'], includesOperations: true })
+  expect(groups).toMatchObject([{ state: 'Empty', authorizedOperations: 328 }])
+  expect([ann.delete(), ann.fetch().offset, ann.delete()]).toEqual([0, -1, ErrorCode.groupAuthorizationFailed])
+})

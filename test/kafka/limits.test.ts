@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
+import { offsetCommit } from '../../src/kafka/groups/offsets.ts'
 import { fetch } from '../../src/kafka/records/fetch.ts'
 import { produce } from '../../src/kafka/records/produce.ts'
 import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
@@ -94,4 +95,39 @@ test('records count in the traffic of their tenant', () => {
   produced(ann, batch(3))
   fetched(ann, 1)
   expect(broker.tenants.get('north').traffic).toMatchObject({ messagesIn: 3, messagesOut: 2 })
+})
+
+test('commits count in the rate', () => {
+  const { broker, connect } = start()
+  broker.tenants.rates = () => rate
+  const ann = connect('ann')
+  for (let count = 0; count < 11; count++) ann.send(offsetCommit, { group: 'g' })
+  expect(ann.connection.isHeld).toBe(true)
+})
+
+test('records wait while the disk is behind', () => {
+  const { cluster, broker, connect, stored } = start()
+  let isBehind = true
+  Object.defineProperty(broker.parts.store, 'behind', { get: () => isBehind })
+  connect('ann').send(produce, produceRequest(batch(3)))
+  cluster.run(500)
+  expect(stored()).toBe(0)
+  isBehind = false
+  cluster.run(500)
+  expect(stored()).toBe(3)
+})
+
+test('a user whose sockets take nothing gets no more records than its share of the memory', () => {
+  const { cluster, broker, connect } = start()
+  const [ann, stalled, eve] = [connect('ann'), connect('eve'), connect('eve')]
+  produced(ann, encodeBatch([{ value: 'x'.repeat(600_000) }]))
+  broker.parts.memory.setLimit(8_000_000)
+  stalled.unconfirmed = []
+  stalled.send(fetch, { topics: [{ name: 's', partitions: [{}] }] }, 4)
+  cluster.run(300)
+  expect([eve, ann].map((client) => fetched(client).records.length)).toEqual([0, 1])
+  stalled.close()
+  expect(fetched(eve).records).toHaveLength(1)
+  cluster.run(300)
+  expect(broker.sessions.messageRoom.bytes).toBe(0)
 })

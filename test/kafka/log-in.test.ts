@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
+import { SessionAdmin } from '../../src/admin/sessions.ts'
 import type { Api } from '../../src/kafka/api.ts'
 import { createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -140,4 +141,35 @@ test('a new user does not own the topics of a deleted one with its name', async 
   const later = open()
   await later.plain()
   expect((await later.ask(deleteTopics, { names: ['own'] }, 5))?.topics[0]?.errorMessage).toContain('it has created')
+})
+
+test('Metadata has the permitted operations if the client asks for them', async () => {
+  const { client } = await start()
+  await client.plain()
+  const topics = ['read', 'write', 'secret'].map((name) => ({ name }))
+  const answer = await client.ask(
+    metadata,
+    { topics, includesClusterOperations: true, includesTopicOperations: true },
+    8,
+  )
+  expect([answer!, ...answer!.topics].map((each) => each.authorizedOperations)).toEqual([0x500, 0x508, 0x510, 0])
+})
+
+test('a client id with a control character is refused', async () => {
+  const { client } = await start()
+  client.clientId = 'a\x1b[2J'
+  expect(await client.plain()).toBe(failed)
+})
+
+test('an operator lists, shows and disconnects Kafka clients', async () => {
+  const { open, broker } = await start()
+  for (const clientId of ['b', 'c', 'a']) await Object.assign(open(), { clientId }).plain()
+  const admin = new SessionAdmin(broker, 'node')
+  const query = { sort: 'client', descending: false, limit: 2, cursor: undefined } as const
+  const page = await admin.list(query)
+  expect(page).toMatchObject({ total: 3, items: [{ client: 'a', user: 'ann' }, { client: 'b' }] })
+  expect((await admin.list({ ...query, cursor: page.keys[1] })).items).toMatchObject([{ client: 'c' }])
+  expect([admin.details({ id: 'b' }).user, admin.disconnect({ id: 'b' }, {}).client]).toEqual(['ann', 'b'])
+  expect((await admin.disconnectAll({ user: 'ann' }, {}, false)).online).toBe(2)
+  expect((await admin.list(query)).total).toBe(0)
 })

@@ -122,7 +122,13 @@ test.each([
   [{ assignments: [{ brokerIds: [1] }] }, ErrorCode.invalidReplicaAssignment],
   [{ configs: [{ name: 'retention.bytes', value: '-1' }] }, ErrorCode.invalidConfig],
   [{ configs: [{ name: 'min.insync.replicas', value: '2' }] }, ErrorCode.invalidConfig],
-  [{ configs: [{ name: 'segment.ms', value: '1' }] }, ErrorCode.invalidConfig],
+  [{ configs: [{ name: 'other', value: '1' }] }, ErrorCode.invalidConfig],
+  [{ name: '..' }, ErrorCode.invalidTopic],
+  [{ configs: [{ name: 'segment.bytes', value: '1073741824' }] }, none],
+  [{ configs: [{ name: 'compression.type', value: 'producer' }] }, none],
+  [{ configs: [{ name: 'delete.retention.ms', value: '86400000' }] }, none],
+  [{ configs: [{ name: 'max.message.bytes', value: '1048588' }] }, none],
+  [{ configs: [{ name: 'retention.ms', value: '9223372036854775807' }] }, none],
 ])('a topic with %j is only validated', (topic, errorCode) => {
   const { client, names } = start(['a']).connect('a')
   const { topics } = client.call(createTopics, { topics: [{ name: 't', ...topic }], validatesOnly: true })
@@ -149,4 +155,16 @@ test.each([0, 1, 2])('only the creator of a topic deletes records of partition %
   expect(fetched(connect(node).client, 9, { name: 't', index }).errorCode).toBe(offsetOutOfRange)
   expect(fetched(connect(node).client, 10, { name: 't', index }).records[0]!.offset).toBe(10)
   expect(trim(-1)).toMatchObject({ errorCode: none, lowWatermark: 5000 })
+})
+
+test('a full topic that only compacts refuses records, and keeps its oldest keys', () => {
+  const { cluster, connect } = start(['a'])
+  const { client } = connect('a')
+  const settings = { 'cleanup.policy': 'compact', 'retention.bytes': '2500', 'min.compaction.lag.ms': '2000' }
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))
+  client.call(createTopics, { topics: [{ name: 's', configs }] })
+  const put = (key: string): number => produced(client, encodeBatch([{ key, value: 'v'.repeat(1000) }])).errorCode
+  expect(['a', 'b', 'b', 'c'].map(put)).toEqual([none, none, none, ErrorCode.notEnoughReplicas])
+  cluster.run(5000)
+  expect([put('c'), ...fetched(client).records.map(({ key }) => key)]).toEqual([none, 'a', 'b', 'c'])
 })

@@ -21,6 +21,8 @@ import type { Revocation } from './revocation.ts'
  */
 export class ConnectedPeers {
   readonly authentication: ClientAuthentication
+  /** Of the peers that `logIn` has accepted. */
+  readonly transient = new Set<TransientSession>()
   readonly #parts: BrokerParts
   readonly #bans: ClientBans
   readonly #revocation: Revocation
@@ -186,7 +188,10 @@ export class ConnectedPeers {
     session.authName = peer.listener.authName
     session.rights = permissions.of(peer)
     peer.session = session
-    if (session instanceof TransientSession) session.begin()
+    if (session instanceof TransientSession) {
+      session.begin()
+      this.transient.add(session)
+    }
     throttle.begin(peer)
     connectionShares.connected(peer)
   }
@@ -207,6 +212,7 @@ export class ConnectedPeers {
     if (!(session instanceof TransientSession)) return
     this.#consumers.closed(peer, error !== undefined && !(error instanceof ClosedByBroker))
     session.end()
+    this.transient.delete(session)
     events.disconnected(peer, error?.message ?? 'disconnected')
   }
 }
@@ -216,8 +222,8 @@ function clientIdRefusal(clientId: string, limits: Limits): MqttError | undefine
   const refusal = (why: string): MqttError => new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', why)
   const bytes = Buffer.byteLength(clientId)
   if (bytes > limits.clientIdBytes) return refusal(`a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`)
-  // These mark the session keys of tenants and of the broker. Not every protocol forbids them.
-  return clientId.includes('\0') || clientId.includes('\u0001') ? refusal('a control character in the id') : undefined
+  // They could forge output, and two of them mark session keys. Not every protocol forbids them.
+  return /\p{Cc}/u.test(clientId) ? refusal('a control character in the id') : undefined
 }
 
 /** The name is stored with sessions and messages. Some clients send a token as their name. */

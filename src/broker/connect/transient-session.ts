@@ -13,6 +13,9 @@ type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions
 export class TransientSession extends SessionRights implements PeerSession {
   readonly subscriptions = new PackedSubscriptions()
   readonly owner: string
+  readonly sinceSeconds: number
+  readonly online = true
+  readonly outbox = undefined
   connection: Peer | undefined
   username: string | undefined = undefined
   account: string | undefined = undefined
@@ -31,6 +34,7 @@ export class TransientSession extends SessionRights implements PeerSession {
     super(parts.sessions)
     this.#parts = parts
     this.connection = peer
+    this.sinceSeconds = Math.floor(parts.host.clock.now() / 1000)
     this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
   }
 

@@ -40,7 +40,6 @@ export interface StreamContext extends DestinationContext {
 /** `$stream/NAME`: messages stay until they are too old or too many, and each reader has its own position. */
 export class MessageStream extends Destination<StreamDefinition> {
   readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
-  readonly rejects = false
   readonly log: MessageLog
   readonly arrivals: ArrivalTimes
   override readonly producers: ProducerSequences
@@ -84,6 +83,11 @@ export class MessageStream extends Destination<StreamDefinition> {
     for (const { group, dispatcher } of this.readers)
       if (group === undefined || dispatcher.members.all.length > 0) return true
     return false
+  }
+
+  get rejects(): boolean {
+    const { keepsKeys = false, maxBytes = Infinity } = this.definition
+    return keepsKeys && this.log.bytes >= maxBytes
   }
 
   get dispatchers(): readonly Dispatcher[] {
@@ -273,6 +277,10 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   /** Removes the oldest messages while a limit is exceeded. True: there is more to do. */
   #applyRetention(): boolean {
+    if (this.definition.keepsKeys) {
+      this.#trimDueMs = Infinity
+      return false
+    }
     const { log, arrivals } = this
     const { maxMessages = Infinity, maxBytes = Infinity, maxAgeSeconds = Infinity } = this.definition
     const { nowMs } = arrivals

@@ -13,7 +13,7 @@ const maxCompactionLagMs = 365 * 24 * 3600 * 1000
 
 export function topicConfigs(definition: StreamDefinition, limits: Limits): ConfigEntry[] {
   const { compact, compactAfterSeconds, maxAgeSeconds, maxBytes, maxMessages } = definition
-  const deletes = (maxAgeSeconds ?? maxBytes ?? maxMessages) !== undefined
+  const deletes = !definition.keepsKeys && (maxAgeSeconds ?? maxBytes ?? maxMessages) !== undefined
   return entriesOf({
     'cleanup.policy': compact ? (deletes ? 'compact,delete' : 'compact') : 'delete',
     'retention.ms': maxAgeSeconds === undefined ? -1 : maxAgeSeconds * 1000,
@@ -22,6 +22,8 @@ export function topicConfigs(definition: StreamDefinition, limits: Limits): Conf
     'max.message.bytes': limits.packetBytes,
     'message.timestamp.type': 'CreateTime',
     'min.insync.replicas': 1,
+    'compression.type': 'producer',
+    'delete.retention.ms': 86_400_000,
   })
 }
 
@@ -42,9 +44,9 @@ export function definitionFrom(configs: readonly ConfigEntry[], limits: Limits):
     if (typeof change === 'string') return `${cutText(name, 100)} ${change}`
     definition = { ...definition, ...change }
   }
-  // In Kafka, `retention.ms` applies only with the policy `delete`.
+  // In Kafka, retention applies only with the policy `delete`.
   const onlyCompacts = configs.some(({ name, value }) => name === 'cleanup.policy' && value === 'compact')
-  return onlyCompacts ? { ...definition, maxAgeSeconds: undefined } : definition
+  return onlyCompacts ? { ...definition, maxAgeSeconds: undefined, keepsKeys: true } : definition
 }
 
 function changeOf(name: string, value: string, limits: Limits): Partial<StreamDefinition> | string {
@@ -54,13 +56,22 @@ function changeOf(name: string, value: string, limits: Limits): Partial<StreamDe
       if (!/^(compact|delete)(, ?(compact|delete))?$/.test(value)) return 'must be compact, delete or both'
       return { compact: value.includes('compact') }
     case 'retention.ms':
-      if (value === '-1') return { maxAgeSeconds: undefined }
+      if (value === '-1' || /^[1-9]\d{15,18}$/.test(value)) return { maxAgeSeconds: undefined }
       return number > 0 ? { maxAgeSeconds: Math.ceil(number / 1000) } : 'must be -1 or positive'
     case 'retention.bytes':
       if (number > 0 && number <= limits.clientQueueBytes) return { maxBytes: number }
       return `must be from 1 to ${limits.clientQueueBytes} (limits.clientQueueBytes)`
     case 'min.compaction.lag.ms':
       return number <= maxCompactionLagMs ? { compactAfterSeconds: Math.ceil(number / 1000) } : 'must be at most a year'
+    case 'max.message.bytes':
+      // Kafka's default, which tools send without meaning a limit.
+      return number === limits.packetBytes || (number === 1_048_588 && number < limits.packetBytes)
+        ? {}
+        : `must be ${limits.packetBytes} (limits.packetBytes)`
+    // They only tune Kafka's files.
+    case 'segment.bytes':
+    case 'segment.ms':
+      return number > 0 ? {} : 'must be positive'
     default: {
       const fixed = topicConfigs(streamDefaults, limits).find((entry) => entry.name === name)
       if (fixed === undefined) return 'is not supported'

@@ -43,6 +43,7 @@ export class TopicAdmin implements KafkaService {
       ({ name, partitions: count, replicationFactor, assignments, configs }, done) => {
         const definition = definitionFrom(configs, this.#context.broker.parts.limits)
         if (typeof definition === 'string') return done(refused(ErrorCode.invalidConfig, definition))
+        if (name === '.' || name === '..') return done(refused(ErrorCode.invalidTopic, 'a name cannot be . or ..'))
         if (assignments.length > 0) return done(noAssignments)
         if (Math.abs(replicationFactor) !== 1) return done(oneReplica)
         authorizeChange(this.#context, peer, name, done, (base, owner) =>

@@ -2,6 +2,7 @@ import type { Peer } from '../../clients/peer.ts'
 import { type Api, type Call, type Handler, handler } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, boolean, bytes, int16, int32, nullableString, string, struct, type Written } from '../wire/fields.ts'
+import { Operation } from '../wire/operations.ts'
 import { type Coordinator, firstError, gather } from './coordinator.ts'
 import type { Group } from './group.ts'
 import { consumerProtocol, metadataOf, noBytes } from './member.ts'
@@ -59,9 +60,11 @@ export const deleteGroups = {
 export function administrationHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(listGroups, ({ states }, call) => list(coordinator, states, call)),
-    handler(describeGroups, ({ groups: names }, { peer, respond }) => {
+    handler(describeGroups, ({ groups: names, includesOperations }, { peer, respond }) => {
       const ask = (group: string, answer: (result: Description) => void, stored: Stored): void =>
-        describe(coordinator, peer, group, stored, answer)
+        describe(coordinator, peer, group, stored, (found) =>
+          answer(includesOperations ? withOperations(found) : found),
+        )
       forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
     }),
     handler(deleteGroups, ({ groups: names }, { peer, respond }) => {
@@ -70,6 +73,11 @@ export function administrationHandlers(coordinator: Coordinator): Handler[] {
       forGroups(coordinator, peer, names, ask, (groups) => respond({ groups }))
     }),
   ]
+}
+
+function withOperations(found: Description): Description {
+  const all = Operation.read | Operation.describe | Operation.delete
+  return { ...found, authorizedOperations: found.errorCode === ErrorCode.none ? all : 0 }
 }
 
 /** The addresses of the partitions in which a group has offsets, or why they are not known. */
@@ -126,7 +134,9 @@ function describe(
   const idle = topics.length > 0 ? { state: 'Empty', protocolType: consumerProtocol } : { state: 'Dead' }
   const found = group ? describeMembers(group) : idle
   deniedTopics(coordinator.context, peer, name, topics, 'filter', (denied) => {
-    if (denied.size > 0) then({ group: name, errorCode: ErrorCode.groupAuthorizationFailed })
+    // Anybody can store offsets of an own topic under the name of an idle group.
+    const hasOwnPart = !group && topics.some((topic) => !denied.has(topic))
+    if (denied.size > 0 && !hasOwnPart) then({ group: name, errorCode: ErrorCode.groupAuthorizationFailed })
     else then({ ...found, group: name, errorCode: ErrorCode.none })
   })
 }
@@ -152,11 +162,12 @@ function remove(
 ): void {
   if (typeof stored === 'number') return then(stored)
   deniedTopics(coordinator.context, peer, name, stored.map(topicOf), 'use', (denied) => {
-    if (denied.size > 0) return then(ErrorCode.groupAuthorizationFailed)
+    const permitted = stored.filter((address) => !denied.has(topicOf(address)))
+    if (denied.size > 0 && permitted.length === 0) return then(ErrorCode.groupAuthorizationFailed)
     if (coordinator.group(peer, name)) return then(ErrorCode.nonEmptyGroup)
     if (stored.length === 0) return then(ErrorCode.groupIdNotFound)
     gather<string, OffsetResult>(
-      stored,
+      permitted,
       (address, answer) => coordinator.offsetsOf(peer, name)(address, { type: 'delete' }, answer),
       (results) => then(firstError(results) ?? ErrorCode.none),
     )

@@ -108,9 +108,18 @@ export class Group {
   }
 
   tick(nowMs: number): void {
-    const isLate = ({ joined, synced, seenMs, request }: Member): boolean =>
-      !joined && !synced && nowMs >= Math.min(this.#dueMs, seenMs + request.sessionMs)
+    const isOver = nowMs >= this.#dueMs
+    // A static member that misses the joining keeps its partitions until its session ends (KIP-345).
+    const mayBeAbsent = ({ id, request }: Member): boolean =>
+      request.instanceId !== null && (this.state === 'PreparingRebalance' || id !== this.#leader)
+    const isLate = (member: Member): boolean =>
+      !member.joined &&
+      !member.synced &&
+      (nowMs >= member.seenMs + member.request.sessionMs || (isOver && !mayBeAbsent(member)))
     this.#expel([...this.members.values()].filter(isLate), ErrorCode.unknownMemberId)
+    if (this.state !== 'PreparingRebalance' || nowMs < this.#dueMs) return
+    const members = [...this.members.values()]
+    if (members.some(({ joined }) => joined)) this.#beginGeneration(members)
   }
 
   expelRevoked(): void {
@@ -205,7 +214,7 @@ export class Group {
 
   #beginGeneration(members: readonly Member[]): void {
     this.generation++
-    if (!this.members.has(this.#leader)) this.#leader = members[0]!.id
+    if (!this.members.get(this.#leader)?.joined) this.#leader = members.find(({ joined }) => joined)!.id
     this.protocol = electProtocol(members)
     this.#enter('CompletingRebalance', members)
     for (const member of members) this.#answerJoin(member, this.#joined(member))

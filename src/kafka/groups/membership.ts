@@ -160,6 +160,7 @@ function join(coordinator: Coordinator, sent: RequestOf<typeof joinGroup>, call:
   const answer: Answer<Joined> = (result) => respond(joinResponse(result, memberId, protocolType))
   const request = coordinator.refusal(peer, name) ?? parseJoin(peer, sent)
   if (typeof request === 'number') return answer(request)
+  peer.allowance?.charge([name])
   qualifyingTopics(coordinator.context, peer, name, request.topics, (topics) => {
     if (topics === undefined) return answer(ErrorCode.groupAuthorizationFailed)
     const isRevoked = revocationTest(coordinator.context, peer, name, topics)

@@ -119,6 +119,7 @@ function commit(
 ): void {
   const { context } = coordinator
   const { group, topics } = sent
+  peer.allowance?.charge([group])
   const refusal = coordinator.refusal(peer, group)
   deniedTopics(context, peer, group, refusal ? [] : topics.map(({ name }) => name), 'use', (denied) => {
     const error = refusal ?? checkCommitter(coordinator, peer, sent)

@@ -19,9 +19,9 @@ import {
   type RequestOf,
   type ResponseOf,
 } from '../api.ts'
+import { ProduceGate } from '../produce-gate.ts'
 import { ErrorCode, malformedRequest } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int64, nullableString, string, struct, type Written } from '../wire/fields.ts'
-import { whenWithinRate } from '../within-rate.ts'
 import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
 import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
@@ -102,17 +102,23 @@ interface ProducedPartition {
 export class Producers implements KafkaService {
   readonly handlers = [
     handler(produce, (request, call) =>
-      whenWithinRate(this.#context, call.peer, request.acks !== 0, () => this.#produce(request, call)),
+      this.#gate.pass(call.peer, request.acks !== 0, () => this.#produce(request, call)),
     ),
     handler(initProducerId, ({ transactionalId }, { respond }) => respond(this.#newProducer(transactionalId))),
   ]
   readonly #context: KafkaContext
+  readonly #gate: ProduceGate
   /** The first batch of their producer was refused. Batches behind it are out of order: the producer was not forgotten. */
   readonly #unstarted = new WeakSet<Peer>()
   readonly #refusals = new TemporaryRefusals()
 
   constructor(context: KafkaContext) {
     this.#context = context
+    this.#gate = new ProduceGate(context)
+  }
+
+  tick(): void {
+    this.#gate.tick()
   }
 
   /** A random id needs no agreement between nodes, and is not repeated after a restore from a backup. */
@@ -201,12 +207,16 @@ export class Producers implements KafkaService {
   }
 
   #read(peer: Peer, topic: Topic, records: Uint8Array, budget: Budget): Omit<Batch, 'target'> | RefusedBatch {
-    const { limits, store } = this.#context.broker.parts
+    const { limits, store, memory } = this.#context.broker.parts
+    const { leftBytes } = budget
     try {
       return readBatch(asBuffer(records), { topic, publisher: peer.session, limits, budget, areKept: !store.hasDisk })
     } catch (error) {
       if (error instanceof RefusedBatch) return error
       throw error
+    } finally {
+      // A decoder's buffer grows by copying.
+      memory.countGarbage(2 * (leftBytes - Math.max(0, budget.leftBytes)))
     }
   }
 }
