@@ -26,6 +26,21 @@ export class ClientAudit {
     })
   }
 
+  /** A client has changed a stream. @param action create, grow, trim or delete */
+  changedStream(client: Peer, action: string, stream: string): void {
+    const identity = this.#identities.get(client)?.identity
+    const party = partyOf(client, identity?.user, identity?.tenant)
+    this.#access.audit?.write({
+      event: 'administration',
+      party,
+      action,
+      target: { stream },
+      outcome: 'done',
+      status: 200,
+      result: {},
+    })
+  }
+
   /** A packet was refused. @param action connect, publish, will or subscribe */
   refused(client: Peer, action: string, topic: string, why: string): void {
     this.#access.audit?.refused(`${action}\0${client.topicPrefix?.tenant}\0${client.clientId}`, () => {

@@ -10,7 +10,7 @@ import type { KnownReaders } from './stream/known-readers.ts'
 import { filterOfRoom } from './output/buffer-rooms.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { destinationKey, filtersOf, partitionIndex, partitionTopic, topicOfAddress } from './address.ts'
+import { baseAddress, destinationKey, filtersOf, partitionIndex, partitionTopic, topicOfAddress } from './address.ts'
 import type { Definition } from './definition.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
@@ -119,10 +119,10 @@ export class HostedDestination extends InternalSubscriber {
     return this.#context.knownReaders.hasReadOther(key, this.state.id ?? '')
   }
 
-  /** Whose share its messages and dead letters use: that of the client that has created it, or else one of its own. */
+  /** Whose share its messages and dead letters use: that of the client that has created it, or else one for all its partitions. */
   get shareOwner(): string {
     const { origin, owner = anonymous } = this.state
-    return origin === 'client' ? owner : this.destination.address
+    return origin === 'client' ? owner : baseAddress(this.destination.address)
   }
 
   /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */

@@ -41,7 +41,6 @@ interface Exchange {
   respond?: ((answer: Answer) => void) | undefined
 }
 
-const mechanisms = ['PLAIN', scramMethod]
 /** Clients give up after SASL_AUTHENTICATION_FAILED, so for these reasons the connection is only closed. */
 const temporary: readonly Reason[] = [Reason.serverBusy, Reason.serverUnavailable, Reason.quotaExceeded]
 
@@ -112,6 +111,7 @@ export class KafkaLogIns {
   }
 
   #handshake(mechanism: string, { peer, version, respond }: Call<typeof saslHandshake>): void {
+    const mechanisms = this.#broker.peers.authentication.offersScram(peer) ? ['PLAIN', scramMethod] : ['PLAIN']
     if (peer.state !== 'opened' || this.#exchanges.has(peer))
       return respond({ errorCode: ErrorCode.illegalSaslState, mechanisms })
     if (!mechanisms.includes(mechanism)) return respond({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms })

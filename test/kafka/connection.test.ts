@@ -3,6 +3,7 @@ import { apiVersions } from '../../src/kafka/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../src/kafka/connection.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
 import { missingApis } from '../../src/kafka/missing-apis.ts'
+import { saslHandshake } from '../../src/kafka/sasl.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
@@ -126,4 +127,9 @@ test('pipelined requests are limited, and their answers keep the order', () => {
   expect(begun).toHaveLength(256)
   server.runTurns()
   expect([sent, begun.length]).toEqual([[0, 1, 2], 259])
+})
+
+test('SCRAM is not offered unless it is enabled', () => {
+  const answer = start().client.call(saslHandshake, { mechanism: 'SCRAM-SHA-256' })
+  expect(answer).toEqual({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms: ['PLAIN'] })
 })

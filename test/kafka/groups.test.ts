@@ -10,6 +10,7 @@ import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { rankedNodes } from '../../src/util/hash.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
+import { fetched } from './support/record-batches.ts'
 import { subscription } from './support/subscription.ts'
 
 /** In the order in which they coordinate the group `g`. The last one has the streams. */
@@ -322,6 +323,7 @@ test('a group whose offset was lost with its stream begins at the oldest new rec
   cluster.publish(publisher, '$stream/s', ['new'])
   const oldest = streamOf(cluster).log.end - 1
   expect([client.fetch().offset, client.commit(1), client.fetch().offset]).toEqual([oldest, 0, oldest])
+  expect(fetched(client, 1).records).toMatchObject([{ offset: oldest, value: 'new' }])
 })
 
 test.each(['leaves', 'loses its coordinator'])('a node that returns gets a group only when its member %s', (how) => {

@@ -131,3 +131,28 @@ test('a user whose sockets take nothing gets no more records than its share of t
   cluster.run(300)
   expect(broker.sessions.messageRoom.bytes).toBe(0)
 })
+
+test('idle producers are forgotten early only while their user is short of memory', () => {
+  const { broker, connect } = start()
+  const { limits, now, sessions } = broker.parts
+  const ann = connect('ann')
+  for (let producer = 0; producer < 20; producer++)
+    produced(ann, encodeBatch([{ value: '' }], { producer, epoch: 0, sequence: 0 }))
+  const { used } = sessions.sessionQuota
+  const usedAfter = (ms: number): number => {
+    broker.destinations.hosted.get('$stream/s@north')!.destination.producers!.expire(now() + ms)
+    return sessions.sessionQuota.used
+  }
+  expect(usedAfter(700_000)).toBe(used)
+  limits.sessionBytes = used
+  expect(usedAfter(500_000)).toBe(used)
+  expect(usedAfter(700_000)).toBeLessThan(used / 2)
+})
+
+test('the partitions of a stream have one share of the space', () => {
+  const { cluster, broker } = start()
+  broker.destinations.declare('$stream/p', { ...streamDefaults, partitions: 3 }, 'api')
+  cluster.run(3000)
+  const owners = Array.from(broker.destinations.hosted.values(), ({ shareOwner }) => shareOwner)
+  expect(owners.filter((owner) => owner === '$stream/p')).toHaveLength(3)
+})

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { Audit, AuditEvent } from '../../src/access/audit.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -167,4 +168,21 @@ test('a full topic that only compacts refuses records, and keeps its oldest keys
   expect(['a', 'b', 'b', 'c'].map(put)).toEqual([none, none, none, ErrorCode.notEnoughReplicas])
   cluster.run(5000)
   expect([put('c'), ...fetched(client).records.map(({ key }) => key)]).toEqual([none, 'a', 'b', 'c'])
+})
+
+test('changes of topics and their refusals are audited', () => {
+  const { cluster, connect } = start(['a'])
+  const ann = connect('a')
+  const events: AuditEvent[] = []
+  const audit: Pick<Audit, 'write' | 'refused'> = {
+    write: (event) => void events.push(event),
+    refused: (_, event) => void events.push(event()),
+  }
+  cluster.machine('a').broker.parts.access.audit = audit as Audit
+  expect([ann.create('t'), ann.delete('t'), ann.delete('file')]).toEqual([none, none, denied])
+  expect(events).toMatchObject([
+    { event: 'administration', action: 'create', party: { user: 'ann' }, target: { stream: '$stream/t' } },
+    { event: 'administration', action: 'delete' },
+    { event: 'refused', topic: '$stream/file' },
+  ])
 })

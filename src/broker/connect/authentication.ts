@@ -131,6 +131,12 @@ export class ClientAuthentication {
     this.#passwords = new PasswordQueue(parts, this.#backoff)
   }
 
+  /** Without log-ins, the hook `exchange` gets every method. */
+  offersScram(client: Peer): boolean {
+    const logIns = this.#logInsOf(client)
+    return logIns ? logIns.scram !== undefined : this.#parts.hooks.exchange !== undefined
+  }
+
   /** Undefined: the client need not log in. */
   #logInsOf({ listener: { authName } }: Peer): LogInSources | undefined {
     const { logIns, byListener } = this.#parts.access

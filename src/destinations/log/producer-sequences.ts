@@ -20,6 +20,8 @@ const keptBatches = 5
 const sequences = 2 ** 31
 const maxProducers = 10_000
 const keepMs = 7 * 86_400_000
+/** While its user has used half of its share. By default, clients stop repeating a batch after at most five minutes. */
+const shortKeepMs = 600_000
 /** The memory of a producer. */
 const producerBytes = 1024
 
@@ -83,9 +85,11 @@ export class ProducerSequences {
 
   /** @param nowMs Infinity: forgets all */
   expire(nowMs: number): void {
+    const quota = this.#context.sessionQuota
     for (const [owner, keys] of this.#used)
       for (const [key, usedMs] of keys) {
-        if (nowMs - usedMs < keepMs) break
+        const idleMs = nowMs - usedMs
+        if (idleMs < shortKeepMs || (idleMs < keepMs && !quota.refusal(owner, quota.of(owner)))) break
         this.#forget(owner, key)
       }
   }

@@ -1,4 +1,5 @@
 import { checkClient } from '../../clients/peer.ts'
+import { shownAddress } from '../../destinations/address.ts'
 import { type Call, type Handler, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { topicError, visibleName } from '../metadata.ts'
@@ -8,7 +9,7 @@ import { uuid } from '../wire/fields.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from './apis.ts'
 import { brokerConfigs, definitionFrom } from './configs.ts'
 import { authorizeChange } from './permissions.ts'
-import { type Done, type Outcome, refused, TopicChanges } from './topic-changes.ts'
+import { type Done, type Outcome, refused, TopicChanges, type TopicCommand } from './topic-changes.ts'
 
 const Resource = { topic: 2, broker: 4 } as const
 const maxEntries = 1000
@@ -47,7 +48,8 @@ export class TopicAdmin implements KafkaService {
         if (assignments.length > 0) return done(noAssignments)
         if (Math.abs(replicationFactor) !== 1) return done(oneReplica)
         authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#changes.run(
+          this.#change(
+            peer,
             {
               action: 'create',
               base,
@@ -81,7 +83,7 @@ export class TopicAdmin implements KafkaService {
       ({ name, count, assignments }, done) => {
         if (assignments?.length) return done(noAssignments)
         authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#changes.run({ action: 'grow', base, owner, count, validatesOnly }, done),
+          this.#change(peer, { action: 'grow', base, owner, count, validatesOnly }, done),
         )
       },
       (results) => respond({ topics: results.map(([{ name }, outcome]) => ({ name, ...outcome })) }),
@@ -96,7 +98,7 @@ export class TopicAdmin implements KafkaService {
         const name = topic.name ?? visibleName(this.#context, peer, topic.id)
         if (name === undefined) return done({ errorCode: ErrorCode.unknownTopicId })
         authorizeChange(this.#context, peer, name, done, (base, owner) =>
-          this.#changes.run({ action: 'delete', base, owner }, done),
+          this.#change(peer, { action: 'delete', base, owner }, done),
         )
       },
       (results) => respond({ topics: results.map(([topic, outcome]) => ({ ...topic, ...outcome })) }),
@@ -125,6 +127,18 @@ export class TopicAdmin implements KafkaService {
           })),
         }),
     )
+  }
+
+  #change(peer: KafkaConnection, command: TopicCommand, done: Done): void {
+    const { audit } = this.#context.broker.parts
+    const { action, base, validatesOnly } = command
+    this.#changes.run(command, (outcome) => {
+      const { errorCode, errorMessage = '' } = outcome
+      if (errorCode === ErrorCode.topicAuthorizationFailed)
+        audit.refused(peer, action, shownAddress(base), errorMessage)
+      else if (errorCode === ErrorCode.none && !validatesOnly) audit.changedStream(peer, action, shownAddress(base))
+      done(outcome)
+    })
   }
 
   /** Handles one entry in each turn, so that other clients do not wait. */

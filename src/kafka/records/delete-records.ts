@@ -62,7 +62,11 @@ function trim(
   const refuse = (errorCode: ErrorCode): void => done({ index, errorCode })
   const hosted = ledPartition(context, peer, name, index)
   if (typeof hosted === 'number') return refuse(hosted)
-  if (!isCreatedBy(context, hosted, peer.session!.owner)) return refuse(ErrorCode.topicAuthorizationFailed)
+  const { audit } = context.broker.parts
+  if (!isCreatedBy(context, hosted, peer.session!.owner)) {
+    audit.refused(peer, 'trim', `$stream/${name}`, 'its user has not created the topic')
+    return refuse(ErrorCode.topicAuthorizationFailed)
+  }
   // The new node may have copied these records already.
   if (hosted.isLeaving) return refuse(ErrorCode.notLeaderOrFollower)
   const stream = hosted.destination
@@ -70,5 +74,6 @@ function trim(
   if (end < 0 || end > stream.log.durable) return refuse(ErrorCode.offsetOutOfRange)
   stream.log.removeBefore(end)
   stream.flush()
+  audit.changedStream(peer, 'trim', `$stream/${name}`)
   stream.whenRecorded(() => done({ index, errorCode: ErrorCode.none, lowWatermark: logStartOf(stream) }))
 }

@@ -183,7 +183,10 @@ class OpenFetch implements PositionHolder {
     if (outputs.readers.has(this)) return ErrorCode.invalidRequest
     hosted.markUsed()
     // What compaction has removed at the start is a gap like any other, and must not reset a consumer.
-    if (offset > log.end || offset < (definition.compact ? 0 : logStartOf(stream))) return ErrorCode.offsetOutOfRange
+    // So are the offsets of a lost partition, while the new one has all its records.
+    const start = logStartOf(stream)
+    if (offset > log.end || offset < (definition.compact || start === hosted.state.first ? 0 : start))
+      return ErrorCode.offsetOutOfRange
     const gap = this.#history.gaps.get(stream)
     const next = gap?.from === offset && gap.rulesVersion === this.#rulesVersion ? gap.to : offset
     const first = Math.max(offset, Math.min(log.seek(next), log.durable - 1))
