@@ -14,8 +14,8 @@ if [ "${1:-}" = replica ]; then
   programs=(etcd patroni)
   module=confluent_kafka,etcd
 elif [ "${1:-}" = ui ]; then
-  packages=(chromium fonts-liberation nginx)
-  services=(nginx)
+  packages=(chromium fonts-liberation nginx postgresql)
+  services=(nginx postgresql)
   programs=(chromium nginx)
   module=
 fi

@@ -60,3 +60,30 @@ export function useAnswer<Input extends object, Answer>(
 ): Polled<Answer> {
   return usePolling(JSON.stringify([route.path, input]), () => call(route, input))
 }
+
+const typingPauseMs = 400
+
+/** Asks once when the input has stopped changing. Meanwhile, the former answer stays. Without input, it asks nothing. */
+export function useDebounced<Input extends object, Answer>(
+  route: ApiRoute<Input, Answer>,
+  input: NoInfer<Input> | undefined,
+): Polled<Answer> & { readonly isPending: boolean; readonly repeat: () => void } {
+  const [state, setState] = useState<Polled<Answer> & { key?: string }>({})
+  const [round, setRound] = useState(0)
+  const key = JSON.stringify([input, round])
+  useEffect(() => {
+    if (input === undefined) return setState({})
+    let isCurrent = true
+    const ask = (): void =>
+      void call(route, input).then(
+        (data) => isCurrent && setState({ key, data }),
+        ({ message }: Error) => isCurrent && setState({ key, error: message }),
+      )
+    const timer = setTimeout(ask, typingPauseMs)
+    return () => {
+      isCurrent = false
+      clearTimeout(timer)
+    }
+  }, [key])
+  return { ...(input && state), isPending: input !== undefined && state.key !== key, repeat: () => setRound(round + 1) }
+}

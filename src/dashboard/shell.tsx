@@ -19,6 +19,7 @@ import { Configuration } from './pages/configuration.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
+import { OutputForm } from './pages/output-form.tsx'
 import { Output, Outputs } from './pages/outputs.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
@@ -52,6 +53,8 @@ const pages: readonly Page[] = [
   { path: 'delayed', title: 'Delayed messages', View: Delayed },
   { path: 'outputs', title: 'Outputs', View: Outputs },
   { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
+  { path: 'new-output', title: 'New output', View: OutputForm, parent: 'outputs', scope: 'admin' },
+  { path: 'change-output', title: 'Change output', View: OutputForm, parent: 'outputs', scope: 'admin' },
   { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
   { path: 'bans', title: 'Bans', View: Bans },
   { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },

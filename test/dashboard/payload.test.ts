@@ -47,3 +47,15 @@ test.each([
 test('binary payloads are shown in hexadecimal', () => {
   expect(hexDump(btoa('\xff\nA'))).toEqual([`0000  ${'ff 0a 41'.padEnd(47)}  ..A`])
 })
+
+test('a Sparkplug metric has the path of its name, and one that is left out is no change', () => {
+  const decoded = (metrics: string) => ({ ...text('\n'), format: 'sparkplug', decoded: `{"metrics":[${metrics}]}` })
+  const before = decoded('{"name":"a","value":1},{"name":"$&","value":9007199254740992}')
+  expect(changesOf(before, decoded('{"name":"$&","value":9007199254740993}'))).toEqual([
+    { path: 'metrics["$&"].value', from: '9007199254740992', to: '9007199254740993' },
+  ])
+})
+
+test('a payload that cannot be decoded is not read as JSON', () => {
+  expect(fieldsOf({ ...text('12'), format: 'cbor', decodeError: 'bytes are left' })).toBeUndefined()
+})

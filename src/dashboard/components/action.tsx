@@ -4,6 +4,7 @@ import type { Scope } from '../../api/scopes.ts'
 import { visible } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { refresh } from '../polling.ts'
+import { goTo } from '../router.ts'
 import { type Parent, Problem } from './display.tsx'
 import { type Values, valuesOf } from './form.tsx'
 import { toast, Toasts } from './toast.tsx'
@@ -39,6 +40,16 @@ export function Action(action: ActionProps): VNode {
       title={isAllowed ? undefined : `Needs the scope ${scope}`}
       onClick={() => confirm(action)}
     >
+      {label}
+    </button>
+  )
+}
+
+/** A button that opens a page for admins. */
+export function AdminLink({ label, to }: { label: string; to: string }): VNode {
+  const isAllowed = useScope('admin')
+  return (
+    <button disabled={!isAllowed} title={isAllowed ? undefined : 'Needs the scope admin'} onClick={() => void goTo(to)}>
       {label}
     </button>
   )

@@ -13,6 +13,8 @@ interface ChartProps {
   /** Up to four, by name. Null is a gap. */
   readonly series: Readonly<Record<string, (number | null)[]>>
   readonly format?: (value: number) => string
+  /** For the legend: the digits of those values of a single series that a double would round. */
+  readonly digits?: readonly (string | undefined)[]
   /** The vertical axis follows the values, instead of beginning at 0. */
   readonly fit?: boolean
   /** Unix times. Default: those of the values. */
@@ -79,7 +81,8 @@ export function Chart(props: ChartProps): VNode {
           return (
             <span>
               <i style={{ background: colours[line] }} />
-              {visible(name, 60)} <b>{value === undefined ? '–' : format(value)}</b>
+              {visible(name, 60)}{' '}
+              <b>{value === undefined ? '–' : (props.digits?.at(pointed ?? -1) ?? format(value))}</b>
             </span>
           )
         })}

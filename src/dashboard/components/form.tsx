@@ -61,7 +61,7 @@ export function Form({ submit, run, children }: FormProps): VNode {
   )
 }
 
-const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const
+export const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const
 
 interface Labelled {
   readonly label: string
@@ -100,9 +100,10 @@ interface SelectProps {
   readonly defaultValue?: string
   /** Texts to show instead of options. */
   readonly labels?: Readonly<Record<string, string>>
+  readonly onChange?: (option: string) => void
 }
 
-export function Select({ label, name, options, defaultValue, labels }: SelectProps): VNode {
+export function Select({ label, name, options, defaultValue, labels, onChange }: SelectProps): VNode {
   const id = useId()
   // As a property, `selected` would undo the choice of the user at each render.
   const preset = (element: HTMLOptionElement | null): void => {
@@ -111,7 +112,7 @@ export function Select({ label, name, options, defaultValue, labels }: SelectPro
   return (
     <div class="field">
       <label for={id}>{label}</label>
-      <select id={id} name={name}>
+      <select id={id} name={name} onChange={({ currentTarget }) => onChange?.(currentTarget.value)}>
         {options.map((option) => (
           <option key={option} value={option} ref={option === defaultValue ? preset : undefined}>
             {labels?.[option] ?? (option || 'all')}

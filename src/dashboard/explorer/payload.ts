@@ -4,6 +4,14 @@ export interface Payload {
   readonly payload?: string | undefined
   readonly encoding?: 'utf8' | 'base64' | undefined
   readonly truncated?: boolean | undefined
+  readonly format?: string | undefined
+  readonly decoded?: string | undefined
+  readonly decodeError?: string | undefined
+}
+
+/** The decoded payload, if there is one. */
+export function readable(value: Payload): Payload {
+  return value.decoded === undefined ? value : { payload: value.decoded, encoding: 'utf8' }
 }
 
 /** A line of formatted JSON: `"name": token,` */
@@ -24,8 +32,9 @@ const jsonToken = /"[^"\\]*(?:\\.[^"\\]*)*"|[^\s:,[\]{}"]+|[,[\]{}]/g
  * Formats the text itself, as parsed values would lose the digits of 64-bit numbers and the order of numeric keys.
  * @returns undefined if it is no JSON, or is nested too deeply
  */
-export function jsonLines({ payload = '', encoding, truncated }: Payload): JsonLine[] | undefined {
-  if (encoding !== 'utf8' || truncated) return undefined
+export function jsonLines(value: Payload): JsonLine[] | undefined {
+  const { payload = '', encoding, truncated, decodeError } = readable(value)
+  if (encoding !== 'utf8' || truncated || decodeError !== undefined) return undefined
   try {
     JSON.parse(payload)
   } catch {
@@ -33,7 +42,7 @@ export function jsonLines({ payload = '', encoding, truncated }: Payload): JsonL
     if (numberOf(payload.trim()) === undefined) return undefined
   }
   const lines: JsonLine[] = []
-  const open: { readonly path: string; readonly isArray: boolean; items: number }[] = []
+  const open: { path: string; readonly isArray: boolean; items: number }[] = []
   let name: string | undefined
   for (const [token] of payload.matchAll(jsonToken)) {
     const [parent, last] = [open.at(-1), lines.at(-1)!]
@@ -45,6 +54,9 @@ export function jsonLines({ payload = '', encoding, truncated }: Payload): JsonL
       else Object.assign(last, { token: last.token + token, path: parent!.path || 'value' })
     } else if (parent?.isArray === false && name === undefined) name = token
     else {
+      // A message has only the metrics that have changed, so their positions mean nothing. The name is their first field.
+      if (value.format === 'sparkplug' && name === '"name"' && parent?.items === 0)
+        parent.path = parent.path.replace(/\[\d+\]$/, () => `[${token}]`)
       const step =
         name === undefined
           ? `[${parent?.items}]`
@@ -79,8 +91,19 @@ export function fieldsOf(value: Payload): ReadonlyMap<string, string> | undefine
   return knownFields.get(value)
 }
 
+/** The names and values of Sparkplug metrics, as the start of their JSON shows none. */
+export function metricsText(value: Payload): string | undefined {
+  const fields = value.format === 'sparkplug' ? [...(fieldsOf(value) ?? [])] : []
+  const metrics = fields.flatMap(([path, token]) => {
+    const name = /^metrics\["([^"]*)"\]\.value$/.exec(path)?.[1]
+    return name === undefined ? [] : `${name}: ${token}`
+  })
+  return metrics.join(', ') || undefined
+}
+
 /** Text as it is, other bytes in hexadecimal. */
-export function plainText({ payload = '', encoding }: Payload): string {
+export function plainText(value: Payload): string {
+  const { payload = '', encoding } = readable(value)
   return encoding === 'base64' ? hexOf(atob(payload)) : payload
 }
 
@@ -111,6 +134,11 @@ interface Change {
 /** The fields that differ; without JSON, the words or bytes from the first difference to the last one. */
 export function changesOf(before: Payload, after: Payload): Change[] {
   const [old, now] = [fieldsOf(before), fieldsOf(after)]
+  // A metric that is left out keeps its value.
+  if (now && after.format === 'sparkplug')
+    return [...now]
+      .filter(([path, to]) => /\]\.value(\[\d+\]|\.rows.*)?$/.test(path) && old?.get(path) !== to)
+      .map(([path, to]) => ({ path, from: old?.get(path), to }))
   if (old && now)
     return [...new Set([...now.keys(), ...old.keys()])]
       .map((path) => ({ path, from: old.get(path), to: now.get(path) }))

@@ -5,10 +5,12 @@ import {
   hexDump,
   type JsonLine,
   jsonLines,
+  metricsText,
   mostLines,
   numberOf,
   type Payload,
   plainText,
+  readable,
 } from './payload.ts'
 
 type Sized = Payload & { readonly bytes: number }
@@ -17,10 +19,12 @@ type Sized = Payload & { readonly bytes: number }
 export function Preview({ value }: { value: Sized }): VNode {
   if (value.payload === undefined || value.bytes === 0)
     return <span class="muted">{value.bytes === 0 ? 'empty' : `(${bytes(value.bytes)})`}</span>
-  const start = { ...value, payload: value.payload.slice(0, 256) }
+  const { payload = '', encoding } = readable(value)
+  const start = { encoding, payload: (metricsText(value) ?? payload).slice(0, 256) }
   return (
     <code class="preview">
-      {value.encoding === 'base64' && <span class="muted">hex </span>}
+      {value.decodeError !== undefined && <span class="muted">not decoded: </span>}
+      {encoding === 'base64' && <span class="muted">hex </span>}
       {visible(plainText(start).replace(/\s*\n\s*/g, ' '), 200)}
     </code>
   )
@@ -34,7 +38,7 @@ interface Charting {
 
 /** Formatted JSON with a button for each number, or text, or a hex dump. */
 export function Formatted({ value, ...charting }: Charting & { value: Sized }): VNode {
-  const { payload, encoding, truncated } = value
+  const { payload, encoding, truncated } = readable(value)
   if (payload === undefined) return <p class="notice warn">The payload was left out, as the node had no room for it.</p>
   const json = jsonLines(value)
   const text = encoding === 'base64' ? hexDump(payload) : payload.split(/\r?\n/, mostLines)
@@ -42,6 +46,7 @@ export function Formatted({ value, ...charting }: Charting & { value: Sized }): 
     json?.map((line) => <Line line={line} {...charting} />) ?? text.map((line) => <div>{visible(line, 65_536)}</div>)
   return (
     <>
+      {value.decodeError !== undefined && <p class="notice bad">Not decoded: {visible(value.decodeError)}</p>}
       <div class={encoding === 'base64' ? 'formatted hex' : 'formatted'} tabIndex={0}>
         <code>{payload === '' ? <span class="muted">empty</span> : lines}</code>
       </div>
@@ -78,7 +83,8 @@ function Line({
 const mostChanges = 6
 
 export function Changes({ before, after }: { before: Sized | undefined; after: Sized }): VNode {
-  if (before?.payload === undefined || after.payload === undefined) return <Preview value={after} />
+  if (before?.payload === undefined || after.payload === undefined || (before.decodeError ?? after.decodeError))
+    return <Preview value={after} />
   const changes = changesOf(before, after)
   const isCut = before.truncated ?? after.truncated
   return (

@@ -1,5 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
+import type { RetainedItem } from '../../api/retained.ts'
 import type { RecentValues, TopicValue } from '../../api/topics.ts'
 import { call } from '../api.ts'
 import { type Polled, usePolling } from '../polling.ts'
@@ -16,6 +17,7 @@ interface Recent {
   readonly unreachable: readonly string[] | undefined
 }
 
+const mostSearchCharacters = 1000
 const mostValues = 5000
 const mostCharacters = 4_000_000
 
@@ -70,8 +72,42 @@ export function useStored(topic: string, stream: string | undefined, payload: bo
   return stored
 }
 
+export function splitTenant(name: string): { topic: string; tenant: string | undefined } {
+  const [, tenant, topic = name] = /^\$tenant\/([^/]+)\/(.+)$/s.exec(name) ?? []
+  return { topic, tenant }
+}
+
+const streamPrefix = '$stream/'
+
+/** "$" is before letters and digits, so streams are on the first page of a topic's recipients. */
+export function streamOf(recipients: readonly { client: string }[] = []): string | undefined {
+  return recipients.find(({ client }) => client.startsWith(streamPrefix))?.client.slice(streamPrefix.length)
+}
+
+export async function loadRetained(name: string, payload: boolean): Promise<(Value & RetainedItem) | undefined> {
+  const { topic, tenant } = splitTenant(name)
+  const [retained] = (await call(api.retained.list, { filter: topic, tenant, payload })).items
+  if (retained === undefined) return undefined
+  // Only the tree decodes. A topic comes before those below it.
+  const text = `${name}/#`
+  const found =
+    payload && text.length <= mostSearchCharacters
+      ? (await call(api.topics.search, { text, limit: 1, payload })).items[0]
+      : undefined
+  const { format, decoded, decodeError, birthNote } = (found?.topic === name && found.retained) || {}
+  return {
+    ...retained,
+    ...{ format, decoded, decodeError, birthNote },
+    retain: true,
+    at: new Date(Date.now() - retained.ageSeconds * 1000).toISOString(),
+  }
+}
+
 function newest(values: Value[]): Value[] {
   let characters = 0
-  const dropped = values.findLastIndex(({ payload = '' }) => (characters += payload.length) > mostCharacters)
+  const dropped = values.findLastIndex(
+    ({ payload = '', decoded = '', birthNote = '' }) =>
+      (characters += payload.length + decoded.length + birthNote.length) > mostCharacters,
+  )
   return values.slice(dropped + 1).slice(-mostValues)
 }

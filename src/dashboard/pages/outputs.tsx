@@ -2,13 +2,15 @@ import type { VNode } from 'preact'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
 import { call } from '../api.ts'
-import { Action } from '../components/action.tsx'
+import { Action, AdminLink } from '../components/action.tsx'
 import { AddMessage, positions } from '../components/destination-actions.tsx'
 import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
 import { bytes, duration, many, visible, withLocalZone, words } from '../format.ts'
+import { useScope } from '../login.tsx'
+import { LatestRows } from '../outputs/rows.tsx'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
@@ -33,29 +35,33 @@ const fieldColumns: Column<NonNullable<OutputSummary['missingFields']>[number]>[
 
 export function Outputs(): VNode {
   return (
-    <Card title="Outputs and bridges">
+    <Card title="Outputs and bridges" actions={<AdminLink label="New output" to={linkTo('new-output')} />}>
       <PagedTable route={api.outputs.list} query={{ natural: true }} columns={columns}>
         They send messages to databases, webhooks and other brokers. Add one to <code>outputs</code> or{' '}
-        <code>bridges</code> in the configuration.
+        <code>bridges</code> in the configuration, or choose Store on the page of a topic.
       </PagedTable>
     </Card>
   )
 }
 
 /** One output or bridge. */
-export function Output({ query: { name = '' } }: PageProps): VNode {
+export function Output({ query: { name = '', follow } }: PageProps): VNode {
+  const isAdmin = useScope('admin')
   return (
     <Loaded from={useAnswer(api.outputs.show, { name })}>
       {(output) => (
         <>
           <Card
             title="Summary"
-            actions={output.state === 'removed' ? <Remove {...output} /> : <Controls {...output} />}
+            actions={output.state === 'removed' ? <DeleteBuffer {...output} /> : <Controls {...output} />}
           >
             <Problem text={output.lastError && words(output.lastError)} />
             <Problem text={output.warning} />
             <Facts of={factsOf(output)} />
           </Card>
+          {isAdmin && output.isStored && output.state !== 'removed' && (
+            <LatestRows output={output} follows={follow !== undefined} />
+          )}
           {output.missingFields && (
             <Card title="Missing fields">
               <Table columns={fieldColumns} rows={output.missingFields}>
@@ -79,6 +85,7 @@ function factsOf(output: OutputSummary) {
     Destination: <Code text={output.to} />,
     Source:
       stream === undefined ? <Code text={output.filters.join(' ')} /> : <ClientLink client={`$stream/${stream}`} />,
+    'Defined in': output.state === 'removed' ? undefined : output.isStored ? 'the store' : 'a file (read-only)',
     Offset: String(output.offset),
     Lag: many(output.lagMessages, 'message'),
     Size: bytes(output.lagBytes) + (maxBytes === undefined ? '' : ` of ${bytes(maxBytes)}`),
@@ -118,7 +125,7 @@ async function refuseSkipping(name: string, from: string): Promise<void> {
     throw new Error(`Earlier messages are not sent yet. To skip them, give the position ${next?.offset ?? 'latest'}.`)
 }
 
-function Controls({ name, state, stream }: OutputSummary): VNode {
+function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
   const resume = async (): Promise<string> => {
     const { lastError } = await call(api.outputs.resume, { name })
     return lastError === undefined ? `${name} was resumed.` : `${name} tries again. Its last error: ${words(lastError)}`
@@ -131,6 +138,7 @@ function Controls({ name, state, stream }: OutputSummary): VNode {
   }
   return (
     <>
+      {isStored && <AdminLink label="Change" to={linkTo('change-output', { name })} />}
       {stream === undefined && <AddMessage kind="output" name={name} />}
       {state !== 'paused' && (
         <Action
@@ -150,11 +158,23 @@ function Controls({ name, state, stream }: OutputSummary): VNode {
       >
         <Field label="Position" name="to" required />
       </Action>
+      {isStored && <RemoveStored name={name} />}
     </>
   )
 }
 
-function Remove({ name, lagMessages }: OutputSummary): VNode {
+function RemoveStored({ name }: { name: string }): VNode {
+  const remove = async (): Promise<string> => {
+    // This page would ask for an output that is gone.
+    await goTo(linkTo('outputs'))
+    const { unsent } = await call(api.storedOutputs.remove, { name })
+    return `${name} was removed.${unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''}`
+  }
+  const question = `Remove ${name}? It gets no more messages. What it has sent stays at the destination.`
+  return <Action label="Remove" scope="admin" danger question={question} run={remove} />
+}
+
+function DeleteBuffer({ name, lagMessages }: OutputSummary): VNode {
   const remove = async (): Promise<string> => {
     const { messages } = await call(api.outputs.delete, { name })
     await goTo(linkTo('outputs'))

@@ -1,8 +1,8 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
-import type { RetainedItem } from '../../api/retained.ts'
 import type { Recipient } from '../../api/subscriptions.ts'
+import { AdminLink } from '../components/action.tsx'
 import { Chart } from '../components/chart.tsx'
 import { Badge, Card, ClientLink, Code, Empty, Facts, Loaded, Problem } from '../components/display.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
@@ -10,10 +10,18 @@ import { DeleteRetained, Publish } from '../explorer/actions.tsx'
 import { listOf, listText, toggled, usePageState } from '../explorer/page-state.ts'
 import { fieldsOf, numberOf } from '../explorer/payload.ts'
 import { Changes, Formatted, Preview } from '../explorer/value-view.tsx'
-import { type Publisher, useRecent, useStored, type Value } from '../explorer/values.ts'
+import {
+  type Publisher,
+  loadRetained,
+  splitTenant,
+  streamOf,
+  useRecent,
+  useStored,
+  type Value,
+} from '../explorer/values.ts'
 import { bytes, duration, many, time, visible } from '../format.ts'
 import { useScope } from '../login.tsx'
-import { useAnswer } from '../polling.ts'
+import { useAnswer, usePolling } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
 
 const subscriberColumns: Column<Recipient>[] = [
@@ -32,8 +40,6 @@ const publisherColumns: Column<Publisher>[] = [
   { head: 'Messages', cell: (row) => row.messages, right: true },
 ]
 
-const streamPrefix = '$stream/'
-
 export function Topic({ query }: PageProps): VNode {
   const { name = '' } = query
   if (name === '' || /[+#]/.test(name))
@@ -42,27 +48,26 @@ export function Topic({ query }: PageProps): VNode {
 }
 
 function Explored({ name, query }: PageProps & { name: string }): VNode {
-  const [, tenant, topic = name] = /^\$tenant\/([^/]+)\/(.+)$/s.exec(name) ?? []
+  const { topic, tenant } = splitTenant(name)
   const payload = useScope('operate')
   const [{ chart }, setState] = usePageState('topic', query)
   const [selected, select] = useState<Value>()
   const recent = useRecent(name, payload)
-  const retained = useAnswer(api.retained.list, { filter: topic, tenant, payload }).data?.items[0]
-  // "$" is before letters and digits, so streams are on the first page.
-  const recipients = useAnswer(api.subscriptions.match, { topic, tenant }).data?.items
-  const stream = recipients?.find(({ client }) => client.startsWith(streamPrefix))?.client.slice(streamPrefix.length)
+  const retained = usePolling(name, () => loadRetained(name, payload)).data
+  const stream = streamOf(useAnswer(api.subscriptions.match, { topic, tenant }).data?.items)
   const stored = useStored(name, stream, payload)
   const live = recent.data?.values ?? []
   const values = [...stored.values.filter(({ at }) => live[0] === undefined || at < live[0].at), ...live]
-  const value = selected ?? values.at(-1) ?? (retained && valueOf(retained))
+  const value = selected ?? values.at(-1) ?? retained
   const charted = listOf(chart)
   const onChart = (path: string): void => setState({ chart: listText(toggled(charted, path)) })
-  const isText = value?.encoding === 'utf8' && !value.truncated
+  const isText = value?.encoding === 'utf8' && !value.truncated && value.format === undefined
   return (
     <>
       <div class="toolbar">
         {tenant !== undefined && <span class="badge">Tenant {visible(tenant)}</span>}
         <Publish topic={topic} tenant={tenant} text={isText ? value.payload : undefined} />
+        <AdminLink label="Store" to={linkTo('new-output', { topic: name })} />
         {retained && <DeleteRetained label="Delete retained message" filter={topic} tenant={tenant} />}
         <DeleteRetained label="Delete subtree" filter={`${topic}/#`} tenant={tenant} />
       </div>
@@ -87,7 +92,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
             </Loaded>
           </Card>
           {retained && !value?.retain && (
-            <Card title="Retained message" actions={<button onClick={() => select(valueOf(retained))}>Show</button>}>
+            <Card title="Retained message" actions={<button onClick={() => select(retained)}>Show</button>}>
               <Facts of={{ Value: <Preview value={retained} />, Age: duration(retained.ageSeconds) }} />
             </Card>
           )}
@@ -134,17 +139,14 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
   )
 }
 
-function valueOf(retained: RetainedItem): Value {
-  return { ...retained, retain: true, at: new Date(Date.now() - retained.ageSeconds * 1000).toISOString() }
-}
-
-function factsOf({ at, client, qos, retain, bytes: size, properties = {} }: Value, tenant: string | undefined) {
+function factsOf({ at, client, qos, retain, format, bytes: size, properties = {} }: Value, tenant: string | undefined) {
   const { contentType, responseTopic, correlationData, userProperties } = properties
   return {
     Time: time(at),
     Publisher: client && <ClientLink client={client} tenant={tenant} />,
     Delivery: `QoS ${qos}${retain ? ', retained' : ''}`,
     Size: bytes(size),
+    ...(format && { Format: format }),
     ...(contentType && { 'Content type': contentType }),
     ...(responseTopic && { 'Response topic': responseTopic }),
     ...(correlationData && { 'Correlation data (Base64)': correlationData }),
@@ -154,14 +156,15 @@ function factsOf({ at, client, qos, retain, bytes: size, properties = {} }: Valu
 
 function FieldChart({ path, values, onClose }: { path: string; values: Value[]; onClose: () => void }): VNode {
   const points = values
-    .map((value) => [Date.parse(value.at) / 1000, numberOf(fieldsOf(value)?.get(path))] as const)
-    .filter(([, number]) => number !== undefined)
+    .map((value) => [Date.parse(value.at) / 1000, fieldsOf(value)?.get(path) ?? ''] as const)
+    .filter(([, token]) => numberOf(token) !== undefined)
     .sort(([a], [b]) => a - b)
   return (
     <Chart
       title={path}
       seconds={points.map(([seconds]) => seconds)}
-      series={{ [path]: points.map(([, number]) => number!) }}
+      series={{ [path]: points.map(([, token]) => numberOf(token)!) }}
+      digits={points.map(([, token]) => /^"?(-?\d{16,})"?$/.exec(token)?.[1])}
       fit
       height={190}
       actions={<button onClick={onClose}>Close</button>}

@@ -50,7 +50,7 @@ const checkMs = 10_000
 const witnessCharacters = 2 ** 16
 const notNullViolation = '23502'
 const positionChanged = 'the position in the database has changed'
-const anyType: ColumnType = { kind: 'other', isArray: false }
+const anyType: ColumnType = { kind: 'unknown', isArray: false }
 
 /** The time from `open` to `close`. */
 interface SinkSession {

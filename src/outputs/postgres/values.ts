@@ -12,8 +12,8 @@ import { type OutputRecord, RecordError } from '../sink.ts'
 import { instantOf } from '../time-value.ts'
 import { quoted } from './array-literal.ts'
 
-/** `zoned`: other types whose texts have times with a zone, such as `timetz`. */
-type ColumnKind = 'json' | 'jsonb' | 'integer' | 'number' | 'bytes' | 'time' | 'zoned' | 'text' | 'other'
+/** `zoned`: other types whose texts have times with a zone, such as `timetz`. `unknown`: in a preview without the table. */
+type ColumnKind = 'json' | 'jsonb' | 'integer' | 'number' | 'bytes' | 'time' | 'zoned' | 'text' | 'other' | 'unknown'
 
 export interface ColumnType {
   /** For an array, that of the elements. */
@@ -212,7 +212,8 @@ function cellOf(value: Value, { kind, isArray }: ColumnType): Cell {
 
 function scalarOf(value: NonNullable<Value>, kind: ColumnKind): string {
   if (isJson(kind)) return toJson(value)
-  if (value instanceof Uint8Array) return kind === 'bytes' ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
+  if (value instanceof Uint8Array)
+    return kind === 'bytes' || (kind === 'unknown' && !isUtf8(value)) ? hexOf(asBuffer(value)) : textOf(asBuffer(value))
   if (kind === 'bytes') return hexOf(encodeText(scalarOf(value, 'text')))
   if (value instanceof Date) return timeOf(value.getTime())
   if (typeof value === 'object') return toJson(value)

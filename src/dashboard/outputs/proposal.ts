@@ -1,0 +1,191 @@
+// Proposes filters and columns for a topic, from its recent payloads.
+
+import { numberOf, type Payload, readable } from '../explorer/payload.ts'
+
+export const columnTypes = [
+  ...['text', 'double precision', 'numeric', 'bigint', 'integer', 'boolean'],
+  ...['timestamptz', 'date', 'uuid', 'jsonb', 'bytea'],
+] as const
+
+export interface ProposedColumn {
+  readonly name: string
+  readonly expression: string
+  readonly type: (typeof columnTypes)[number]
+}
+
+export interface Proposal {
+  readonly name: string
+  readonly filters: readonly string[]
+  readonly each?: string
+  /** The expression for the time of a row. */
+  readonly time: string
+  /** They say where a row is from. */
+  readonly tags: readonly ProposedColumn[]
+  readonly fields: readonly ProposedColumn[]
+}
+
+type ColumnType = ProposedColumn['type']
+const column = (name: string, expression: string, type: ColumnType = 'text'): ProposedColumn => ({
+  name,
+  expression,
+  type,
+})
+
+const mostFields = 50
+const mostDepth = 4
+/** PostgreSQL allows 63, and a name may get a suffix. */
+const mostNameBytes = 56
+
+export function propose(topic: string, samples: readonly Payload[]): Proposal {
+  const levels = topic.split('/')
+  if (samples.some(({ format }) => format === 'sparkplug') && levels.length > 3)
+    return ofSparkplug(topic.replace(/^\$sparkplug\/certificates\//, '').split('/'))
+  const ids = levels.flatMap((level, at) => (at > 0 && isId(level, at === levels.length - 1) ? [at] : []))
+  const tags = [
+    column('topic', 'topic'),
+    ...ids.map((at) => column(ids.length === 1 ? 'device' : `level_${at}`, `levels[${at}]`)),
+  ]
+  const { fields, ...each } = ofPayloads(samples)
+  const taken = new Set(['time', ...tags.map(({ name }) => name)])
+  return {
+    name: outputName(levels.filter((_, at) => !ids.includes(at))),
+    filters: [levels.map((level, at) => (ids.includes(at) ? '+' : level)).join('/')],
+    ...each,
+    time: 'time',
+    tags,
+    fields: fields.map((field) => {
+      const name = unusedName(columnName(field.name), taken)
+      taken.add(name)
+      return { ...field, name }
+    }),
+  }
+}
+
+export function unusedName(name: string, taken: ReadonlySet<string>): string {
+  let unused = name
+  for (let count = 2; taken.has(unused); count++) unused = `${name}_${count}`
+  return unused
+}
+
+/** The last level often names a quantity, such as `co2` or `pm2_5`. */
+function isId(level: string, isLast: boolean): boolean {
+  return isLast ? /^\d+$|-\d|\d{3}/.test(level) : /\d/.test(level) && !/^v\d[\d.]*$/i.test(level)
+}
+
+/** One row for each metric, as a message has only those that have changed. Births have the first values. */
+function ofSparkplug([prefix, group = '', kind = '']: readonly string[]): Proposal {
+  const kinds = /BIRTH|DATA/.test(kind) ? ['NBIRTH', 'NDATA', 'DBIRTH', 'DDATA'] : [kind]
+  return {
+    name: outputName([group, 'metrics']),
+    filters: kinds.map((one) => `${prefix}/${group}/${one}/#`),
+    each: 'payload.metrics',
+    time: 'item.?timestamp.orValue(time)',
+    tags: [column('edge_node', 'levels[3]'), column('device', "levels[?4].orValue('')"), column('metric', 'item.name')],
+    fields: [
+      column('value', 'type(item.value) in [int, uint, double] ? item.value : null', 'numeric'),
+      column('value_bool', 'type(item.value) == bool ? item.value : null', 'boolean'),
+      column(
+        'value_text',
+        'type(item.value) in [int, uint, double, bool] ? null : type(item.value) == bytes ? dyn(base64.encode(item.value)) : item.value',
+      ),
+    ],
+  }
+}
+
+function ofPayloads(samples: readonly Payload[]): Pick<Proposal, 'each' | 'fields'> {
+  const whole = column('payload', 'payload', 'jsonb')
+  const usable = samples.map(readable).filter(({ payload, decodeError }) => payload && decodeError === undefined)
+  if (usable.some(({ encoding }) => encoding === 'base64')) return { fields: [column('payload', 'raw', 'bytea')] }
+  const parse = samples.some(({ decoded }) => decoded !== undefined) ? parsedWithBytes : parsed
+  const values = usable.filter(({ truncated }) => !truncated).map(({ payload }) => parse(payload!))
+  if (values.includes(undefined)) return { fields: [column('value', 'text')] }
+  const items = values.flat()
+  const isList = values.every(Array.isArray) && items.length > 0 && items.every(isObject)
+  const fields = isList ? columnsOf(items, 'item', []) : columnsOf(values, 'payload', [])
+  // The fields without a column must not get lost.
+  const rest = fields.length > mostFields ? [isList ? column('item', 'item', 'jsonb') : whole] : []
+  return { ...(isList && { each: 'payload' }), fields: [...fields.slice(0, mostFields), ...rest] }
+}
+
+/** With the faults of devices that outputs tolerate too. Undefined: it is no JSON. */
+function parsed(text: string): unknown {
+  const repaired = text
+    .replace(/([:,[] ?|^)-?(?:nan|inf|ovf)\b/gi, '$10.5')
+    .replaceAll('\0', '')
+    .trim()
+  for (const json of [text, repaired])
+    try {
+      return JSON.parse(json)
+    } catch {
+      continue
+    }
+  return numberOf(repaired)
+}
+
+const someBytes = Symbol('bytes')
+
+/** The bytes in a decoded payload are in Base64. Only padding tells them from a word. */
+function parsedWithBytes(json: string): unknown {
+  return JSON.parse(json, (_key, value: unknown) =>
+    typeof value === 'string' && value.length % 4 === 0 && /^[a-z\d+/]+==?$/i.test(value) ? someBytes : value,
+  )
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+/** @param all the values that the samples have at one path */
+function columnsOf(all: readonly unknown[], expression: string, path: readonly string[]): ProposedColumn[] {
+  const values = all.filter((value) => value !== null)
+  const members = new Map<string, unknown[]>()
+  if (path.length < mostDepth && values.every(isObject))
+    for (const [key, value] of values.flatMap((one) => Object.entries(one)))
+      (members.get(key) ?? members.set(key, []).get(key)!).push(value)
+  if (members.size === 0) return [column(path.join('_'), expression, typeOf(values))]
+  return [...members].flatMap(([key, inner]) => columnsOf(inner, expression + accessOf(key), [...path, key]))
+}
+
+const zonedTime = /^[1-9]\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:?\d\d)$/
+
+function typeOf(values: readonly unknown[]): ColumnType {
+  if (values.length === 0 || values.some((value) => typeof value === 'object')) return 'jsonb'
+  if (values.includes(someBytes)) return 'bytea'
+  if (values.every((value) => typeof value === 'boolean')) return 'boolean'
+  if (values.every((value) => typeof value === 'string' && zonedTime.test(value))) return 'timestamptz'
+  if (!values.every((value) => typeof value === 'number')) return 'text'
+  // 21 may be followed by 21.5, which bigint refuses, or by a 64-bit number, which a double rounds.
+  const mustBeExact =
+    values.every(Number.isInteger) || values.some((value) => Math.abs(value) > Number.MAX_SAFE_INTEGER)
+  return mustBeExact ? 'numeric' : 'double precision'
+}
+
+function accessOf(key: string): string {
+  return /^[a-z]\w*$/i.test(key) && !/^(in|true|false|null)$/.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`
+}
+
+/** Likely names of fields that a query would have to quote. */
+const sqlWords =
+  /^(all|check|column|default|desc|end|false|from|group|in|left|limit|null|offset|on|order|right|table|to|true|user|when|where|window)$/
+/** Every table has these already. */
+const systemColumns = /^([cx]m(in|ax)|ctid|tableoid)$/
+
+function columnName(text: string): string {
+  const words = text
+    .replace(/(\p{Ll}{2})(\p{Lu})/gu, '$1_$2')
+    .toLowerCase()
+    .match(/[\p{L}\p{M}\d]+/gu) ?? ['value']
+  const name = words.join('_').replace(/^\d/, '_$&')
+  if (sqlWords.test(name) || systemColumns.test(name)) return `${name}_value`
+  return name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(mostNameBytes)).read)
+}
+
+/** Also the name of the table, for which two prefixes are reserved. */
+function outputName(levels: readonly string[]): string {
+  const words = levels
+    .join('_')
+    .normalize('NFD')
+    .replace(/\p{M}/gu, '')
+    .match(/[a-z\d]+/gi) ?? ['messages']
+  return columnName(words.join('_').replace(/^(godwit|pg|\d)/i, 'mqtt_$&'))
+}

@@ -1,0 +1,121 @@
+import type { VNode } from 'preact'
+import { useRef, useState } from 'preact/hooks'
+import { api } from '../../api/index.ts'
+import type { OutputSummary } from '../../api/outputs.ts'
+import type { DraftPreview } from '../../api/stored-outputs.ts'
+import { Card, Empty, Problem } from '../components/display.tsx'
+import { Table } from '../components/table.tsx'
+import { many, sum, visible } from '../format.ts'
+import { useDebounced } from '../polling.ts'
+import { type PreviewRow, rowOf } from './cells.ts'
+
+const mostRows = 10
+const mostReasons = 3
+
+/** A table for PostgreSQL, and otherwise the requests as text. */
+function Rows({ kind, texts }: { kind: string; texts: readonly string[] }): VNode | null {
+  const shown = texts.slice(0, mostRows)
+  if (shown.length === 0) return null
+  if (kind !== 'postgres')
+    return (
+      <div class="formatted" tabIndex={0}>
+        <code>
+          {shown
+            .flatMap((text) => text.split(/\r?\n/, 50))
+            .map((line) => (
+              <div>{visible(line, 2000)}</div>
+            ))}
+        </code>
+      </div>
+    )
+  const rows = shown.map(rowOf)
+  const columns = [...rows[0]!.keys()].map((name) => ({
+    head: visible(name),
+    cell: (row: PreviewRow) =>
+      row.get(name) === null ? <i class="muted">NULL</i> : <code>{visible(row.get(name) ?? '', 80)}</code>,
+  }))
+  return (
+    <div class="result-rows">
+      <Table columns={columns} rows={rows} isStacked={false}>
+        {null}
+      </Table>
+    </div>
+  )
+}
+
+/** What a draft makes of the samples. */
+export function DraftRows({ kind, messages }: DraftPreview & { kind: string }): VNode {
+  const reasons = new Map<string, number>()
+  for (const { result, why, missingFields = [] } of messages)
+    for (const reason of [
+      ...(result === 'sent' ? [] : [`would ${result === 'skipped' ? 'be skipped' : 'become a dead letter'}: ${why}`]),
+      // Columns have their own marks.
+      ...(kind === 'postgres' ? [] : missingFields.map(({ path }) => `had no ${path}`)),
+    ])
+      reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+  const total = sum(messages, (message) => message.total)
+  return (
+    <>
+      <p class="hint">
+        {many(total, kind === 'postgres' ? 'row' : 'result')} from {many(messages.length, 'recent message')} of{' '}
+        <code>{visible(messages[0]!.topic)}</code>
+        {total > mostRows && `; ${mostRows} are shown`}.
+        {kind !== 'bridge' && ' The output gets only messages that arrive after it was created.'}
+      </p>
+      {[...reasons].slice(0, mostReasons).map(([reason, count]) => (
+        <p class="notice warn">
+          {many(count, 'message')} {visible(reason)}
+        </p>
+      ))}
+      <Rows kind={kind} texts={messages.flatMap(({ preview }) => preview)} />
+    </>
+  )
+}
+
+/** Each update is in the audit log, so a forgotten page must stop. */
+const mostUpdates = 30
+const latestMessages = 5
+
+/** The messages that an output has finished last. */
+export function LatestRows({ output, follows }: { output: OutputSummary; follows: boolean }): VNode {
+  const { name, kind, sent, deadLetters } = output
+  const followed = useRef({ offset: 0, left: follows ? mostUpdates : 0 }).current
+  const [, render] = useState({})
+  if (followed.left > 0 && sent > 0 && followed.offset !== output.offset) {
+    followed.offset = output.offset
+    followed.left--
+  }
+  const { offset, left } = followed
+  const limit = Math.min(offset, sent, latestMessages)
+  const { data, error } = useDebounced(
+    api.outputs.preview,
+    limit > 0 ? { name, from: String(offset - limit), limit } : undefined,
+  )
+  // If `keep` has removed them, the answer begins with later messages.
+  const texts = data?.messages.every((message) => message.offset! < offset) ? data.preview.toReversed() : []
+  const follow = (): void => {
+    followed.left = mostUpdates
+    render({})
+  }
+  return (
+    <Card
+      title={kind === 'postgres' ? 'Latest rows' : 'Latest messages'}
+      actions={left === 0 && <button onClick={follow}>Follow</button>}
+    >
+      {sent === 0 ? (
+        <Empty>Waiting for the first message that the destination confirms.</Empty>
+      ) : (
+        <p class="hint">
+          The destination has confirmed {many(sent, 'message')}.
+          {texts.length > 0 &&
+            ` ${left > 0 ? 'These are the latest, converted with the current settings.' : 'The list is no longer updated.'}`}
+        </p>
+      )}
+      {deadLetters > 0 && texts.length > 0 && (
+        <p class="notice warn">Some of these may have been refused: see the dead letters.</p>
+      )}
+      <Problem text={error} />
+      <Rows kind={kind} texts={texts} />
+    </Card>
+  )
+}

@@ -1,0 +1,116 @@
+import type { VNode } from 'preact'
+import { useMemo, useRef, useState } from 'preact/hooks'
+import { api } from '../../api/index.ts'
+import type { OutputSummary } from '../../api/outputs.ts'
+import type { ConnectorSummary, StoredOutput } from '../../api/stored-outputs.ts'
+import { call } from '../api.ts'
+import { Card, Loaded } from '../components/display.tsx'
+import { splitTenant } from '../explorer/values.ts'
+import { type Draft, draftOf, proposedDraft, type Target } from '../outputs/draft.ts'
+import { checked, Editor, filtersOf, Settings } from '../outputs/editor.tsx'
+import { propose, unusedName } from '../outputs/proposal.ts'
+import { useSamples } from '../outputs/samples.ts'
+import { usePolling } from '../polling.ts'
+import type { PageProps } from '../router.ts'
+
+interface Known {
+  readonly connectors: readonly ConnectorSummary[]
+  readonly outputs: readonly OutputSummary[]
+  readonly stored: StoredOutput | undefined
+}
+
+/** Changes the output `name`, or creates one, which is proposed if there is a `topic`. */
+export function OutputForm({ query: { name, topic } }: PageProps): VNode {
+  const known = useRef<Known>()
+  const [wantsTopic, setWantsTopic] = useState(false)
+  // Only the connectors are read again: a newer revision would hide that somebody else has changed the output.
+  const { data, error } = usePolling('', async () => ({
+    ...(known.current ?? {
+      outputs: (await call(api.outputs.list, { limit: 1000 })).items,
+      stored: name === undefined ? undefined : await call(api.storedOutputs.show, { name }),
+    }),
+    connectors: (await call(api.storedOutputs.connectors, {})).items,
+  }))
+  const isOpen = useRef(false)
+  known.current = data ?? known.current
+  // A failed request or a reload must not discard the input.
+  isOpen.current ||= wantsTopic || name !== undefined || !!data?.connectors.length
+  return (
+    <Loaded from={known.current ? { data: known.current } : { error }}>
+      {(all) =>
+        isOpen.current ? <Drafting {...all} source={topic} /> : <NoConnector onTopic={() => setWantsTopic(true)} />
+      }
+    </Loaded>
+  )
+}
+
+const connectorLines = `connectors:
+  database:
+    to: postgres://USER@HOST/DATABASE
+    passwordFile: database.password`
+
+function NoConnector({ onTopic }: { onTopic: () => void }): VNode {
+  return (
+    <Card title="Add a connector first" actions={<button onClick={onTopic}>Send to another topic instead</button>}>
+      <p class="hint">
+        Addresses and passwords stay in files. Add these lines to the configuration of every node, write the password
+        into the file, and run <code>godwit config reload</code>. This page then continues.
+        <code class="lines">{connectorLines}</code>
+      </p>
+      <p class="hint">
+        The address can also begin with <code>https://</code>, <code>influxdb://</code>, <code>kafka://</code> or{' '}
+        <code>mqtt://</code>.
+      </p>
+    </Card>
+  )
+}
+
+/** @param source the topic from the explorer, with the prefix of its tenant */
+function Drafting({ connectors, outputs, stored, source }: Known & { source: string | undefined }): VNode {
+  const first = connectors.find(({ kind }) => kind === 'postgres') ?? connectors[0]
+  const [target, setTarget] = useState<Target>({ kind: first?.kind ?? 'topic', connector: first?.name })
+  const [edited, setEdited] = useState(stored && draftOf(stored.name, stored.kind, stored.definition))
+  const sampled = useSamples(source ? [source] : edited ? sampledFilters(edited, stored) : [])
+  const { samples } = sampled
+  const { topic, tenant } = splitTenant(source ?? '')
+  const proposal = useMemo(() => propose(samples?.topic ?? topic, samples?.values ?? []), [samples])
+  if (source !== undefined && !samples && !sampled.error) return <Loaded from={{}}>{() => null}</Loaded>
+  const name = unusedName(proposal.name, new Set(outputs.map((output) => output.name)))
+  const proposed = proposedDraft({ ...proposal, name }, target, tenant)
+  const draft = edited ?? proposed
+  const onTarget = (chosen: Target): void => {
+    setTarget(chosen)
+    if (!edited) return
+    // Proposed columns need their list, which is not proposed for the kinds without columns.
+    const { each = '' } = (
+      !stored && edited.maps['fields'] === proposal.fields && edited.texts['each'] === proposed.texts['each']
+        ? proposedDraft(proposal, chosen)
+        : edited
+    ).texts
+    setEdited({ ...edited, ...chosen, texts: { ...edited.texts, each } })
+  }
+  const proposeAgain = (): void => {
+    const { each = '', timestamp = '' } = proposed.texts
+    setEdited({ ...draft, maps: proposed.maps, texts: { ...draft.texts, each, timestamp } })
+  }
+  const mayPropose = !stored && edited && samples?.values[0] && /postgres|influxdb/.test(draft.kind)
+  const removed = outputs.find((output) => !stored && output.name === draft.name && output.state === 'removed')
+  const shared = { draft, stored, onChange: setEdited }
+  return (
+    <>
+      <Settings
+        {...shared}
+        connectors={connectors}
+        onTarget={onTarget}
+        onPropose={mayPropose ? proposeAgain : undefined}
+      />
+      <Editor key={draft.kind} {...shared} sampled={sampled} removed={removed} />
+    </>
+  )
+}
+
+function sampledFilters(draft: Draft, stored: StoredOutput | undefined): string[] {
+  const { definition = {} } = checked({ ...draft, maps: {} }, stored)
+  const prefix = typeof definition.tenant === 'string' ? `$tenant/${definition.tenant}/` : ''
+  return filtersOf(definition).flatMap((filter) => (typeof filter === 'string' ? prefix + filter : []))
+}

@@ -1,0 +1,203 @@
+import { expect, test } from 'vitest'
+import { localCalls } from '../../src/admin/requests.ts'
+import { api } from '../../src/api/index.ts'
+import type { StoredDefinition } from '../../src/api/stored-outputs.ts'
+import { misfitOf, rowOf } from '../../src/dashboard/outputs/cells.ts'
+import { definitionOf, draftOf, proposedDraft } from '../../src/dashboard/outputs/draft.ts'
+import { propose } from '../../src/dashboard/outputs/proposal.ts'
+import { encoded } from '../formats/sparkplug-payloads.ts'
+import { outputNode } from '../support/stored-outputs.ts'
+
+const text = (payload: string) => ({ payload, encoding: 'utf8' }) as const
+const database = { kind: 'postgres', connector: 'db' }
+
+test.each([
+  ['plant/line-2/climate', 'plant/+/climate', 'plant_climate', 'topic device'],
+  ['home/küche/co2', 'home/küche/co2', 'home_kuche_co2', 'topic'],
+  ['zigbee2mqtt/0x00158d', 'zigbee2mqtt/+', 'zigbee2mqtt', 'topic device'],
+  ['/v1/site7/42', '/v1/+/+', 'v1', 'topic level_2 level_3'],
+  ['pg/load', 'pg/load', 'mqtt_pg_load', 'topic'],
+  ['温度', '温度', 'messages', 'topic'],
+])('the topic %s gives the filter %s', (topic, filter, name, tags) => {
+  expect(propose(topic, [])).toMatchObject({ name, filters: [filter], tags: tags.split(' ').map((name) => ({ name })) })
+})
+
+/** Payloads, and for each proposed column its name, its type and the cells that the broker computes. */
+const cases: [string[], string[]][] = [
+  [
+    ['{"t":21,"ok":true}', '{"t":21.5,"id":"007"}'],
+    ['t double precision: 21|21.5', 'ok boolean: true|NULL', 'id text: NULL|007'],
+  ],
+  [
+    ['{"n":1,"m":0.5}', '{"n":2,"m":18446744073709551615}'],
+    ['n numeric: 1|2', 'm numeric: 0.5|18446744073709551615'],
+  ],
+  [['{"gps":{"lat":1.5}}', '{"gps":null}', '{}'], ['gps_lat double precision: 1.5|NULL|NULL']],
+  [['{"a":{"b":{"c":{"d":{"e":1}}}}}'], ['a_b_c_d jsonb: {"e":1}']],
+  [
+    ['{"a":1,"b":1,"c":null,"d":[1]}', '{"a":"off","b":{"x":1}}'],
+    ['a text: 1|off', 'b jsonb: 1|{"x":1}', 'c jsonb: NULL|NULL', 'd jsonb: [1]|NULL'],
+  ],
+  [
+    ['{"time":"2030-01-31T12:00:00Z","local":"2030-01-31T12:00:00"}'],
+    ['time_2 timestamptz: 2030-01-31T12:00:00Z', 'local text: 2030-01-31T12:00:00'],
+  ],
+  [['{"a.b":1,"a":{"b":2},"A B":3}'], ['a_b numeric: 1', 'a_b_2 numeric: 2', 'a_b_3 numeric: 3']],
+  ...Object.entries({
+    ...{
+      'pm2.5': 'pm2_5',
+      'Temp (°C)': 'temp_c',
+      batteryLevel: 'battery_level',
+      kWh: 'kwh',
+      温度: '温度',
+      '1': '_1',
+      '': 'value',
+    },
+    ...{
+      'a"\'\\\n\u0001😀': 'a',
+      in: 'in_value',
+      if: 'if',
+      user: 'user_value',
+      xmin: 'xmin_value',
+      constructor: 'constructor',
+    },
+    ...{ ['__proto__']: 'proto', ['ü'.repeat(99)]: 'ü'.repeat(28) },
+  }).map(([key, name]): [string[], string[]] => [[`{${JSON.stringify(key)}:"x"}`], [`${name} text: x`]]),
+  [['{"t":nan}\0', '\uFEFF{"t":2}'], ['t double precision: NULL|2']],
+  [['21', '+07.5', 'nan'], ['value double precision: 21|+07.5|NULL']],
+  [['9007199254740993'], ['value numeric: 9007199254740993']],
+  [['open', '1', '{"a":'], ['value text: open|1|{"a":']],
+  [['true'], ['value boolean: true']],
+  [['[1,2]'], ['value jsonb: [1,2]']],
+  [['[{"v":1},{"v":2}]'], ['v numeric: 1|2']],
+]
+
+test('the broker fills each proposed column with the value of its field', async () => {
+  // A preview does not connect.
+  const { node } = await outputNode({ connectors: { db: { to: 'postgres://godwit@127.0.0.1:1/db' } } })
+  for (const [payloads, expected] of cases) {
+    const proposal = propose('t', payloads.map(text))
+    const definition = definitionOf(proposedDraft(proposal, database))
+    const { messages } = await localCalls(() => node.api)(api.storedOutputs.preview, {
+      name: 't',
+      definition,
+      messages: payloads.map((payload) => ({ topic: 't', payload })),
+    })
+    const rows = messages.flatMap(({ preview }) => preview.map(rowOf))
+    const columns = proposal.fields.map(
+      ({ name, type }) => `${name} ${type}: ${rows.map((row) => row.get(name) ?? 'NULL').join('|')}`,
+    )
+    expect.soft([...columns, ...messages.flatMap(({ why }) => why ?? [])]).toEqual(expected)
+  }
+})
+
+test.each([
+  [
+    'postgres',
+    [
+      '"value":"-5"',
+      '"value_bool":"true"',
+      '"value_text":"on"',
+      '"value_text":"/w=="',
+      '"value_text":"1970-01-01T00:00:01',
+      '"value_text":"[1,2]"',
+    ],
+  ],
+  ['influxdb', [' value=-5 ', ' value_bool=t', ' value_text="on" ', ' value_text="/w==" ']],
+])('Sparkplug metrics of all sorts reach %s', async (kind, parts) => {
+  const { node } = await outputNode({
+    connectors: { db: { to: `${kind}://127.0.0.1:1/db` } },
+    formats: [{ filter: 'spBv1.0/#', format: 'sparkplug' }],
+  })
+  const metrics = [
+    { datatype: 3, intValue: -5 >>> 0 },
+    { datatype: 11, booleanValue: true },
+    { datatype: 12, stringValue: 'on' },
+    { datatype: 17, bytesValue: Buffer.from([255]) },
+    { datatype: 13, longValue: 1000 },
+    { datatype: 22, bytesValue: Buffer.from([1, 2]) },
+    { datatype: 10, isNull: true },
+  ].map((metric, at) => ({ ...metric, name: `m${at}` }))
+  const payload = encoded({ metrics }).toString('base64')
+  const topic = 'spBv1.0/g/NBIRTH/n'
+  const definition = definitionOf(proposedDraft(propose(topic, [{ format: 'sparkplug' }]), { kind, connector: 'db' }))
+  const { messages } = await localCalls(() => node.api)(api.storedOutputs.preview, {
+    name: 't',
+    definition,
+    messages: [{ topic, payload, encoding: 'base64' }],
+  })
+  for (const part of parts) expect(messages[0]!.why ?? messages[0]!.preview.join()).toContain(part)
+})
+
+test('a preview shows bytes, although it does not know that their column has the type bytea', async () => {
+  const { node } = await outputNode({ connectors: { db: { to: 'postgres://godwit@127.0.0.1:1/db' } } })
+  const definition = definitionOf(proposedDraft(propose('t', [binary]), database))
+  const { messages } = await localCalls(() => node.api)(api.storedOutputs.preview, {
+    name: 't',
+    definition,
+    messages: [{ topic: 't', ...binary }],
+  })
+  expect(messages[0]!.why ?? rowOf(messages[0]!.preview[0]!).get('payload')).toBe('\\xff')
+})
+
+const binary = { payload: '/w==', encoding: 'base64' } as const
+const wide = JSON.stringify(Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`f${at}`, at])))
+
+test.each([
+  ['no message', [], 1, 'payload jsonb'],
+  ['bytes', [binary, text('a')], 1, 'raw bytea'],
+  [
+    'a decoded payload',
+    [
+      { ...binary, decoded: '{"a":true}' },
+      { ...binary, decodeError: 'cut' },
+    ],
+    1,
+    'payload.a boolean',
+  ],
+  ['empty and cut payloads', [text(''), { ...text('{"a'), truncated: true }, text('1')], 1, 'payload numeric'],
+  ['decoded bytes', [{ ...binary, decoded: '{"a":"/w=="}' }], 1, 'payload.a bytea'],
+  ['too many fields', [text(wide)], 51, 'payload jsonb'],
+])('the last column for %s', (_, samples, count, last) => {
+  expect(
+    propose('t', samples)
+      .fields.map(({ expression, type }) => `${expression} ${type}`)
+      .slice(count - 1),
+  ).toEqual([last])
+})
+
+test.each<[string, StoredDefinition]>([
+  ['postgres', { connector: 'c', filter: ['a', 'b'], columns: { a: 'time' }, onConflict: 'skip', tenant: 't' }],
+  ['postgres', { connector: 'c', filter: 'a ', when: 'true // all\n|| false', columns: { a: 1 } }],
+  ['influxdb', { connector: 'c', filter: 'a', tags: {}, integers: ['n'] }],
+  ['bridge', { connector: 'c', out: ['a', { filter: 'b', qos: 2 }], in: 'c', remotePrefix: '' }],
+  ['topic', { to: 'topic', filter: 'a', topic: "'b'", payload: 0, retain: false }],
+])('the form keeps all of a definition for %s', (kind, definition) => {
+  expect(definitionOf(draftOf('x', kind, definition))).toEqual(definition)
+})
+
+const column = { name: 'a', expression: '1', type: 'text' } as const
+
+test.each([
+  [{ maps: { columns: [column, { ...column, name: 'a ' }] } }, 'Column a: the name is used twice'],
+  [{ maps: { columns: [{ ...column, expression: ' ' }] } }, 'Column a: needs'],
+  [{ more: '[]' }, 'More settings: must be'],
+  [{ more: '{keep: 1d}' }, 'More settings: must be'],
+  [{ more: '{"filter":"b"}' }, 'filter is already set'],
+])('the form refuses %j', (change, message) => {
+  expect(() => definitionOf({ ...proposedDraft(propose('t', []), database), ...change })).toThrow(message)
+})
+
+test.each([
+  ['21.5', 'integer', 'refuses'],
+  ['2147483648', 'integer', 'refuses'],
+  ['-2147483648', 'integer', undefined],
+  ['9007199254740993', 'double precision', 'rounds'],
+  ['9007199254740993', 'numeric', undefined],
+  ['\\xff', 'text', 'refuses'],
+  ['off', 'numeric', 'refuses'],
+  ['off', 'boolean', undefined],
+  ['open', 'boolean', 'refuses'],
+])('%s in a column of the type %s', (cell, type, misfit) => {
+  expect(misfitOf(cell, type)).toBe(misfit)
+})
