@@ -366,3 +366,17 @@ test('a user sees and deletes its part of an idle group', () => {
   expect(groups).toMatchObject([{ state: 'Empty', authorizedOperations: 328 }])
   expect([ann.delete(), ann.fetch().offset, ann.delete()]).toEqual([0, -1, ErrorCode.groupAuthorizationFailed])
 })
+
+test('a group begins an added partition at its oldest record', () => {
+  const cluster = start()
+  const grow = (partitions: number): void => {
+    cluster.machine(host).broker.destinations.declare('$stream/p', { ...streamDefaults, partitions }, 'api')
+    cluster.run(2000)
+  }
+  const client = new Consumer(cluster)
+  grow(2)
+  client.commit(0, '', 'p')
+  grow(3)
+  const { topics } = client.call(offsetFetch, { group: 'g', topics: [{ name: 'p', partitions: [0, 1, 2] }] }, 7)
+  expect(topics[0]!.partitions.map(({ offset }) => offset)).toEqual([0, -1, 0])
+})

@@ -156,3 +156,14 @@ test('the partitions of a stream have one share of the space', () => {
   const owners = Array.from(broker.destinations.hosted.values(), ({ shareOwner }) => shareOwner)
   expect(owners.filter((owner) => owner === '$stream/p')).toHaveLength(3)
 })
+
+test('a fetch with a full partition does not wait for the disk of another one', () => {
+  const { broker, connect } = start()
+  const { destination } = broker.destinations.declare('$stream/slow@north', streamDefaults, 'api')
+  const ann = connect('ann')
+  const topics = ['s', 'slow'].map((name) => ({ name, partitions: [{ maxBytes: 100 }] }))
+  for (const { name } of topics) expect(produced(ann, batch(50), name).errorCode).toBe(ErrorCode.none)
+  destination.logs[0]!.scanner = () => () => undefined
+  const answers = ann.call(fetch, { topics }, 12).topics
+  expect(answers.map(({ partitions }) => partitions[0]!.records.length > 0)).toEqual([true, false])
+})

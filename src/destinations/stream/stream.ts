@@ -134,6 +134,11 @@ export class MessageStream extends Destination<StreamDefinition> {
     return keepSeconds === undefined ? undefined : `${this.address}/client/${client}`
   }
 
+  /** Whether a group without an offset here must read all of it, because the partition is newer than the group. */
+  isAllNewFor(group: string): boolean {
+    return this.#context.groupStarts.startIn(this, group, 'latest') === 'earliest'
+  }
+
   groupKeyOf(name: string): string {
     return this.#groupPrefix + name
   }

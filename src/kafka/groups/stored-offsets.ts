@@ -92,9 +92,11 @@ export class StoredOffsets {
       return { error: call.type === 'delete' ? ErrorCode.nonEmptyGroup : ErrorCode.inconsistentGroupProtocol }
     if (call.type === 'commit') return this.#commit(stream, call, epoch)
     const hosted = this.#destinations.hosted.get(stream.address)!
-    // Without an offset, a client would begin at the end, and skip what came after the loss.
+    // Without an offset, a client would begin at the end, and skip the first records of a new partition.
     if (reader === undefined)
-      return hosted.hasLostOffset(stream.groupKeyOf(call.group)) ? { ...done, offset: logStartOf(stream) } : done
+      return hosted.hasLostOffset(stream.groupKeyOf(call.group)) || stream.isAllNewFor(call.group)
+        ? { ...done, offset: logStartOf(stream) }
+        : done
     if (call.type === 'delete') stream.removeReader(reader)
     else {
       if (epoch > stored.epoch) stream.setCommit(reader, { ...stored, epoch })

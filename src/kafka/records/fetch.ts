@@ -210,6 +210,8 @@ class OpenFetch implements PositionHolder {
     for (let left = cursors.length; left > 0; left--, this.#first++) {
       const end = this.#read(cursors[this.#first % cursors.length]!)
       if (end === 'slice') return this.onReadable()
+      // Another round would load the segments of the full partitions again, which can evict each other for ever.
+      if (end === 'disk' && isFull) break
       if (end === 'disk') return
       isFull ||= end === 'full'
     }
