@@ -80,9 +80,10 @@ export class PublishBatch {
     }
     const offset = stream.log.end
     store.atomically(() => {
+      const atMs = stream.arrivals.next()
       for (const message of messages) {
         message.persistent = store.hasDisk
-        if (stream.append(message)) store.endMessage(message)
+        if (stream.log.append(message, atMs)) store.endMessage(message)
       }
       if (sequence) stream.producers.add(owner, sequence, messages.length, offset)
     })

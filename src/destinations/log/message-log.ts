@@ -9,7 +9,6 @@ import { partitionPoint } from '../../util/search.ts'
 import type { Tasks } from '../../util/tasks.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables } from '../tables.ts'
-import { timestampOf } from './record-form.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -43,6 +42,7 @@ export interface LogOwner {
 }
 
 const maxFetches = 32
+const segmentsAhead = 8
 
 /** The size of a message for `maxBytes`. */
 export function sizeOf(message: Message): number {
@@ -230,6 +230,19 @@ export class MessageLog {
       last = segment
       return content ? this.#entryOf(segment!, content, offset) : this.read(offset)
     }
+  }
+
+  /** Begins to read the segments that follow that of an offset, while a consumer is busy with earlier messages. */
+  readAhead(offset: number): void {
+    const next = this.#indexOf(offset) + 1
+    const rest = this.segments.slice(next, next + segmentsAhead)
+    const { fetches } = this.#context
+    const step = (): void => {
+      const segment = rest.shift()
+      if (segment === undefined || segment.number === 0 || segment.size === 0) return fetches.release()
+      this.#store.fetch(segment.lsnOf(segment.head), step)
+    }
+    if (rest.length > 0) fetches.acquire(step)
   }
 
   #entryOf(segment: LogSegment, content: SegmentContent, offset: number): LogEntry {
@@ -446,7 +459,7 @@ export class MessageLog {
   }
 
   #encode(encoder: SegmentEncoder, first: number, { offset, atMs, message }: LogEntry): void {
-    encoder.latestMs = Math.max(encoder.latestMs, timestampOf(message, atMs))
+    encoder.noteTime(message, atMs)
     if (this.#owner.keepsSenders) return encoder.addWithSender(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)

@@ -4,6 +4,7 @@ import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../mess
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { withShortenedTopic } from './long-topics.ts'
+import { timestampOf } from './record-form.ts'
 import { withBirthNote } from '../../message/sender-note.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
@@ -34,6 +35,9 @@ export class SegmentEncoder {
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
   readonly #birthNotes = new RecordWriter(64)
   readonly #offsetMs: number
+  /** The last message for `noteTime`, and its arrival time. */
+  #timed: Message | undefined = undefined
+  #timedMs = 0
 
   /** @param offsetMs `Store.offsetMs` */
   constructor(offsetMs: number) {
@@ -43,6 +47,14 @@ export class SegmentEncoder {
 
   get bytes(): number {
     return this.#packets.at + this.#rows.at + this.#birthNotes.at
+  }
+
+  noteTime(message: Message, atMs: number): void {
+    const last = this.#timed
+    if (atMs === this.#timedMs && last?.topic === message.topic && last.properties === message.properties) return
+    this.#timed = message
+    this.#timedMs = atMs
+    this.latestMs = Math.max(this.latestMs, timestampOf(message, atMs))
   }
 
   /** @param addedBytes so many bytes at the start of the message's properties were added by the broker */

@@ -224,6 +224,8 @@ class OpenFetch implements PositionHolder {
       partitions: this.#byTopic[at]!.map((partition) => this.#answer(partition)),
     }))
     this.#call.respond({ topics })
+    const next = cursors[this.#history.count % cursors.length]
+    if (isFull && this.#bytes >= MiB / 2) next?.stream.log.readAhead(next.next)
   }
 
   #read(cursor: Cursor): ReadEnd {

@@ -28,8 +28,10 @@ export class RequestFrames {
     const { unreadBytes } = this
     if (unreadBytes === 0) return this.#use(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length), chunk.length)
     if (this.#end + chunk.length > this.#buffer.length) {
-      // The memory follows what has arrived, not the size that the client has announced.
-      const larger = Buffer.allocUnsafeSlow(2 * (unreadBytes + chunk.length))
+      // The memory follows what has arrived: the announced size is believed only after an eighth of it.
+      const needed = unreadBytes + chunk.length
+      const announced = unreadBytes < sizeBytes ? 0 : this.#buffer.readUInt32BE(this.#start) + 2 * chunk.length
+      const larger = Buffer.allocUnsafeSlow(announced > 2 * needed && announced < 8 * needed ? announced : 2 * needed)
       this.#buffer.copy(larger, 0, this.#start, this.#end)
       this.#use(larger, unreadBytes)
     }

@@ -1,7 +1,7 @@
 import { Message } from '../../message/message.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { parseTopicName, type QoS, type Topic, type TopicTable } from '../../message/topic.ts'
-import { copyBytes } from '../../message/bytes.ts'
+import { copyBytes, sameBytes } from '../../message/bytes.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
 import { type MessagePacker, PackedRetained } from './packed-message.ts'
 import { publisherOf, recipientFlags } from './records.ts'
@@ -183,6 +183,8 @@ export class MessageReader {
   readonly #fields = new RecordReader()
   #topicStart = 0
   #topicEnd = 0
+  /** The last copy of properties. The records of a batch often have the same. */
+  #copied: Uint8Array | undefined = undefined
   #propertiesStart = -1
   #propertiesEnd = 0
   #publisherStart = -1
@@ -351,7 +353,7 @@ export class MessageReader {
     const expiresAtMs = this.expiryStoreMs - offsetMs
     const topic = this.topic(topics)
     const properties =
-      this.#propertiesStart < 0 ? undefined : copyBytes(source, this.#propertiesStart, this.#propertiesEnd)
+      this.#propertiesStart < 0 ? undefined : this.#copy(source, this.#propertiesStart, this.#propertiesEnd)
     const message = new Message(
       topic,
       qos,
@@ -366,6 +368,11 @@ export class MessageReader {
     message.stamp = this.stamp()
     message.owner = this.#owner()
     return message
+  }
+
+  #copy(source: Uint8Array, start: number, end: number): Uint8Array {
+    const last = this.#copied
+    return last && sameBytes(last, source, start, end) ? last : (this.#copied = copyBytes(source, start, end))
   }
 
   #owner(): string | undefined {
