@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import { settingsOf } from '../../src/config/settings.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { startAdministered } from '../cli/administered.ts'
+import { godwit } from '../cli/godwit.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { receiver } from '../support/http-outputs.ts'
@@ -157,6 +158,10 @@ test('the commands and defs create, change and remove outputs', async () => {
   expect((await run(['defs', 'diff', one])).out).toContain('storedOutputs')
   await ok('defs', 'import', one)
   expect(await ok('outputs', 'definition', 'o')).toBe(changed)
+  const [backup, data] = [await ok('backup', 'create', temporaryFolder()), temporaryFolder()]
+  await godwit(['restore', backup.trim(), '--data', data])
+  const restored = await startAdministered({}, data)
+  expect((await restored.run(['outputs', 'definition', 'o'])).out).toBe(changed)
   await ok('defs', 'import', none, '--prune', '--yes')
   expect(await ok('defs', 'export')).not.toContain('storedOutputs')
 })
