@@ -22,6 +22,7 @@ import type { OutputStats } from './control.ts'
 import { outputOfInstance } from './instances.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from './resume.ts'
+import type { SharedDestination } from './shared-destination.ts'
 import type { OutputRecord } from './sink.ts'
 import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from './states.ts'
@@ -62,6 +63,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   onReadable = (): void => {}
   /** Whether batches wait for an answer. Before a move, they get some seconds for it. */
   isBusy = (): boolean => false
+  /** Whether the output has other instances. */
+  isPartitioned = (): boolean => false
+  /** Set before each sink is created. */
+  shared: SharedDestination | undefined = undefined
   mayRun = (): boolean => false
   following: OutputSource['following'] = () => undefined
   interrupt = (): void => {}

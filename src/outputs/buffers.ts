@@ -8,7 +8,7 @@ import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
 import { type OtherSources, OutputBuffer } from './buffer.ts'
 import type { BufferDefinition } from './definition.ts'
-import { instancesOf, outputOfInstance, streamOfAddress } from './instances.ts'
+import { instanceName, instancesOf, streamOfAddress } from './instances.ts'
 import { intakesKey, isGivenByOther } from './intakes.ts'
 import { lettersKey } from './letter-offsets.ts'
 import { gapsKey, SourceLosses } from './losses.ts'
@@ -19,13 +19,15 @@ import { type OutputState, OutputStates } from './states.ts'
 const closeAfterMs = 2000
 /** The state of a deleted output is removed after one to two of these periods. */
 const forgetMs = 10_000
-/** In the state of the first instance of an output: whether it is paused. The instance for a new partition begins likewise. */
+/** In the state of an instance: whether it is paused. The instance for a new partition begins like the first one. */
 const pausedKey = 'paused'
+/** The identity of the part of its partition from which an instance has run last. An eviction makes a second part. */
+const partKey = 'part'
 /**
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, 'published']
+const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published']
 
 export interface BufferListener {
   /** The output must run on this node now. */
@@ -52,6 +54,8 @@ export class OutputBuffers {
   readonly #sources: SourceChanges
   /** By name. */
   readonly #running = new Map<string, OutputBuffer>()
+  /** The instances that were paused or resumed while they did not run, so that their state is outdated. */
+  readonly #unsharedPauses = new Set<string>()
   #configured: readonly BufferDefinition[] = []
   /** Describes the sources and partitions from which `#definitions` were made. */
   #layout = ''
@@ -121,6 +125,12 @@ export class OutputBuffers {
     return !this.#destinations.configured.has(address) && this.#destinations.delete(address)
   }
 
+  setPaused(buffer: OutputBuffer, isPaused: boolean): void {
+    if (buffer.isPaused !== isPaused) buffer.isPaused = isPaused
+    if (this.#running.get(buffer.name) === buffer) this.#sharePause(buffer)
+    else this.#unsharedPauses.add(buffer.name)
+  }
+
   stop(): void {
     this.#destinations.onTick = this.#destinations.onConfigured = () => {}
     for (const buffer of this.#running.values()) this.#stop(buffer)
@@ -162,9 +172,19 @@ export class OutputBuffers {
   }
 
   /** See `pausedKey`. */
-  #sharePause({ name, state, isPaused }: OutputBuffer): void {
+  #sharePause({ name, state, hosted, isPaused, isPartitioned }: OutputBuffer): void {
+    if (isPartitioned() && state.get(partKey) !== hosted.state.id) state.set(partKey, hosted.state.id)
     if (this.#definitions.get(name)?.stream !== undefined && isPaused !== (state.get(pausedKey) ?? false))
       state.set(pausedKey, isPaused || undefined)
+  }
+
+  /** A request reaches only the part whose turn it is, so the next part continues as that one has ended. */
+  #inheritPause(buffer: OutputBuffer, isNew: boolean): void {
+    const { name, output, state, hosted } = buffer
+    if (this.#unsharedPauses.delete(name) || !buffer.isPartitioned()) return
+    const lastPart = state.get<string>(partKey)
+    if (isNew) buffer.isPaused = this.#states.get(output, pausedKey) === true
+    else if (lastPart !== undefined && lastPart !== hosted.state.id) buffer.isPaused = state.get(pausedKey) === true
   }
 
   #tick(): void {
@@ -366,6 +386,8 @@ export class OutputBuffers {
     const { outputs } = buffer.hosted.destination
     const { outputNodes, directory } = this.#destinations
     this.#running.set(name, buffer)
+    const second = instanceName(buffer.output, 1)
+    buffer.isPartitioned = () => this.#definitions.has(second)
     buffer.mayRun = this.#mayRun
     buffer.interrupt = () => this.#stop(buffer)
     outputs.readers.add(buffer)
@@ -378,7 +400,7 @@ export class OutputBuffers {
     buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
     // The row tells moves and retention that the stream has this output.
     if (isNew) buffer.save(buffer.progress)
-    if (isNew && buffer.partition > 0) buffer.isPaused = this.#states.get(outputOfInstance(name), pausedKey) === true
+    this.#inheritPause(buffer, isNew)
     this.#listener.start(buffer)
   }
 

@@ -30,6 +30,8 @@ type SinkBufferMembers =
   | 'mayRun'
   | 'retainedOrigins'
   | 'state'
+  | 'shared'
+  | 'isPartitioned'
   | 'isOnlyOfThisRelease'
 
 export interface SinkContext {

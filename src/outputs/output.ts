@@ -10,18 +10,23 @@ import type { LoadedOutput } from './definition.ts'
 import { OutputReader, type Target } from './reader.ts'
 import type { OutputRecord } from './sink.ts'
 import { rewound } from './resume.ts'
+import type { SharedDestination } from './shared-destination.ts'
 import { isSuperseded } from './superseded.ts'
+
+export interface SharedOutput extends LoadedOutput {
+  readonly shared: SharedDestination
+}
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
 export class LocalOutput implements HostedOutput {
   buffer: OutputBuffer
-  #definition: LoadedOutput | undefined
+  #definition: SharedOutput | undefined
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
   readonly #broker: Broker
   readonly #host: Host
   readonly #buffers: OutputBuffers
 
-  constructor(buffer: OutputBuffer, definition: LoadedOutput | undefined, broker: Broker, buffers: OutputBuffers) {
+  constructor(buffer: OutputBuffer, definition: SharedOutput | undefined, broker: Broker, buffers: OutputBuffers) {
     this.buffer = buffer
     this.#definition = definition
     this.#broker = broker
@@ -50,7 +55,7 @@ export class LocalOutput implements HostedOutput {
   }
 
   /** A change of the settings or of their files replaces the sink. */
-  configure(definition: LoadedOutput | undefined): void {
+  configure(definition: SharedOutput | undefined): void {
     const isSame = definition?.fingerprint === this.#definition?.fingerprint
     this.#definition = definition
     const running = this.#running
@@ -76,14 +81,16 @@ export class LocalOutput implements HostedOutput {
   }
 
   pause(): void {
-    this.buffer.isPaused = true
+    this.#buffers.setPaused(this.buffer, true)
     this.#apply()
   }
 
   resume(): void {
-    if (!this.buffer.isPaused) return this.#running?.reader.retry()
-    this.buffer.isPaused = false
-    this.#apply()
+    const wasPaused = this.buffer.isPaused
+    this.buffer.shared?.endDelay()
+    this.#buffers.setPaused(this.buffer, false)
+    if (wasPaused) this.#apply()
+    else this.#running?.reader.retry()
   }
 
   rewind(to: StreamStart): number {
@@ -152,8 +159,9 @@ export class LocalOutput implements HostedOutput {
   }
 
   #newTarget(): Target {
-    const { createSink, when, batch } = this.#definition!
+    const { createSink, when, batch, shared } = this.#definition!
     const { buffer } = this
+    buffer.shared = shared
     return { sink: createSink({ host: this.#host, broker: this.#broker, buffer }), when, batch }
   }
 }

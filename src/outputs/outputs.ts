@@ -5,13 +5,14 @@ import { OutputBuffers } from './buffers.ts'
 import type { HostedOutput, OutputControl } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
 import { outputOfInstance } from './instances.ts'
-import { LocalOutput } from './output.ts'
+import { LocalOutput, type SharedOutput } from './output.ts'
 import { PartitionedOutput } from './partitioned.ts'
+import { SharedDestination } from './shared-destination.ts'
 import type { Sink } from './sink.ts'
 
 /** The outputs and bridges of a node. */
 export class Outputs implements OutputControl {
-  configured: ReadonlyMap<string, LoadedOutput> = new Map()
+  configured: ReadonlyMap<string, SharedOutput> = new Map()
   readonly #broker: Broker
   readonly #buffers: OutputBuffers
   readonly #outputs = new Map<string, LocalOutput>()
@@ -50,7 +51,7 @@ export class Outputs implements OutputControl {
 
   /** Call it before the first client connects, and at each reload. */
   configure(definitions: readonly LoadedOutput[]): void {
-    this.configured = new Map(definitions.map((definition) => [definition.name, definition]))
+    this.configured = new Map(definitions.map((definition) => [definition.name, this.#withShared(definition)]))
     const bridges = definitions.flatMap(({ name, bridged }) =>
       bridged ? [[destinationKey(bufferAddress(name)), bridged] as const] : [],
     )
@@ -76,6 +77,12 @@ export class Outputs implements OutputControl {
 
   stop(): void {
     this.#buffers.stop()
+  }
+
+  #withShared(definition: LoadedOutput): SharedOutput {
+    const before = this.configured.get(definition.name)
+    const kept = before?.fingerprint === definition.fingerprint ? before : undefined
+    return { ...definition, shared: kept?.shared ?? new SharedDestination(this.#broker.parts.host.clock) }
   }
 
   #outputOf(buffer: OutputBuffer): LocalOutput {

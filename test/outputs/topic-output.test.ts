@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
+import { OutputAdmin } from '../../src/admin/outputs/output-admin.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
@@ -135,3 +136,59 @@ test('each message is published once while the node of the output is drained', a
   expect(nodes[1]!.hosted.get('o')!.stats().sent).toBeGreaterThan(0)
   expect(subscriber.texts).toEqual(texts)
 })
+
+test.for([
+  [0, 'after'],
+  [0, 'before'],
+  [1, 'after'],
+] as const)(
+  'a pause outlasts the eviction of partition %i, and ends with a resume %s its return',
+  async ([partition, when]) => {
+    const definitions = await loadOutputs(configOf({ o: { stream: 's', to: 'topic', topic: "'out'" } }).outputs)
+    const nodes = new Map<object, Outputs>()
+    const cluster = new TestCluster(['a', 'b'], {
+      joinsAll: true,
+      withBroker(broker) {
+        broker.destinations.configure(new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions: 2 }]]))
+        nodes.set(broker, new Outputs(broker)).get(broker)!.configure(definitions)
+      },
+    })
+    cluster.run(10_000)
+    const { directory, partitions } = cluster.machine('a').broker.destinations
+    const lost = directory.nodesOf(partitions.addressesOf('$stream/s')[partition]!)[0]!
+    const kept = lost === 'a' ? 'b' : 'a'
+    const outputsOf = (node: string): Outputs => nodes.get(cluster.machine(node).broker)!
+    const request = (action: 'pause' | 'resume'): void => {
+      for (const node of new OutputAdmin(cluster.machine(kept).broker, outputsOf(kept), kept).nodesOf('o')!)
+        cluster.machine(node).process.enter(() => outputsOf(node).hosted.get('o')![action]())
+    }
+    const subscriber = cluster.persistentSubscriber(kept, 's', 'out')
+    const publisher = cluster.client(kept, 'p')
+    const texts: string[] = []
+    const publish = (): void => {
+      for (let key = 0; key < 10; key++) {
+        texts.push(String(texts.length))
+        cluster.publish(publisher, `in/${key}`, texts.slice(-1))
+      }
+      cluster.run(15_000)
+    }
+    request('pause')
+    publish()
+    cluster.crash(lost)
+    cluster.run(15_000)
+    cluster.machine(kept).process.enter(() => cluster.node(kept).evict(lost))
+    cluster.run(15_000)
+    publish()
+    expect(outputsOf(kept).hosted.get('o')!.stats().partitions).toMatchObject([
+      { state: 'paused' },
+      { state: 'paused' },
+    ])
+    if (when === 'before') request('resume')
+    cluster.restart(lost)
+    cluster.run(15_000)
+    expect(subscriber.texts.length > 0).toBe(when === 'before')
+    if (when === 'after') request('resume')
+    publish()
+    expect(subscriber.texts.sort()).toEqual(texts.sort())
+  },
+)

@@ -49,7 +49,9 @@ export class OutputAdmin {
     if (!this.#outputs.configured.has(name))
       throw new AdminProblem(409, 'not-configured', `this node does not have the output ${name}: ask node ${knowing}`)
     const addresses = partitions.addressesOf(this.#outputs.addressOf(name))
-    const nodes = new Set(addresses.flatMap((address) => directory.nodesOf(address).slice(0, 1)))
+    const runnerOf = (address: string, partition: number): string | undefined =>
+      outputNodes.finisherOf(instanceName(name, partition)) ?? directory.nodesOf(address)[0]
+    const nodes = new Set(addresses.flatMap((address, partition) => runnerOf(address, partition) ?? []))
     return nodes.size === 0 ? undefined : [...nodes]
   }
 

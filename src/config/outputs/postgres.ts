@@ -70,7 +70,7 @@ export const postgresKind = outputKind({
       setUpTable: async (request, clock) => (await setupModule()).setUpTable(settings, request, clock),
       async loadSink() {
         const { PostgresSink } = await sinkModule()
-        return ({ host }) => new PostgresSink(settings, host.clock)
+        return ({ host, buffer }) => new PostgresSink(settings, host.clock, buffer)
       },
     }
   },

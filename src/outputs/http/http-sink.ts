@@ -2,6 +2,7 @@ import type { Bytes, PostAnswer } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
 import type { SinkContext } from '../definition.ts'
 import { type ElementConversion, convert, elementLabel, type Splitter } from '../each.ts'
+import type { SharedDestination } from '../shared-destination.ts'
 import type { Batch, OpenResult, OutputRecord, Position, Rejection, SendResult, Sink } from '../sink.ts'
 import { AnsweredParts, type PartPlace } from './answered-parts.ts'
 import { type AnswerRules, resultOfAnswer, resultOfError } from './answers.ts'
@@ -67,6 +68,7 @@ const bytesAhead = 8 * 1024 * 1024
 export class HttpSink<P extends Part> implements Sink {
   readonly #target: HttpTarget
   readonly #buffer: SinkContext['buffer']
+  readonly #shared: SharedDestination | undefined
   readonly #format: HttpFormat<P>
   readonly #answered: AnsweredParts
   #client: HttpClient | undefined
@@ -76,6 +78,7 @@ export class HttpSink<P extends Part> implements Sink {
   constructor(target: HttpTarget, buffer: SinkContext['buffer'], format: HttpFormat<P>) {
     this.#target = target
     this.#buffer = buffer
+    this.#shared = buffer?.shared
     this.#format = format
     this.#answered = new AnsweredParts(buffer)
   }
@@ -192,6 +195,8 @@ export class HttpSink<P extends Part> implements Sink {
     const format = this.#format
     const post: PostParts<P> = async (taken, path) => {
       if (client !== this.#client) return { result: { type: 'retry', why: 'the output was closed' } }
+      const delay = this.#shared?.delayOf(this)
+      if (delay !== undefined) return { result: delay }
       const { body, headers } = format.request(taken)
       let answer: PostAnswer
       try {
@@ -200,6 +205,7 @@ export class HttpSink<P extends Part> implements Sink {
         return { result: resultOfError(error as Error) }
       }
       const result = resultOfAnswer(answer, { ...this.#target, failure: format.failure })
+      if (result.type === 'retry') this.#shared?.delayOthers(this, result)
       const { status } = answer
       return result.type === 'confirmed'
         ? { result, status }

@@ -3,7 +3,8 @@
 
 import type pg from 'pg'
 import type { Clock } from '../../host.ts'
-import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
+import type { PostgresAccess } from '../../platform/postgres/primary.ts'
+import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion, type Splitter } from '../each.ts'
 import type { Expression } from '../expression.ts'
 import { toJson } from '../json.ts'
@@ -20,6 +21,7 @@ import {
 import { elementShape } from './default-table.ts'
 import { failureOf, isCausedByContent, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { begin, insertRows } from './insert.ts'
+import { type PooledConnection, PostgresPool } from './pool.ts'
 import { movePosition, placeOf, positionsAt, positionsName, readPositions } from './positions.ts'
 import { copyLine, CopyRows } from './rows.ts'
 import { lackingPartition } from './partitions.ts'
@@ -40,6 +42,8 @@ export interface PostgresSinkSettings extends PostgresAccess {
   readonly updatesConflicts?: boolean
 }
 
+/** For all partitions of an output on a node. */
+const maxConnections = 4
 const batchCharacters = 2 ** 20
 /** How long the server may be silent. The time to send a batch over a slow link is added. */
 const silenceMs = 30_000
@@ -50,12 +54,13 @@ const checkMs = 10_000
 const witnessCharacters = 2 ** 16
 const notNullViolation = '23502'
 const positionChanged = 'the position in the database has changed'
+const unorderedWarning =
+  'onConflict: update can keep an older value if the messages of a row are in several partitions. Add a column with the expression time'
 const anyType: ColumnType = { kind: 'unknown', isArray: false }
 
 /** The time from `open` to `close`. */
 interface SinkSession {
-  readonly primary: PostgresPrimary
-  readonly connection: PrimaryConnection
+  readonly connection: PooledConnection
   readonly stream: string
   table: TargetTable | undefined
   position: Position | undefined
@@ -82,7 +87,9 @@ interface BatchRows {
 export class PostgresSink implements Sink {
   /** The next batch is built while the database works. */
   readonly window = 2
-  warning: string | undefined = undefined
+  #keyWarning: string | undefined = undefined
+  readonly #pool: PostgresPool
+  readonly #buffer: SinkContext['buffer']
   readonly #settings: PostgresSinkSettings
   readonly #clock: Clock
   readonly #shape: RowShape
@@ -94,10 +101,20 @@ export class PostgresSink implements Sink {
   /** Failures in a row that a trial could not repeat. */
   #unexplained = 0
 
-  constructor(settings: PostgresSinkSettings, clock: Clock) {
+  constructor(settings: PostgresSinkSettings, clock: Clock, buffer?: SinkContext['buffer']) {
     this.#settings = settings
     this.#clock = clock
     this.#shape = rowShapeOf(settings)
+    this.#buffer = buffer
+    // Transactions that update the same rows in different orders would deadlock.
+    const newPool = (): PostgresPool =>
+      new PostgresPool(settings, clock, settings.updatesConflicts ? 1 : maxConnections)
+    this.#pool = buffer?.shared?.pool(newPool) ?? newPool()
+  }
+
+  get warning(): string | undefined {
+    const key = this.#session?.table?.key
+    return key && !key.age?.isArrivalTime && this.#buffer?.isPartitioned() ? unorderedWarning : this.#keyWarning
   }
 
   open(
@@ -107,22 +124,19 @@ export class PostgresSink implements Sink {
     query: PositionQuery = {},
   ): void {
     const { unsettledPlace, formerStreams = [] } = query
-    let primary: PostgresPrimary
+    let connection: PooledConnection
     try {
-      primary = new PostgresPrimary(this.#settings, this.#clock, ({ client }) => {
-        client.once('end', () => {
-          // A batch that is not answered reports the failure itself.
-          if (this.#session === session && session.table && session.unanswered === 0)
-            lost('the connection to the database has ended')
-        })
-        return Promise.resolve()
+      connection = this.#pool.acquire(() => {
+        // A batch that is not answered reports the failure itself.
+        if (this.#session === session && session.table && session.unanswered === 0)
+          lost('the connection to the database has ended')
       })
     } catch (error) {
       // Variables such as PGSSLMODE are part of the URL.
       return done({ type: 'blocked', why: `to ${(error as Error).message}` })
     }
     const session: SinkSession = {
-      ...{ primary, connection: primary.connection(), stream, table: undefined, position: undefined },
+      ...{ connection, stream, table: undefined, position: undefined },
       ...{ answered: Promise.resolve(), unanswered: 0, failures: 0, formerStreams, formerPositions: [] },
       stopChecks: this.#clock.every(checkMs, () => this.#check(session, lost)),
     }
@@ -131,14 +145,14 @@ export class PostgresSink implements Sink {
       .run(async ({ client }): Promise<OpenResult> => {
         const own = await this.#prepare(client)
         await this.#checkKey(client, own)
-        const isOther = unsettledPlace !== undefined && unsettledPlace !== placeOf(primary.url, own.positions)
-        const other = isOther ? await positionsAt(client, primary.url, unsettledPlace) : undefined
+        const isOther = unsettledPlace !== undefined && unsettledPlace !== placeOf(connection.url, own.positions)
+        const other = isOther ? await positionsAt(client, connection.url, unsettledPlace) : undefined
         const table = other === undefined ? own : { ...own, positions: other }
         const found = await this.#positions(client, table, session)
         Object.assign(session, found, { table })
         return {
           type: 'open',
-          place: placeOf(primary.url, table.positions),
+          place: placeOf(connection.url, table.positions),
           ...found,
           isUnsettled: other !== undefined,
         }
@@ -154,13 +168,14 @@ export class PostgresSink implements Sink {
     const types = table?.types ?? shape.columns.map(() => anyType)
     const rows = new CopyRows()
     const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], sample: undefined }
+    const isPartitioned = this.#buffer?.isPartitioned() === true
     let keptCharacters = 0
     const addRow = (line: string): void => rows.add(line)
     const conversion: ElementConversion<string> = {
       each,
       part(record) {
         const row = shape.row(record, types)
-        return copyLine(table?.key ? upsertRow(row, record, table, table.key) : row)
+        return copyLine(table?.key ? upsertRow(row, record, table, table.key, isPartitioned) : row)
       },
       sizeOf: (line) => line.length,
       keep(parts, record) {
@@ -202,7 +217,7 @@ export class PostgresSink implements Sink {
 
   close(): void {
     this.#session?.stopChecks()
-    void this.#session?.primary.close()
+    this.#session?.connection.release()
     this.#session = undefined
   }
 
@@ -210,7 +225,7 @@ export class PostgresSink implements Sink {
     const { table, connection } = session
     if (table === undefined || session.unanswered > 0) return
     const isUnchanged = async (client: pg.Client): Promise<boolean> => {
-      if (this.warning !== undefined) await this.#checkKey(client, table)
+      if (this.#keyWarning !== undefined) await this.#checkKey(client, table)
       const { position, formerPositions } = await this.#positions(client, table, session)
       const isSameFormer = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
       return isSameFormer && isSamePosition(position, session.position)
@@ -332,7 +347,7 @@ export class PostgresSink implements Sink {
 
   async #checkKey(client: pg.Client, table: TargetTable): Promise<void> {
     const lacksKey = this.#settings.skipsConflicts && !(await canConflict(client, table))
-    this.warning = lacksKey
+    this.#keyWarning = lacksKey
       ? `onConflict: skip stores repeated rows, as they violate no key. Add one: alter table ${table.name} add unique (…)`
       : undefined
   }

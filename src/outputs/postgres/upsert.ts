@@ -12,7 +12,7 @@ export interface UpsertKey {
   readonly columns: readonly number[]
   /** Each NULL would be a key of its own. */
   readonly refusesNull: boolean
-  /** The column that tells whether a stored row is newer than a replayed dead letter. */
+  /** The column that tells whether a stored row is newer than a replayed dead letter, or than a message of another partition. */
   readonly age: { readonly column: number; readonly isArrivalTime: boolean } | undefined
 }
 
@@ -55,11 +55,19 @@ export async function findKey(client: pg.Client, table: TargetTable, shape: RowS
   return { columns, refusesNull: !key.equatesNulls, age }
 }
 
-/** Appends a cell that tells whether the message is a replayed dead letter. @throws RecordError */
-export function upsertRow(row: Cell[], record: OutputRecord, table: TargetTable, key: UpsertKey): Cell[] {
+/** Appends a cell that tells why the message may be older than the stored row, if it can be. @throws RecordError */
+export function upsertRow(
+  row: Cell[],
+  record: OutputRecord,
+  table: TargetTable,
+  key: UpsertKey,
+  isPartitioned: boolean,
+): Cell[] {
   const empty = key.refusesNull ? key.columns.find((at) => row[at] === null) : undefined
   if (empty !== undefined) throw new RecordError(`column ${table.columns[empty]} is in the key, and has no value`)
-  return [...row, record.firstOffset === undefined ? null : 'replayed']
+  if (record.firstOffset !== undefined) return [...row, 'replayed']
+  // With a time from the payload, one wrong value could keep out all later messages.
+  return [...row, isPartitioned && key.age?.isArrivalTime ? 'partitioned' : null]
 }
 
 /** The rows of one message. Of replayed rows with one key and arrival time, the first that is written stays. */
@@ -88,7 +96,9 @@ export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
   // Other messages are not compared, because a clock may have been set back.
   const age = key.age && columns[key.age.column]!
   const isNewer = `stored.${age} is null or stored.${age} ${key.age?.isArrivalTime ? '<' : '<='} excluded.${age}`
-  const condition = age === undefined ? '' : `where godwit_row[${columns.length + 1}] is null or ${isNewer}`
+  const mark = `godwit_row[${columns.length + 1}]`
+  const isTied = `${mark} = 'partitioned' and stored.${age} = excluded.${age}`
+  const condition = age === undefined ? '' : `where ${mark} is null or ${isNewer} or (${isTied})`
   return `on conflict (${key.columns.map((at) => columns[at]).join()})
     do ${changes.length === 0 ? 'nothing' : `update set ${changes.join()} ${condition}`}`
 }

@@ -11,8 +11,8 @@ import { caseCount, givenSeed } from '../../support/size.ts'
 
 // Webhooks with several requests, in a whole broker.
 
-async function start(settings: object, data = temporaryFolder()) {
-  const file = JSON.stringify({ outputs: { o: { filter: 't/#', body: 'payload', ...settings } } })
+async function start(settings: object, data = temporaryFolder(), streams = {}) {
+  const file = JSON.stringify({ streams, outputs: { o: { filter: 't/#', body: 'payload', ...settings } } })
   const { outputs, destinations, deadLetters } = loadConfig({
     flags: { config: 'godwit.yaml' },
     env: {},
@@ -126,3 +126,18 @@ test.for([{}, { concurrency: 4 }, { concurrency: 4, batch: 3 }])(
     expect(mostOpen).toBeLessThanOrEqual(settings.concurrency ?? 1)
   },
 )
+
+test('Retry-After holds all partitions, until the output is resumed', async () => {
+  let status = 429
+  const { url, requests } = await receiver((response) => response.writeHead(status, { 'retry-after': '500' }).end())
+  const streams = { s: { filter: 't/#', partitions: 3 } }
+  const { admin, publish, shows } = await start({ to: url, filter: undefined, stream: 's' }, undefined, streams)
+  await publish('first', 0)
+  await shows({ state: 'retrying' })
+  for (let key = 0; key < 20; key++) await publish(String(key), key)
+  await shows({ partitions: [0, 1, 2].map((partition) => ({ partition, state: 'retrying' })) })
+  expect(requests).toHaveLength(1)
+  status = 200
+  await admin.outputs.resume('o')
+  await shows({ sent: 21 })
+})

@@ -1,0 +1,83 @@
+// A stream can have more partitions than PostgreSQL allows connections. So their sinks take turns on a few, one call at a time. A sink
+// stays with one connection, which keeps its calls in order.
+
+import type { Clock } from '../../host.ts'
+import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
+import type { PostgresUrl } from '../../platform/postgres/url.ts'
+
+/** One sink's use of a connection. A call must leave no transaction open, unless it fails. */
+export interface PooledConnection extends Pick<PrimaryConnection, 'run'> {
+  readonly url: PostgresUrl
+  /** Waiting calls fail. A running one may still commit, as it may when its connection is closed. */
+  release(): void
+}
+
+export class PostgresPool {
+  readonly #access: PostgresAccess
+  readonly #clock: Clock
+  readonly #size: number
+  #connections: SharedConnection[] = []
+
+  constructor(access: PostgresAccess, clock: Clock, size: number) {
+    this.#access = access
+    this.#clock = clock
+    this.#size = size
+  }
+
+  /** @param ended called when the connection ends, unless the call of another sink has caused that @throws PostgresUrlError */
+  acquire(ended: () => void): PooledConnection {
+    const open = (this.#connections = this.#connections.filter(({ users }) => users.size > 0))
+    if (open.length < this.#size) open.push(new SharedConnection(this.#access, this.#clock))
+    return open.reduce((a, b) => (b.users.size < a.users.size ? b : a)).join({ ended })
+  }
+}
+
+interface PoolUser {
+  ended(): void
+}
+
+/** It closes for good with its last user. */
+class SharedConnection {
+  readonly users = new Set<PoolUser>()
+  readonly #primary: PostgresPrimary
+  readonly #connection: PrimaryConnection
+  #last: Promise<unknown> = Promise.resolve()
+  /** Of the latest socket. After a failed call, the other users connect again with their next one. */
+  #socket: { closedBy?: PoolUser } = {}
+
+  constructor(access: PostgresAccess, clock: Clock) {
+    this.#primary = new PostgresPrimary(access, clock, ({ client }) => {
+      this.#socket = {}
+      const socket = this.#socket
+      client.once('end', () => {
+        for (const user of socket.closedBy ? [socket.closedBy] : [...this.users]) user.ended()
+      })
+      return Promise.resolve()
+    })
+    this.#connection = this.#primary.connection()
+  }
+
+  join(user: PoolUser): PooledConnection {
+    this.users.add(user)
+    return {
+      url: this.#primary.url,
+      run: (work, limitMs) => this.#inTurn(user, () => this.#connection.run(work, limitMs)),
+      release: () => {
+        this.users.delete(user)
+        if (this.users.size === 0) void this.#primary.close()
+      },
+    }
+  }
+
+  #inTurn<T>(user: PoolUser, call: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(() => {
+      if (!this.users.has(user)) throw new Error('the connection to the database is closed')
+      return call().catch((error: unknown) => {
+        this.#socket.closedBy ??= user
+        throw error
+      })
+    })
+    this.#last = result.catch(() => {})
+    return result
+  }
+}
