@@ -94,9 +94,7 @@ export class HostedDestination extends InternalSubscriber {
     if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
       this.destination.sizeChanged = () => this.checkFull()
     if (this.destination instanceof BufferStream) this.#connectBuffer(this.destination)
-    if (this.destination instanceof MessageStream)
-      this.destination.storedChanged = (key, isStored) =>
-        context.knownReaders.record(key, isStored ? this.state.id : undefined)
+    if (this.destination instanceof MessageStream) this.#connectStream(this.destination)
     this.update({})
   }
 
@@ -260,6 +258,17 @@ export class HostedDestination extends InternalSubscriber {
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
+  }
+
+  #connectStream(stream: MessageStream): void {
+    stream.storedChanged = (key, isStored) =>
+      this.#context.knownReaders.record(key, isStored ? this.state.id : undefined)
+    stream.trimmedTo = this.state.trimmedTo ?? 0
+    stream.saveTrimmed = (trimmedTo) => {
+      if (trimmedTo <= (this.state.trimmedTo ?? 0)) return
+      this.state = { ...this.state, trimmedTo }
+      stream.context.tables.states.set(stream.address, this.state)
+    }
   }
 
   #connectBuffer(buffer: BufferStream): void {

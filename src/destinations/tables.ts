@@ -73,6 +73,8 @@ export interface DestinationState {
   /** Of a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
   readonly generation?: number | undefined
   readonly first?: number | undefined
+  /** See `MessageStream.trimmedTo`. */
+  readonly trimmedTo?: number | undefined
   /** The stream was created again while its node was evicted, so the other one takes the new messages. */
   readonly isSuperseded?: true | undefined
   /** The id of the move that has brought it here, and the next offset of each log at that time. */

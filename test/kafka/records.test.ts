@@ -2,6 +2,7 @@ import { gzipSync } from 'node:zlib'
 import { describe, expect, test, vi } from 'vitest'
 import { Denied } from '../../src/access/hooks.ts'
 import { type Action, compileRules } from '../../src/access/rules/rules.ts'
+import { DestinationAlarms } from '../../src/admin/alarms/destinations.ts'
 import { fetch } from '../../src/kafka/records/fetch.ts'
 import { listOffsets } from '../../src/kafka/records/list-offsets.ts'
 import { initProducerId, produce } from '../../src/kafka/records/produce.ts'
@@ -31,6 +32,17 @@ function start(...settings: Parameters<typeof DestinationBroker.stream>) {
     server.broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
   }
   return { server, client, deny }
+}
+
+function restartable(settings = {}) {
+  const cluster = new DestinationCluster('ab', { withBroker: kafkaOf }).configure(stream, { node: 'a', ...settings })
+  const client = () => new KafkaTestClient(kafkaOf(cluster.machine('a').broker), (done) => cluster.until(done))
+  const restart = (): void => {
+    cluster.run(3000)
+    cluster.powerCycle('a')
+    cluster.run(3000)
+  }
+  return { client, restart }
 }
 
 const values = (count: number): TestRecord[] => numbers(0, count).map((value) => ({ value }))
@@ -87,7 +99,7 @@ describe('Produce', () => {
     ['invalidTimestamp', encodeBatch([{ value: '' }, { value: '', timestamp: -2 }])],
     ['messageTooLarge', encodeBatch([{ value: '', key: 'k'.repeat(9000) }])],
     ['messageTooLarge', encodeBatch([{ value: '' }, { value: 'v'.repeat(11) }])],
-    ['unknownProducerId', numbered(2)],
+    ['notEnoughReplicas', numbered(2)],
   ] as const)('refuses a whole batch with %s', (error, batch) => {
     const { client, server } = start({}, { limits: { payloadBytes: 10 } })
     expect(produced(client, batch).errorCode).toBe(ErrorCode[error])
@@ -107,6 +119,41 @@ describe('Produce', () => {
       expect(produced(client, numbered(sequence)).errorCode).toBe(ErrorCode.notLeaderOrFollower)
     expect(produced(client, numbered(4)).errorCode).toBe(ErrorCode.outOfOrderSequenceNumber)
     expect(produced(client, numbered(2)).baseOffset).toBe(2)
+  })
+
+  test.each([
+    [
+      [6, 8, 6, 8],
+      [-1, -1, 0, 2],
+    ],
+    [
+      [8, 6, 8, 6, 8],
+      [-1, -1, -1, 0, 2],
+    ],
+    [
+      [2, 0, 2],
+      [-1, 0, 2],
+    ],
+  ])('an unknown producer that sends %j continues with its earliest batch', (sequences, offsets) => {
+    const { client } = start()
+    expect(sequences.map((sequence) => produced(client, numbered(sequence)))).toMatchObject(
+      offsets.map((baseOffset) => ({ baseOffset, errorCode: baseOffset < 0 ? ErrorCode.notEnoughReplicas : 0 })),
+    )
+  })
+
+  test.each([0, 6])('nothing overtakes the refused first batch %i', (first) => {
+    const { client } = start()
+    produced(client, numbered(first).fill(0, 17, 21))
+    for (let round = 0; round < 3; round++)
+      expect(produced(client, numbered(first + 2)).errorCode).toBe(ErrorCode.outOfOrderSequenceNumber)
+    expect(produced(client, numbered(first)).baseOffset).toBe(0)
+  })
+
+  test('a producer continues after a start from a store that lacks its last batches', () => {
+    const { client, restart } = restartable()
+    produced(client(), numbered(0))
+    restart()
+    expect([6, 6, 12, 12].map((sequence) => produced(client(), numbered(sequence)).baseOffset)).toEqual([-1, 2, -1, -1])
   })
 
   test('checks sequences and epochs, also on a full disk', () => {
@@ -236,6 +283,33 @@ test('ListOffsets finds timestamps that are not in order', () => {
   for (const ms of [0, 4000, 9000, 11_500, 20_000])
     expect(offsetAt(client, ms)).toBe(times.findIndex((time) => time >= ms))
   expect([-1, -2, -3].map((place) => offsetAt(client, place))).toEqual([9000, 0, times.indexOf(Math.max(...times))])
+})
+
+test('what retention has deleted of a compacted stream is out of range, also after a restart', () => {
+  const { client, restart } = restartable({ compact: true, maxMessages: 5 })
+  produced(client(), encodeBatch(numbers(0, 20).map((key) => ({ key, value: '' }))))
+  for (let round = 0; round < 2; round++) {
+    restart()
+    expect([14, 15].map((offset) => fetched(client(), offset).errorCode)).toEqual([ErrorCode.offsetOutOfRange, 0])
+  }
+})
+
+test('an alarm names the part of a returned node that consumers do not get', () => {
+  const cluster = new DestinationCluster('ab', { withBroker: kafkaOf }).configure(stream, {})
+  const at = (node: string) => new KafkaTestClient(kafkaOf(cluster.machine(node).broker), (done) => cluster.until(done))
+  const lost = cluster.hostsOf(stream)[0]!
+  const other = lost === 'a' ? 'b' : 'a'
+  produced(at(lost), one)
+  cluster.crash(lost)
+  cluster.run(10_000)
+  cluster.machine(other).process.enter(() => cluster.node(other).evict(lost))
+  cluster.run(20_000)
+  cluster.restart(lost)
+  cluster.run(20_000)
+  const alarms = new DestinationAlarms(cluster.machine(other).broker.destinations)
+  expect([...alarms.problems(0, [])]).toEqual([])
+  fetched(at(other))
+  expect([...alarms.problems(0, [])]).toMatchObject([{ alarm: 'no-node', names: { source: stream, node: lost } }])
 })
 
 test('compaction uses the keys of records, and keeps a tombstone for a day', () => {

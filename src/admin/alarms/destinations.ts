@@ -38,6 +38,7 @@ export class DestinationAlarms {
       if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
         yield* stalled(destination.dispatcher, destination.address, undefined)
       if (!(destination instanceof MessageStream)) continue
+      if (destination.isFetched) yield* this.#unfetchedParts(destination.address)
       for (const reader of destination.readers) {
         this.#countMissed(reader, destination.address)
         if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, destination.address, reader.group)
@@ -45,6 +46,18 @@ export class DestinationAlarms {
     }
     yield* this.#overtaken.problems(nowMs)
     yield* this.#configuredWithoutNode(nowMs, nodes)
+  }
+
+  /** A Kafka partition has one leader. A retired part exists until it is empty. */
+  *#unfetchedParts(source: string): Generator<AlarmCause> {
+    const { directory } = this.#destinations
+    for (const node of directory.nodesOf(source).slice(1))
+      if (directory.isRetiredOn(node, source))
+        yield {
+          ...{ alarm: 'no-node', names: { source, node } },
+          text: `node ${node} has an earlier part of ${source}, which no node serves to its Kafka consumers`,
+          remedy: 'read those messages with an MQTT client; the alarm ends when that part is empty',
+        }
   }
 
   #countMissed(reader: StreamReader, source: string): void {

@@ -41,7 +41,7 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
         allPartitions(admin, request)?.remove(api.streams.trim, { before: commonPosition(request.body.before) }),
       handle: ({ body, ...request }) =>
         admin.change(admin.nameOf(request), (stream) => ({
-          messages: stream.log.removeBefore(stream.offsetOf(body.before)),
+          messages: stream.trim(stream.offsetOf(body.before)),
         })),
     },
     replay: ({ path: { name }, body: { client, user, since } }) => {

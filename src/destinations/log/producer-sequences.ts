@@ -9,6 +9,8 @@ export interface BatchSequence {
   readonly epoch: number
   /** The number of its first message. */
   readonly first: number
+  /** The producer has no earlier batch to send, so it may continue here if its last one is not known. */
+  readonly mayResume?: boolean
 }
 
 export type SequenceRefusal = 'unknown-producer' | 'old-epoch' | 'out-of-order'
@@ -25,12 +27,19 @@ const shortKeepMs = 600_000
 /** The memory of a producer. */
 const producerBytes = 1024
 
+/** Compares sequence numbers, which wrap around. */
+export function isLater(sequence: number, other: number): boolean {
+  return sequence !== other && (sequence - other + sequences) % sequences < sequences / 2
+}
+
 /** The last batches of each idempotent producer of a stream. Ids count for each owner, so no user can disturb another one's. */
 export class ProducerSequences {
   readonly #prefix: string
   readonly #context: SequenceContext
   /** By owner and the key of the row: the monotonic time of the last batch, or of the start or move. The oldest is first. */
   readonly #used = new Map<string, Map<string, number>>()
+  /** Keys without a batch since the start or move. The store may be a backup, which lacks their last batches. */
+  readonly #inherited = new Set<string>()
   #size = 0
 
   constructor(address: string, context: SequenceContext) {
@@ -39,13 +48,22 @@ export class ProducerSequences {
   }
 
   /** @returns the first offset of a batch that was stored before; undefined: it is the next one */
-  check(owner: string, { producer, epoch, first }: BatchSequence, count: number): number | SequenceRefusal | undefined {
-    const row = this.#context.tables.producers.get(this.#keyOf(owner, producer))
-    if (row === undefined) return first === 0 ? undefined : 'unknown-producer'
+  check(
+    owner: string,
+    { producer, epoch, first, mayResume }: BatchSequence,
+    count: number,
+  ): number | SequenceRefusal | undefined {
+    const key = this.#keyOf(owner, producer)
+    const row = this.#context.tables.producers.get(key)
+    const unknown = mayResume ? undefined : 'unknown-producer'
+    if (row === undefined) return first === 0 ? undefined : unknown
     if (epoch < row.epoch) return 'old-epoch'
-    if (epoch > row.epoch) return first === 0 ? undefined : 'out-of-order'
+    const gap = this.#inherited.has(key) ? unknown : 'out-of-order'
+    if (epoch > row.epoch) return first === 0 ? undefined : gap
     const [lastFirst, lastCount] = row.batches.at(-1)!
-    if (first === (lastFirst + lastCount) % sequences) return undefined
+    const next = (lastFirst + lastCount) % sequences
+    if (first === next) return undefined
+    if (isLater(first, next)) return gap
     return row.batches.find((batch) => batch[0] === first && batch[1] === count)?.[2] ?? 'out-of-order'
   }
 
@@ -67,6 +85,7 @@ export class ProducerSequences {
     const earlier = row?.epoch === epoch ? row.batches.slice(1 - keptBatches) : []
     producers.set(key, { owner, epoch, batches: [...earlier, [first, count, offset]] })
     this.#use(owner, key)
+    this.#inherited.delete(key)
   }
 
   /** Takes over rows of the table, after a start or a move. Deletes those without a stream. */
@@ -79,7 +98,10 @@ export class ProducerSequences {
     for (const [key, { owner }] of [...rows].sort((a, b) => lastOffset(a[1]) - lastOffset(b[1]))) {
       const producers = of(addressOfKey(key))
       if (producers === undefined) table.delete(key)
-      else producers.#use(owner, key)
+      else {
+        producers.#use(owner, key)
+        producers.#inherited.add(key)
+      }
     }
   }
 
@@ -111,6 +133,7 @@ export class ProducerSequences {
     const keys = this.#used.get(owner)!
     keys.delete(key)
     if (keys.size === 0) this.#used.delete(owner)
+    this.#inherited.delete(key)
     this.#size--
     this.#context.sessionQuota.release(owner, producerBytes)
     this.#context.tables.producers.delete(key)

@@ -49,6 +49,11 @@ export class MessageStream extends Destination<StreamDefinition> {
   partition: number | undefined = undefined
   /** Called when a stored offset is added or removed, but not when the stream is deleted. */
   storedChanged = (_key: string, _isStored: boolean): void => {}
+  /** Of a compacted stream: retention or a user has deleted the messages before this offset. Later gaps come from compaction. */
+  trimmedTo = 0
+  saveTrimmed = (_offset: number): void => {}
+  /** A Kafka client has read it since the start or move. */
+  isFetched = false
   /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
   readonly #groupPrefix = `${this.address}/group/`
@@ -121,6 +126,12 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.usedMs = this.context.clock.now()
     if (group === undefined) return [reader.attachAlone(consumer, request), reader.offset]
     return [reader.dispatcher.attach(consumer, request), reader.offset]
+  }
+
+  /** Removes the messages before an offset. May wait for the disk. @returns their number */
+  trim(end: number): number {
+    this.#trimmed(Math.min(end, this.log.end))
+    return this.log.removeBefore(end)
   }
 
   /** The offset of a place in the stream. May wait for the disk. */
@@ -215,6 +226,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
       else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
     }
+    this.saveTrimmed(this.trimmedTo)
     this.arrivals.check()
     this.producers.expire(nowMs)
     const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
@@ -222,6 +234,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   override flush(): void {
+    this.saveTrimmed(this.trimmedTo)
     super.flush()
     for (const reader of this.#stored.values()) reader.save()
   }
@@ -229,9 +242,14 @@ export class MessageStream extends Destination<StreamDefinition> {
   override delete(): void {
     for (const reader of this.readers) this.removeReader(reader, Detached.deleted)
     this.#compaction?.forgetKeys()
+    this.trimmedTo = 0
     super.delete()
     this.arrivals.delete()
     this.producers.expire(Infinity)
+  }
+
+  #trimmed(end: number): void {
+    if (this.definition.compact) this.trimmedTo = Math.max(this.trimmedTo, end)
   }
 
   /** How long a position without a consumer is kept. */
@@ -313,6 +331,7 @@ export class MessageStream extends Destination<StreamDefinition> {
         removedTo = offset + 1
       } else this.#trimDueMs = arrivedMs + maxAgeSeconds * 1000
     }
+    this.#trimmed(removedTo)
     if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
     if (removedTo > 0) this.outputs.removedBefore(removedTo)
     return steps === stepsPerRun

@@ -72,7 +72,7 @@ function trim(
   const stream = hosted.destination
   const end = offset === highWatermark ? stream.log.durable : offset
   if (end < 0 || end > stream.log.durable) return refuse(ErrorCode.offsetOutOfRange)
-  stream.log.removeBefore(end)
+  stream.trim(end)
   stream.flush()
   audit.changedStream(peer, 'trim', `$stream/${name}`)
   stream.whenRecorded(() => done({ index, errorCode: ErrorCode.none, lowWatermark: logStartOf(stream) }))

@@ -182,11 +182,12 @@ class OpenFetch implements PositionHolder {
     const { log, outputs, definition } = stream
     if (outputs.readers.has(this)) return ErrorCode.invalidRequest
     hosted.markUsed()
+    stream.isFetched = true
     // What compaction has removed at the start is a gap like any other, and must not reset a consumer.
     // So are the offsets of a lost partition, while the new one has all its records.
     const start = logStartOf(stream)
-    if (offset > log.end || offset < (definition.compact || start === hosted.state.first ? 0 : start))
-      return ErrorCode.offsetOutOfRange
+    const lowest = definition.compact ? Math.min(stream.trimmedTo, start) : start
+    if (offset > log.end || (offset < lowest && start !== hosted.state.first)) return ErrorCode.offsetOutOfRange
     const gap = this.#history.gaps.get(stream)
     const next = gap?.from === offset && gap.rulesVersion === this.#rulesVersion ? gap.to : offset
     const first = Math.max(offset, Math.min(log.seek(next), log.durable - 1))

@@ -26,6 +26,7 @@ import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
 import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
 import { readBatch, RefusedBatch } from './read-batch.ts'
+import { ResumedProducers } from './resumed-producers.ts'
 import { TemporaryRefusals } from './temporary-refusals.ts'
 
 const partitionAnswer = struct({
@@ -108,8 +109,7 @@ export class Producers implements KafkaService {
   ]
   readonly #context: KafkaContext
   readonly #gate: ProduceGate
-  /** The first batch of their producer was refused. Batches behind it are out of order: the producer was not forgotten. */
-  readonly #unstarted = new WeakSet<Peer>()
+  readonly #resumed = new ResumedProducers()
   readonly #refusals = new TemporaryRefusals()
 
   constructor(context: KafkaContext) {
@@ -174,15 +174,16 @@ export class Producers implements KafkaService {
     const { name, answer, records } = partition
     const { broker, topics } = this.#context
     const address = topics.addressOf(peer, name, answer.index)
+    const base = topics.baseOf(peer, name)
+    const place = base === undefined ? undefined : placeOf(peer, base, partition)
     const refuse = (cause: ErrorCode, why?: string): void => {
       const errorCode = address === undefined ? cause : this.#refusals.errorFor(peer, address, cause)
-      if (beginsSequence(asBuffer(records))) this.#unstarted.add(peer)
-      const isBehindFirst = errorCode === ErrorCode.unknownProducerId && this.#unstarted.has(peer)
-      answer.errorCode = isBehindFirst ? ErrorCode.outOfOrderSequenceNumber : errorCode
+      answer.errorCode = place
+        ? this.#resumed.errorFor(place.key, place.first, errorCode, broker.parts.now())
+        : errorCode
       answer.errorMessage = why
       then()
     }
-    const base = topics.baseOf(peer, name)
     if (base === undefined) return refuse(ErrorCode.invalidTopic)
     const topic = broker.parts.topics.named(topicOfAddress(base))
     const find = (): HostedStream | ErrorCode => ledPartition(this.#context, peer, name, answer.index)
@@ -194,12 +195,15 @@ export class Producers implements KafkaService {
     if (hosted?.destination.definition.compact && !batch.messages.every(hasCompactableKey))
       return refuse(ErrorCode.invalidRecord, `a compacted stream needs keys of up to ${maxKeyLength} characters`)
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
+    const mayResume = place !== undefined && this.#resumed.mayResume(place.key, place.first)
+    const sequence = batch.sequence && { ...batch.sequence, mayResume }
     broker.publishing.batches.publish(
       peer,
-      { ...batch, target: () => (find() === hosted ? hosted : undefined) },
+      { ...batch, sequence, target: () => (find() === hosted ? hosted : undefined) },
       (result) => {
         if ('refusal' in result) return refuse(errorCodes[result.refusal], result.why)
         this.#refusals.end(peer, result.stream.address)
+        if (place) this.#resumed.accepted(place.key)
         answer.baseOffset = result.offset
         then(result.stream.log)
       },
@@ -221,8 +225,19 @@ export class Producers implements KafkaService {
   }
 }
 
-function beginsSequence(batch: Buffer): boolean {
-  return batch.length >= BatchField.records && batch.readInt32BE(BatchField.baseSequence) === 0
+/** Reads only the header, because a batch can be refused before it is decoded. Undefined: it is not idempotent. */
+function placeOf(
+  peer: Peer,
+  base: string,
+  { records, answer }: ProducedPartition,
+): { key: string; first: number } | undefined {
+  const batch = asBuffer(records)
+  if (batch.length < BatchField.records || batch.readInt8(BatchField.producerId) < 0) return undefined
+  const producerAndEpoch = batch.toString('hex', BatchField.producerId, BatchField.baseSequence)
+  return {
+    key: `${base}/${answer.index}/${producerAndEpoch}/${peer.session!.owner}`,
+    first: batch.readInt32BE(BatchField.baseSequence),
+  }
 }
 
 function hasCompactableKey(message: Message): boolean {

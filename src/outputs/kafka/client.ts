@@ -1,29 +1,36 @@
-import { Connection, type MessageRecord, metadataV9, ProduceAcks, produceV7 } from '@platformatic/kafka'
+import {
+  type Connection,
+  type CreateRecordsBatchOptions,
+  type MessageRecord,
+  metadataV9,
+  ProduceAcks,
+  produceV7,
+} from '@platformatic/kafka'
 import type { Clock } from '../../host.ts'
-import type { OutgoingRecord } from './records.ts'
+import { type Address, BrokerConnections, type ConnectionSettings, nameOf } from './connections.ts'
+import { DroppedRequest, hasError, sequenceErrors } from './failures.ts'
+import { IdempotentProducer } from './producer.ts'
+import { bytesOfRecords, type OutgoingRecord } from './records.ts'
+import { apiVersionsV0, initProducerIdV1 } from './requests.ts'
 
-interface Address {
-  readonly host: string
-  readonly port: number
-}
-
-export interface KafkaTarget {
-  readonly clientId: string
+export interface KafkaTarget extends ConnectionSettings {
   /** Asked in turn for the leaders. */
   readonly brokers: readonly Address[]
   readonly topic: string
-  readonly isTls: boolean
-  readonly ca: string | undefined
-  readonly sasl:
-    | {
-        readonly mechanism: 'PLAIN' | 'SCRAM-SHA-256' | 'SCRAM-SHA-512'
-        readonly username: string
-        readonly password: string
-      }
-    | undefined
   readonly compression: 'none' | 'gzip' | 'snappy' | 'lz4'
-  readonly timeoutMs: number
 }
+
+/** What a client leaves for the next one of its sink. */
+export interface KnownCluster {
+  /** The last broker that has named the leaders. */
+  answering?: Address
+  brokers?: readonly Address[]
+  /** Null: the cluster gives no id to this user. */
+  producer?: IdempotentProducer | null
+}
+
+/** No broker is expected to close a connection for the size of a smaller request. */
+const safeRequestBytes = 1024
 
 /** After this time, new partitions are noticed. */
 const leadersMaxAgeMs = 60_000
@@ -35,12 +42,14 @@ const leadersMaxAgeMs = 60_000
 export class KafkaClient {
   readonly #target: KafkaTarget
   readonly #clock: Clock
-  readonly #connections = new Map<string, { connection: Connection; ready: Promise<void> | void }>()
+  readonly #connections: BrokerConnections
+  readonly #known: KnownCluster
   #leaders: readonly (Address | undefined)[] = []
   #leadersAtMs = -Infinity
-  #isClosed = false
 
-  constructor(target: KafkaTarget, clock: Clock) {
+  constructor(target: KafkaTarget, clock: Clock, known: KnownCluster) {
+    this.#connections = new BrokerConnections(target, clock)
+    this.#known = known
     this.#target = target
     this.#clock = clock
   }
@@ -54,20 +63,30 @@ export class KafkaClient {
       this.#leaders = partitions.map(({ leaderId }) => brokers.find(({ nodeId }) => nodeId === leaderId))
       this.#leadersAtMs = this.#clock.now()
     }
+    const known = this.#known
+    if (known.producer === undefined || known.producer?.isSpent)
+      known.producer = await this.#connections.use(known.answering!, newProducer)
     return this.#leaders.length
   }
 
   /** Resolves when all in-sync replicas have the records. */
   async produce(partition: number, records: readonly OutgoingRecord[]): Promise<void> {
-    const { topic, timeoutMs, compression } = this.#target
     const leader = this.#leaders[partition]
     if (leader === undefined) throw new Error(`partition ${partition} has no leader`)
-    const connection = await this.#connect(leader)
-    // The library also writes null, which its types leave out.
-    const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
-    const answer = await produceV7.api.async(connection, ProduceAcks.ALL, timeoutMs, placed, { compression })
-    if (typeof answer === 'boolean' || answer.responses[0]?.partitionResponses[0]?.index !== partition)
-      throw new Error(`the answer does not confirm partition ${partition}`)
+    const { producer } = this.#known
+    const request = (numbers = {}): Promise<void> => this.#request(leader, partition, records, numbers)
+    if (!producer) return request()
+    const send = (): Promise<void> => producer.send(this.#target.topic, partition, records.length, request)
+    try {
+      await send().catch((error: unknown) => {
+        // A broker that has forgotten the producer accepts the next epoch.
+        if (hasError(error, sequenceErrors)) return send()
+        throw error
+      })
+    } catch (error) {
+      producer.isSpent ||= hasError(error, sequenceErrors)
+      throw error
+    }
   }
 
   forgetLeaders(): void {
@@ -75,19 +94,42 @@ export class KafkaClient {
   }
 
   close(): void {
-    this.#isClosed = true
-    for (const { connection } of this.#connections.values()) {
-      connection.close(() => {})
-      // `close` waits for unsent bytes.
-      connection.socket.destroy()
-    }
+    this.#connections.close()
+  }
+
+  #request(
+    leader: Address,
+    partition: number,
+    records: readonly OutgoingRecord[],
+    numbers: Partial<CreateRecordsBatchOptions>,
+  ): Promise<void> {
+    const { topic, timeoutMs, compression } = this.#target
+    // The library also writes null, which its types leave out.
+    const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
+    return this.#connections.use(leader, async (connection) => {
+      const answer = await produceV7.api
+        .async(connection, ProduceAcks.ALL, timeoutMs, placed, { compression, ...numbers })
+        .catch(async (error: unknown) => {
+          if (!connection.socket.destroyed || bytesOfRecords(records) < safeRequestBytes) throw error
+          // In an outage, this fails too.
+          await this.#metadataFrom(leader)
+          throw new DroppedRequest(bytesOfRecords(records))
+        })
+      if (typeof answer === 'boolean' || answer.responses[0]?.partitionResponses[0]?.index !== partition)
+        throw new Error(`the answer does not confirm partition ${partition}`)
+    })
   }
 
   async #metadata(): Promise<metadataV9.MetadataResponse> {
+    const known = this.#known
+    const all = [known.answering ?? [], this.#target.brokers, known.brokers ?? []].flat()
     const errors: unknown[] = []
-    for (const broker of this.#target.brokers) {
+    for (const broker of new Map(all.map((each) => [nameOf(each), each])).values()) {
       try {
-        return await metadataV9.api.async(await this.#connect(broker), [this.#target.topic], true, false)
+        const answer = await this.#metadataFrom(broker)
+        known.answering = broker
+        known.brokers = answer.brokers
+        return answer
       } catch (error) {
         errors.push(error)
       }
@@ -95,39 +137,27 @@ export class KafkaClient {
     throw new AggregateError(errors)
   }
 
-  async #connect({ host, port }: Address): Promise<Connection> {
-    if (this.#isClosed) throw new Error('the output was closed')
-    const name = `${host}:${port}`
-    if (!this.#connections.has(name)) {
-      const { clientId, isTls, ca, sasl, timeoutMs } = this.#target
-      const connection = new Connection(clientId, {
-        connectTimeout: timeoutMs,
-        requestTimeout: timeoutMs,
-        // A server name must not be an IP address (RFC 6066).
-        ...(isTls && { tls: { ca }, tlsServerName: !/^[\d.]+$|:/.test(host) }),
-        ...(sasl && { sasl }),
-      })
-      // The open requests report the error.
-      connection.on('error', () => connection.socket.destroy())
-      this.#connections.set(name, { connection, ready: connection.connect(host, port) })
-      closeOnThrow(connection.socket)
-      connection.socket.once('close', () => this.#connections.delete(name))
+  async #metadataFrom(broker: Address): Promise<metadataV9.MetadataResponse> {
+    try {
+      return await this.#connections.use(broker, (connection) =>
+        metadataV9.api.async(connection, [this.#target.topic], true, false),
+      )
+    } catch (error) {
+      // The library also throws for the error of one partition.
+      const { response } = error as { response?: metadataV9.MetadataResponse }
+      if (response?.topics[0]?.errorCode === 0) return response
+      throw error
     }
-    const { connection, ready } = this.#connections.get(name)!
-    await ready
-    return connection
   }
 }
 
-/** The library throws in its listener for data if a frame is too short, as from a server that is not Kafka. */
-function closeOnThrow(socket: Connection['socket']): void {
-  const emit = socket.emit.bind(socket)
-  socket.emit = (event: string, ...values: unknown[]): boolean => {
-    try {
-      return emit(event, ...values)
-    } catch (error) {
-      socket.destroy(error as Error)
-      return true
-    }
+async function newProducer(connection: Connection): Promise<IdempotentProducer | null> {
+  if (!(await apiVersionsV0.async(connection)).includes(initProducerIdV1.key)) return null
+  try {
+    return new IdempotentProducer(await initProducerIdV1.async(connection))
+  } catch (error) {
+    // Before Kafka 2.8, it needs the permission IdempotentWrite.
+    if (hasError(error, ['CLUSTER_AUTHORIZATION_FAILED'])) return null
+    throw error
   }
 }

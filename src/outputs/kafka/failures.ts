@@ -9,7 +9,24 @@ interface Cause extends Error {
   readonly errors?: readonly unknown[]
 }
 
-const contentErrors = new Set(['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE', 'INVALID_RECORD', 'INVALID_TIMESTAMP'])
+const sizeErrors = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE']
+const contentErrors = [...sizeErrors, 'INVALID_RECORD', 'INVALID_TIMESTAMP']
+export const sequenceErrors = ['UNKNOWN_PRODUCER_ID', 'OUT_OF_ORDER_SEQUENCE_NUMBER', 'INVALID_PRODUCER_EPOCH']
+
+/** A working broker has closed the connection, which is its only answer to a request above its limit. */
+export class DroppedRequest extends Error {
+  constructor(bytes: number) {
+    super(`the broker has closed the connection at a request with ${bytes} bytes, which may be above its limit`)
+  }
+}
+
+export function hasError(error: unknown, names: readonly string[]): boolean {
+  return causesOf(error).some(({ apiId = '' }) => names.includes(apiId))
+}
+
+export function mayBeTooLarge(error: unknown): boolean {
+  return error instanceof DroppedRequest || hasError(error, sizeErrors)
+}
 
 export function connectionFailure(error: unknown): Retry | Blocked {
   const causes = causesOf(error)
@@ -22,12 +39,13 @@ export function connectionFailure(error: unknown): Retry | Blocked {
 
 export function sendFailure(error: unknown): SendResult {
   const failure = connectionFailure(error)
-  const isContent = causesOf(error).some(({ apiId = '' }) => contentErrors.has(apiId))
-  return isContent ? { type: 'rejected', why: failure.why } : failure
+  if (error instanceof DroppedRequest) return { ...failure, symptom: 'unanswered' }
+  return hasError(error, contentErrors) ? { type: 'rejected', why: failure.why } : failure
 }
 
 function needsOperator({ apiId, canRetry, code = '' }: Cause): boolean {
-  if (apiId !== undefined) return apiId === 'UNKNOWN_TOPIC_OR_PARTITION' || canRetry === false
+  if (apiId !== undefined)
+    return apiId === 'UNKNOWN_TOPIC_OR_PARTITION' || (canRetry === false && !sequenceErrors.includes(apiId))
   return /AUTHENTICATION|CERT|SIGNATURE/.test(code)
 }
 

@@ -57,6 +57,10 @@ export function outgoingRecord(record: OutputRecord, settings: RecordSettings): 
   return { id, offset, key, value, headers, timestamp: BigInt(Math.floor(timestampOf(message, atMs))), bytes }
 }
 
+export function bytesOfRecords(records: readonly OutgoingRecord[]): number {
+  return records.reduce((sum, { bytes }) => sum + bytes, 0)
+}
+
 export function describeRecord({ key, value, headers }: OutgoingRecord): string {
   const lines = [...headers].map(([name, text]) => `${String(name)}: ${String(text)}`)
   return [`key ${String(key)}`, ...lines, '', String(value)].join('\n')

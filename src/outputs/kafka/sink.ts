@@ -2,14 +2,18 @@ import { partitionOfKey } from '../../destinations/partitions/murmur2.ts'
 import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion } from '../each.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from '../sink.ts'
-import { KafkaClient, type KafkaTarget } from './client.ts'
-import { connectionFailure, sendFailure } from './failures.ts'
-import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
+import { connectionFailure, mayBeTooLarge, sendFailure } from './failures.ts'
+import { bytesOfRecords, describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
 
 /** By default, Kafka refuses a batch above 1 MiB. */
 const requestBytes = 512 * 1024
 /** A request is encoded in one turn. */
 const requestRecords = 500
+/** The library encodes only 32 bits of the difference between two timestamps. */
+const requestSpanMs = 2 ** 30
+/** After this time, requests of the full size are tried again. */
+const reducedMs = 60_000
 
 /** Produces to one topic. Each partition has one open request, so it keeps its order. */
 export class KafkaSink implements Sink {
@@ -20,6 +24,9 @@ export class KafkaSink implements Sink {
   readonly #stored = new Map<string, number>()
   /** The stream and generation of `#stored`. */
   #source = ''
+  readonly #known: KnownCluster = {}
+  /** The size of requests after one was too large. */
+  #reduced = { bytes: requestBytes, untilMs: -Infinity }
   #client: KafkaClient | undefined
 
   constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
@@ -28,7 +35,7 @@ export class KafkaSink implements Sink {
   }
 
   open(done: (result: OpenResult) => void): void {
-    this.#client = new KafkaClient(this.#settings, this.#context.host.clock)
+    this.#client = new KafkaClient(this.#settings, this.#context.host.clock, this.#known)
     const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), connectionFailure)
     this.#answer(opened, done)
   }
@@ -82,7 +89,9 @@ export class KafkaSink implements Sink {
       partitions.get(partition)!.push(record)
     }
     const sending = Array.from(partitions, ([partition, own]) => this.#produce(client, partition, own))
-    const failed = (await Promise.allSettled(sending)).find((result) => result.status === 'rejected')
+    const failures = (await Promise.allSettled(sending)).filter((result) => result.status === 'rejected')
+    // A request that is too large can end the others on its connection.
+    const failed = failures.find(({ reason }) => mayBeTooLarge(reason)) ?? failures[0]
     if (failed) {
       client.forgetLeaders()
       return sendFailure(failed.reason)
@@ -92,20 +101,31 @@ export class KafkaSink implements Sink {
   }
 
   async #produce(client: KafkaClient, partition: number, records: OutgoingRecord[]): Promise<void> {
+    const { clock } = this.#context.host
+    let maxBytes = clock.now() < this.#reduced.untilMs ? this.#reduced.bytes : requestBytes
     while (records.length > 0) {
       if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
-      const taken = records.splice(0, requestLength(records))
-      await client.produce(partition, taken)
+      const taken = records.slice(0, requestLength(records, maxBytes))
+      try {
+        await client.produce(partition, taken)
+      } catch (error) {
+        if (taken.length === 1 || !mayBeTooLarge(error)) throw error
+        maxBytes = bytesOfRecords(taken) / 2
+        this.#reduced = { bytes: maxBytes, untilMs: clock.now() + reducedMs }
+        continue
+      }
+      records.splice(0, taken.length)
       for (const { id, offset } of taken) this.#stored.set(id, offset)
     }
   }
 }
 
-function requestLength(records: readonly OutgoingRecord[]): number {
+function requestLength(records: readonly OutgoingRecord[], maxBytes: number): number {
   let bytes = 0
   for (const [at, record] of records.entries()) {
     bytes += record.bytes
-    if (at === requestRecords || bytes > requestBytes) return Math.max(at, 1)
+    const spanMs = Math.abs(Number(record.timestamp - records[0]!.timestamp))
+    if (at === requestRecords || bytes > maxBytes || spanMs >= requestSpanMs) return Math.max(at, 1)
   }
   return records.length
 }

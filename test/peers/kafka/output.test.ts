@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { parse } from 'yaml'
 import { arrivalMs, closedSinkOf, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 import { outputRounds } from '../../support/output-rounds.ts'
@@ -78,7 +78,7 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
   test.each([
     ['NOT_ENOUGH_REPLICAS', 19, 'retry'],
     ['TOPIC_AUTHORIZATION_FAILED', 29, 'blocked'],
-    ['MESSAGE_TOO_LARGE', 10, 'rejected'],
+    ['INVALID_RECORD', 87, 'rejected'],
   ])('after %s of one partition, the others get nothing twice', async (name, code, type) => {
     const { brokers, to } = await mockCluster(code)
     const sink = await sinkOf({ to })
@@ -130,4 +130,9 @@ test('a second godwit gets every message through TLS and SCRAM while both sides 
     const result = await new Promise((done) => sink.open(done, () => {}, 's'))
     expect(result).toEqual({ type: 'blocked', why: expect.stringContaining(why) as string })
   }
+
+  vi.stubEnv('SSL_CERT_FILE', cert)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  const trusting = await sinkOf({ ...output, passwordFile: 'password' }, files)
+  expect(await send(trusting, recordOf('1'))).toMatchObject({ type: 'confirmed' })
 })

@@ -1,0 +1,36 @@
+import { type CreateRecordsBatchOptions, NumericMap } from '@platformatic/kafka'
+
+const maxEpoch = 2 ** 15 - 1
+
+/**
+ * Numbers the batches of an idempotent producer. After a failure, the partition gets a higher epoch (KIP-360), so the broker refuses
+ * a request that has timed out and would be stored behind newer records.
+ */
+export class IdempotentProducer {
+  /** A new id is needed. */
+  isSpent = false
+  readonly #id: bigint
+  readonly #next = new Map<number, { epoch: number; sequence: number }>()
+
+  constructor(id: bigint) {
+    this.#id = id
+  }
+
+  async send(
+    topic: string,
+    partition: number,
+    count: number,
+    request: (numbers: Partial<CreateRecordsBatchOptions>) => Promise<void>,
+  ): Promise<void> {
+    const { epoch, sequence } = this.#next.get(partition) ?? { epoch: 0, sequence: 0 }
+    this.isSpent ||= epoch > maxEpoch
+    if (this.isSpent) throw new Error('the producer needs a new id')
+    // Set before the answer, because the sink may be closed and opened meanwhile.
+    const afterFailure = { epoch: epoch + 1, sequence: 0 }
+    this.#next.set(partition, afterFailure)
+    const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
+    await request({ producerId: this.#id, producerEpoch: epoch, sequences })
+    if (this.#next.get(partition) === afterFailure)
+      this.#next.set(partition, { epoch, sequence: (sequence + count) % 2 ** 31 })
+  }
+}
