@@ -11,7 +11,7 @@ import { Tasks } from '../util/tasks.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
-import { destinationKey, filtersOf, partitionIndex } from './address.ts'
+import { destinationKey, filtersOf, partitionIndex, publicFilters } from './address.ts'
 import { unwrap, wrappedFor } from './partitions/envelope.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition, Definitions } from './definition.ts'
@@ -33,8 +33,8 @@ interface Absence {
   readonly why: string | undefined
   /** A node has it, but is getting the backlog or lacks a filter. */
   readonly exists: boolean
-  /** Only these topics of its filters are refused. */
-  readonly isMissed?: (topic: Topic) => boolean
+  /** Only these messages of its filters are refused. */
+  readonly isMissed?: (message: Message) => boolean
 }
 
 /** Limits a backlog for messages that are published here. */
@@ -95,12 +95,13 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /** Why a message cannot be stored for a destination. @param isPublished false: only to explain, without a log line */
-  refusal({ topic, qos }: Message, isPublished: boolean): string | undefined {
+  refusal(message: Message, isPublished: boolean): string | undefined {
+    const { topic, qos } = message
     if (qos === 0) return undefined
     const absences = this.#current()
     for (let i = 0; i < absences.length; i++) {
       const { address, filters, isMissed, why = this.#whyNoRoom(address) } = absences[i]!
-      if (why === undefined || !takes(filters, topic) || isMissed?.(topic) === false) continue
+      if (why === undefined || !takes(filters, topic) || isMissed?.(message) === false) continue
       if (isPublished) this.#logRefusal(address, why)
       return why
     }
@@ -239,23 +240,40 @@ export class AbsentDestinations implements DestinationBacklog {
     this.#absences = [...wanted].flatMap(([address, absence]): Absence[] => {
       if (!directory.takesMessages(address)) return [{ ...absence, address, exists: false }]
       const backlog = this.#backlogs.get(address)
-      if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#unknownFilters(address)
+      if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#outdated(address)
       return [
         { ...absence, address, why: `${address} must first get the messages that were kept for it`, exists: true },
       ]
     })
   }
 
-  /** A filter that was added while the node of the destination is not reachable has no subscription yet. */
-  #unknownFilters(address: string): Absence[] {
-    const { configured, directory } = this.#broker.destinations
+  /** The node of the destination has missed a change: a deletion, or a new filter. */
+  #outdated(address: string): Absence[] {
+    const { configured, directory, partitions } = this.#broker.destinations
     const definition = configured.get(address)
     const filters = definition === undefined ? [] : filtersOf(address, definition)
     const node = directory.nodesOf(address)[0]!
-    const isMissed = this.#context.cluster.missedBy(node, filters)
-    if (isMissed === undefined) return []
+    const absences: Absence[] = []
+    const known = { address, filters, node, exists: true }
+    if (partitions.isDeletedOn(node, address))
+      absences.push({
+        ...known,
+        why: `${address} does not exist yet: node ${node} still has a deleted one of this name`,
+      })
     const why = `${address} does not have this filter yet: its node ${node} is not reachable`
-    return [{ address, filters, node, why, exists: true, isMissed }]
+    const isUnsubscribed = this.#context.cluster.missedBy(node, filters)
+    if (isUnsubscribed) absences.push({ ...known, why, isMissed: ({ topic }) => isUnsubscribed(topic) })
+    const inFile = partitions.inFile.get(address)
+    if (inFile?.partitions === undefined) return absences
+    const isMissed = partitions.missedBy(node, address, inFile)
+    if (isMissed)
+      absences.push({
+        ...known,
+        filters: publicFilters(address, inFile),
+        why: `${why}, or has an earlier release`,
+        isMissed,
+      })
+    return absences
   }
 
   #whyNoRoom(address: string): string | undefined {

@@ -179,6 +179,8 @@ export class HostedDestination extends InternalSubscriber {
     this.state = { ...this.state, ...changes, ...(given && this.#defined(given)) }
     const { definition, isRetired, takesUnrouted } = this.state
     partitions.follow(destination.address, this.state, isNew ? 'created' : given ? 'defined' : 'other')
+    if (definition.partitions !== undefined && this.state.layoutRevision === undefined)
+      this.state = { ...this.state, layoutRevision: partitions.revisionOf(destination.address) }
     formerFilters.changed(this)
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)

@@ -80,6 +80,8 @@ export interface DestinationState {
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
+  /** Of a partition: the revision of its first layout. It tells it from the partitions of a later destination with this address. */
+  readonly layoutRevision?: number | undefined
   /** Of partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
   readonly takesUnrouted?: true | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { Reason } from '../../src/message/reason.ts'
 import { feedSize } from '../../src/sessions/session-size.ts'
-import { DestinationCluster, queue, stream } from './destination-cluster.ts'
+import { DestinationCluster, persistent, queue, stream } from './destination-cluster.ts'
 import { DestinationBroker, numbers } from './kit.ts'
 import { SequentialWorker } from './worker.ts'
 
@@ -112,4 +112,18 @@ test('readers and absent groups get the partitions that were unreachable or are 
   send(cluster, numbers(20, 50))
   const member = cluster.consume('c', group)
   for (const { texts } of [reader, member]) expect(sorted(texts)).toEqual(numbers(0, 50))
+})
+
+test('a session that has subscribed while a partition was down gets none of its history', () => {
+  const cluster = new DestinationCluster('abc').configure(stream, { partitions: 3 })
+  send(cluster, numbers(100, 120))
+  cluster.crash('c')
+  cluster.run(5000)
+  cluster.consume('b', stream, { ...persistent, id: 'r' }).disconnect()
+  send(cluster, numbers(0, 20))
+  cluster.restart('c')
+  cluster.run(5000)
+  const reader = cluster.client('b', 'r', persistent)
+  cluster.run(2000)
+  expect(sorted(reader.texts)).toEqual(numbers(0, 20))
 })

@@ -117,7 +117,18 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   /** The nodes that must get a definition. The old ones come first, so nothing changes while they are down. */
-  nodesToDeclare(name: string, named: string | undefined): string[] {
+  nodesToDeclare(name: string, node: string | undefined, partitions?: number): string[] {
+    const nodes = this.#nodesFor(name, node)
+    const older = nodes.find((one) => this.broker.destinations.partitions.isEarlierRelease(one))
+    if (partitions === undefined || older === undefined) return nodes
+    throw new AdminProblem(
+      409,
+      'older-node',
+      `node ${older} has an earlier release, without partitions and lists of filters`,
+    )
+  }
+
+  #nodesFor(name: string, named: string | undefined): string[] {
     const { parts, destinations } = this.broker
     this.#refuseConfigured(name)
     if (parts.cluster.alone) return [this.#node]

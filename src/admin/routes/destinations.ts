@@ -40,7 +40,7 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
       handle: (request) => admin.show(admin.nameOf(request)),
     },
     set: {
-      hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node),
+      hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node, body.partitions),
       handle: ({ path, body }) => admin.declare(path.name, body),
       async complete(first: SourceDetails, { path, call }) {
         if (first.partitionCount === undefined) return first

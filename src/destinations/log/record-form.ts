@@ -79,3 +79,8 @@ export function recordKeyOf(message: Message): string | undefined {
   if (hasPropertyAt(block, at, RecordProperty.key)) return valueAt(block, at)
   return hasPropertyAt(block, at, RecordProperty.binaryKey) ? `\0${valueAt(block, at)}` : undefined
 }
+
+/** A key as its producer has given it. See `recordKeyOf`. */
+export function bytesOfKey(key: string): Uint8Array {
+  return key.startsWith('\0') ? Buffer.from(key.slice(1), 'base64') : Buffer.from(key)
+}

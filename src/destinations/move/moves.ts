@@ -142,8 +142,7 @@ export class Moves {
 
   #fits({ destination }: HostedDestination, node: string): boolean {
     const { outputNodes, partitions } = this.#context
-    const { address, definition } = destination
-    if (definition.partitions !== undefined && !partitions.candidatesFor(address).includes(node)) return false
+    if (needsThisRelease(destination) && !partitions.candidatesFor(destination.address).includes(node)) return false
     return outputNodes.fits(destination, node)
   }
 
@@ -158,7 +157,10 @@ export class Moves {
     const departure = this.#departures.get(hosted.destination.address)
     const failure = this.#failures.get(hosted)
     if (this.#drainTargets.length === 0) return 'no other node can take over'
-    if (this.#fittingTargets(hosted).length === 0) return 'no reachable node has its output in the configuration'
+    if (this.#fittingTargets(hosted).length === 0)
+      return needsThisRelease(hosted.destination) && this.#context.partitions.hasEarlierRelease
+        ? 'an earlier release cannot keep its partitions or Kafka producers: upgrade another node first'
+        : 'no reachable node has its output in the configuration'
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
     if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`
@@ -271,6 +273,11 @@ export class Moves {
   #answer(address: string, attempt: MoveAttempt, step: MoveStep): void {
     sendStep(this.#context.channel, address, attempt, step)
   }
+}
+
+/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. */
+function needsThisRelease({ definition, producers }: HostedDestination['destination']): boolean {
+  return definition.partitions !== undefined || (producers?.size ?? 0) > 0
 }
 
 function holdingOf({ destination }: HostedDestination): Holding {

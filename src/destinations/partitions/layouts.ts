@@ -3,6 +3,7 @@ import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClientDefinition } from '../definition.ts'
+import { noteAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
 
 /** What all nodes know of a partitioned queue or stream. */
@@ -19,10 +20,14 @@ interface LayoutRow {
   readonly revision: number
   /** Undefined: it is deleted. */
   readonly layout?: Layout | undefined
+  /** With a layout: the revision that has deleted an earlier queue or stream with this address. */
+  readonly after?: number | undefined
 }
 
 /** A deletion is remembered for at least this time, in which moves of its partitions end. */
 const deletionMs = 600_000
+/** Deletions stay until there are more rows, because a restored backup can bring back a layout of any age. */
+const keptRows = 10_000
 
 /**
  * Each node stores and announces the newest layouts that it knows, so they outlast any one node. They travel in the same table as
@@ -32,8 +37,8 @@ export class Layouts {
   readonly channel: Channel
   readonly #rows: Table<LayoutRow>
   readonly #parts: Pick<BrokerServices, 'clock' | 'cluster'>
-  /** The addresses of the layouts that other nodes announce, by node and key. */
-  readonly #elsewhere = new Map<string, string>()
+  /** The revisions of the layouts that other nodes announce, by address and node. */
+  readonly #elsewhere = new Map<string, Map<string, number>>()
 
   /** @param adopted called after another node has changed a layout */
   constructor(parts: Pick<BrokerServices, 'clock' | 'cluster' | 'store'>, adopted: () => void) {
@@ -43,11 +48,13 @@ export class Layouts {
       frame() {},
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
-        if (value === 0) return void this.#elsewhere.delete(node + key)
-        if (row.layout !== undefined) this.#elsewhere.set(node + key, base)
-        if (!replaces(row, this.#rows.get(base))) return
+        if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
+          noteAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
+        if (value === 0) return
+        const own = this.#rows.get(base)
+        if (own ? !replaces(row, own) : row.layout === undefined && this.size >= keptRows) return
         this.#store(base, row)
-        adopted()
+        if (row.layout ?? own?.layout) adopted()
       },
     })
     for (const entry of this.#rows) this.channel.announce(JSON.stringify(entry), 1)
@@ -65,6 +72,21 @@ export class Layouts {
     return this.#rows.has(base) && this.get(base) === undefined
   }
 
+  revisionOf(base: string): number | undefined {
+    return this.#rows.get(base)?.revision
+  }
+
+  /** Whether this revision is of a queue or stream that was deleted, even if another one has its address now. */
+  hasEnded(base: string, revision = Infinity): boolean {
+    return this.isDeleted(base) || revision < (this.#rows.get(base)?.after ?? 0)
+  }
+
+  /** Whether another node has not heard of a deletion. */
+  isOutdatedOn(node: string, base: string): boolean {
+    const revision = this.#elsewhere.get(base)?.get(node)
+    return revision !== undefined && this.hasEnded(base, revision)
+  }
+
   all(): (readonly [base: string, layout: Layout])[] {
     return [...this.#rows].flatMap(([base, { layout }]) => (layout ? [[base, layout] as const] : []))
   }
@@ -72,16 +94,19 @@ export class Layouts {
   /** @returns false when nothing has changed */
   set(base: string, layout: Layout | undefined): boolean {
     if (JSON.stringify(layout) === JSON.stringify(this.get(base))) return false
-    const revision = Math.max(Math.floor(this.#parts.clock.wall()), (this.#rows.get(base)?.revision ?? 0) + 1)
-    this.#store(base, { revision, layout })
+    const before = this.#rows.get(base)
+    const revision = Math.max(Math.floor(this.#parts.clock.wall()), (before?.revision ?? 0) + 1)
+    this.#store(base, { revision, layout, after: layout && (before?.layout ? before.after : before?.revision) })
     return true
   }
 
   forgetDeletions(): void {
     const { clock, cluster } = this.#parts
-    for (const [base, { revision, layout }] of this.#rows) {
+    if (this.size <= keptRows) return
+    for (const [base, { revision, layout }] of [...this.#rows].sort((a, b) => a[1].revision - b[1].revision)) {
+      if (this.size <= keptRows) return
       if (layout !== undefined || clock.wall() < revision + deletionMs || !cluster.ready) continue
-      if (this.channel.reachesAll() && ![...this.#elsewhere.values()].includes(base)) this.#store(base, undefined)
+      if (this.channel.reachesAll() && !this.#elsewhere.has(base)) this.#store(base, undefined)
     }
   }
 
@@ -96,7 +121,6 @@ export class Layouts {
   }
 }
 
-function replaces(row: LayoutRow, own: LayoutRow | undefined): boolean {
-  if (own === undefined) return row.layout !== undefined
+function replaces(row: LayoutRow, own: LayoutRow): boolean {
   return row.revision === own.revision ? JSON.stringify(row) > JSON.stringify(own) : row.revision > own.revision
 }

@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../../broker-services.ts'
+import type { Message } from '../../message/message.ts'
 import { rankedNodes } from '../../util/hash.ts'
-import { baseAddress, partitionAddress, partitionIndex } from '../address.ts'
+import { baseAddress, partitionAddress, partitionIndex, publicFilters } from '../address.ts'
 import type { ClientDefinition, Definition, Definitions } from '../definition.ts'
 import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -48,6 +49,31 @@ export class Partitions {
   get hasEarlierRelease(): boolean {
     const { channel } = this.#layouts
     return channel.knowsAll() && channel.members().some(({ hasFeature }) => !hasFeature)
+  }
+
+  isEarlierRelease(node: string): boolean {
+    return this.#layouts.channel.members().some((one) => one.node === node && one.isReachable && !one.hasFeature)
+  }
+
+  revisionOf(address: string): number | undefined {
+    return this.#layouts.revisionOf(baseAddress(address))
+  }
+
+  /** Whether the node will delete its partition when it hears from the others. */
+  isDeletedOn(node: string, address: string): boolean {
+    return this.#layouts.isOutdatedOn(node, baseAddress(address))
+  }
+
+  /** Finds the messages that only the definition in the file takes, while `node` cannot bring that into the layout. */
+  missedBy(node: string, base: string, definition: ClientDefinition): ((message: Message) => boolean) | undefined {
+    const { cluster, partitionRoutes, topics } = this.#parts
+    const isUnsubscribed = cluster.missedBy(node, publicFilters(base, definition), this.isEarlierRelease(node))
+    if (isUnsubscribed === undefined && this.#destinations.moves.reaches(node)) return undefined
+    const wanted = new PartitionRoute(base, definition, 1, topics)
+    const current = this.#layouts.get(base) && partitionRoutes.of(base)
+    return (message) =>
+      wanted.takes(message) === true &&
+      (current ? current.takes(message) !== true : isUnsubscribed?.(message.topic) === true)
   }
 
   /** 1 for a destination without partitions. */
@@ -186,7 +212,10 @@ export class Partitions {
 
   #deleteRemains(): void {
     for (const [address, { state }] of this.#destinations.hosted)
-      if (state.definition.partitions !== undefined && this.#layouts.isDeleted(baseAddress(address)))
+      if (
+        state.definition.partitions !== undefined &&
+        this.#layouts.hasEnded(baseAddress(address), state.layoutRevision)
+      )
         this.#destinations.delete(address)
   }
 

@@ -4,6 +4,7 @@ import { type Topic, topicMatches, type TopicTable } from '../../message/topic.t
 import { conditionTest } from '../../sessions/property-filters.ts'
 import { partitionAddress, partitionTopic, topicOfAddress } from '../address.ts'
 import { bindingsOf, type ClientDefinition } from '../definition.ts'
+import { bytesOfKey } from '../log/record-form.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { partitionOfKey } from './murmur2.ts'
 
@@ -53,7 +54,7 @@ export class PartitionRoute {
   targetOf(message: Message): PartitionTarget {
     const { topic } = message
     const key = this.#keyOf(message)
-    return this.#targets[partitionOfKey(key === topic.name ? topic.wire : Buffer.from(key), this.#targets.length)]!
+    return this.#targets[partitionOfKey(key === topic.name ? topic.wire : bytesOfKey(key), this.#targets.length)]!
   }
 }
 

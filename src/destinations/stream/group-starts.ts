@@ -40,9 +40,27 @@ export class GroupStarts {
     this.rows.set(countKey, stream.definition.partitions ?? 1)
   }
 
+  /** A persistent session has subscribed, or has lost its offset. Sessions leave half of the rows to groups. */
+  setSession(stream: MessageStream, key: string, start: StreamStart | undefined): void {
+    if (stream.partition === undefined) return
+    const time = start === 'latest' ? { atMs: stream.context.clock.wall() } : start
+    const isKept = typeof time === 'object' && 'atMs' in time && this.rows.size < maxRows / 2
+    this.rows.set(sessionKeyOf(stream, key), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+  }
+
+  /** For a partition without an offset of a resumed session. @param key of that offset */
+  sessionStart(stream: MessageStream, key: string): StreamStart {
+    const atMs = this.rows.get(sessionKeyOf(stream, key))
+    return atMs === undefined ? 'earliest' : { atMs }
+  }
+
   end(stream: MessageStream, group: string): void {
     for (const key of Object.values(keysOf(stream, group))) this.rows.set(key, undefined)
   }
+}
+
+function sessionKeyOf({ address }: MessageStream, key: string): string {
+  return baseAddress(address) + key.slice(address.length)
 }
 
 function keysOf({ address }: MessageStream, group: string) {

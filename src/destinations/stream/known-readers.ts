@@ -30,6 +30,10 @@ export class KnownReaders {
     this.#channel = channel
   }
 
+  get size(): number {
+    return this.#rows.size
+  }
+
   /** @param key of a stored offset */
   hasReadOther(key: string, streamId: string): boolean {
     const mark = this.get(key)

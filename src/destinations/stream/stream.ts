@@ -56,6 +56,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   isFetched = false
   /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
+  /** The end of its log when this node started. */
+  readonly #restoredEnd: number
   readonly #groupPrefix = `${this.address}/group/`
   readonly #context: StreamContext
   readonly #offsets: Quota
@@ -81,6 +83,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       if (this.#applyRetention() || isCompacting) this.#maintain()
     })
     this.configure(definition)
+    this.#restoredEnd = this.log.end
   }
 
   /** A consumer is attached, or may come back to its stored offset. */
@@ -197,6 +200,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.setCommit(reader, undefined)
     if (why !== Detached.deleted) this.storedChanged(key, false)
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
+    if (why !== Detached.deleted && reader.group === undefined)
+      this.#context.groupStarts.setSession(this, key, undefined)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
@@ -262,8 +267,13 @@ export class MessageStream extends Destination<StreamDefinition> {
     const { owner = anonymous, start = 'latest', resets, keepSeconds, isFinite } = request
     const key = this.offsetKeyOf(request)
     const known = this.storedReader(key)
-    const offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
+    const { groupStarts } = this.#context
+    let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
+    // The time is from another clock, so it skips only messages that were here before this node started.
+    if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
+      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(this, key)), this.#restoredEnd))
     const reader = known ?? this.#newReader(key, offset, owner)
+    if (key !== undefined && resets === true) groupStarts.setSession(this, key, start)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end

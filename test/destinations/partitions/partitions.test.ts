@@ -1,8 +1,9 @@
 // @run slow
 import { expect, test } from 'vitest'
+import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
 import { definitionSchemas, settingsOf } from '../../../src/api/destination-settings.ts'
 import { partitionIndex, partitionTopic } from '../../../src/destinations/address.ts'
-import { streamDefaults } from '../../../src/destinations/definition.ts'
+import { streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
 import { partitionOfKey } from '../../../src/destinations/partitions/murmur2.ts'
 import { Message } from '../../../src/message/message.ts'
 import { allOutputs, senderNote } from '../../../src/message/sender-note.ts'
@@ -177,4 +178,93 @@ test('a message that a bridge has brought before, and now only retains, enters n
   expect(partitionRoutes.targetsOf(message)).toHaveLength(1)
   message.sender = senderNote(allOutputs, '', '')
   expect(partitionRoutes.targetsOf(message)).toBeUndefined()
+})
+
+/** On the node of partition 0. Without settings, it deletes the stream. */
+function define(cluster: DestinationCluster, settings?: Partial<StreamDefinition>): void {
+  const { process, broker } = cluster.machine(cluster.hostsOf(stream)[0] ?? 'a')
+  process.enter(() => {
+    if (settings) broker.destinations.declare(stream, { ...streamDefaults, filter: 't/#', key, ...settings }, 'api')
+    else broker.destinations.partitions.delete(stream)
+  })
+  cluster.run(8000)
+}
+
+test.for(['cut off', 'down'])('a stream that is created again while a node is %s has only its own messages', (how) => {
+  const cluster = new DestinationCluster('abc')
+  cluster.run(3000)
+  define(cluster, { partitions: 3 })
+  send(cluster, 'a', numbers(0, 20))
+  const [away, other] = cluster.hostsOf(stream)[0] === 'b' ? (['c', 'b'] as const) : (['b', 'c'] as const)
+  if (how === 'down') cluster.crash(away)
+  else cluster.partition([away], ['a', other])
+  cluster.run(10_000)
+  define(cluster)
+  define(cluster, { partitions: 3 })
+  if (how === 'down') for (const node of ['a', other]) cluster.powerCycle(node)
+  const reasons = send(cluster, 'a', numbers(20, 40))
+  if (how === 'down') cluster.restart(away)
+  else cluster.heal()
+  cluster.run(20_000)
+  send(cluster, 'a', numbers(40, 60))
+  expect(stored(cluster)).toMatchObject(
+    placed(
+      numbers(20, 60).filter((_, at) => reasons[at] !== 0x97),
+      3,
+    ),
+  )
+  expect(new Set(reasons)).toEqual(new Set([0, 0x97]))
+})
+
+test.for([undefined, 2])('with %s partitions, a new filter is refused while the node is down', (partitions) => {
+  const cluster = new DestinationCluster('ab').configure(stream, { partitions, node: 'a' })
+  cluster.crash('a')
+  cluster.run(10_000)
+  const bindings = [{ filter: 't/#' }, { filter: 'u/#' }]
+  cluster.configure(stream, { partitions: partitions ?? 1, node: 'a', filter: undefined, bindings })
+  expect(['t/1', 'u/1', 'v/1'].flatMap((topic) => cluster.send('b', ['1'], undefined, topic))).toEqual([0, 0x97, 0x10])
+  cluster.restart('a')
+  cluster.run(10_000)
+  cluster.send('b', ['2'], undefined, 'u/2')
+  expect(stored(cluster).map(({ topic }) => topic)).toEqual(['t/1', 'u/2'])
+})
+
+test('the bytes of a binary record key select the partition', () => {
+  const cluster = new DestinationCluster('a').configure(stream, { partitions: 7 })
+  const keys = [1, 2, 3, 4].map((byte) => Buffer.of(0xff, byte))
+  for (const [at, bytes] of keys.entries())
+    cluster.send('a', [String(at)], { 'kafka-ts': '1', 'kafka-key-base64': bytes.toString('base64') }, stream)
+  expect(stored(cluster).map(({ index }) => index)).toEqual(keys.map((bytes) => partitionOfKey(bytes, 7)))
+})
+
+/** Node a takes b for an earlier release. */
+function mixedCluster() {
+  const cluster = new DestinationCluster('ab')
+  cluster.run(3000)
+  const { broker, process } = cluster.machine('a')
+  Object.defineProperties(broker.destinations.partitions, {
+    hasEarlierRelease: { value: true },
+    isEarlierRelease: { value: (node: string) => node === 'b' },
+    candidatesFor: { value: () => ['a'] },
+  })
+  return { cluster, broker, process }
+}
+
+test.for([true, false])('a stream moves to an earlier release only without producers: has one %s', (hasProducer) => {
+  const { cluster, process } = mixedCluster()
+  const { producers } = cluster.configure(stream, { node: 'a' }).destination(stream)
+  if (hasProducer) process.enter(() => producers!.add('', { producer: '7', epoch: 0, first: 0 }, 1, 0))
+  cluster.configure(stream, { node: 'b' })
+  expect(cluster.hostsOf(stream)).toEqual([hasProducer ? 'a' : 'b'])
+})
+
+test('an earlier release gets no settings that it cannot read, and filters that it lacks are refused', () => {
+  const { cluster, broker, process } = mixedCluster()
+  const admin = new DestinationAdmin('stream', broker, 'a')
+  const definition = definitionSchemas.stream.parse({ filter: ['t/#', 'u/#'], node: 'b' })
+  expect(() => admin.nodesToDeclare('s', 'b', definition.partitions)).toThrow('node b has an earlier release')
+  expect(admin.nodesToDeclare('s', 'b')).toEqual(['b'])
+  cluster.configure(stream, { node: 'b' })
+  process.enter(() => broker.destinations.configure(new Map([[stream, definition]])))
+  expect(['t/1', 'u/1'].flatMap((topic) => cluster.send('a', ['1'], undefined, topic))).toEqual([0, 0x97])
 })

@@ -1,0 +1,38 @@
+import { expect, test } from 'vitest'
+import { type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
+import { streamDefaults } from '../../../src/destinations/definition.ts'
+import { type Layout, Layouts } from '../../../src/destinations/partitions/layouts.ts'
+
+const layout: Layout = { definition: { ...streamDefaults, partitions: 2 }, origin: 'api', count: 2, active: 2 }
+
+function node() {
+  let listener: ChannelListener
+  let wallMs = 0
+  const channel = (_: number, given: ChannelListener) => {
+    listener = given
+    return noChannel
+  }
+  const parts = {
+    clock: { wall: () => (wallMs += 86_400_000) },
+    store: { table: () => new Map() },
+    cluster: { ready: true, channel },
+  }
+  const layouts = new Layouts(parts as never, () => {})
+  return { layouts, hear: (row: object) => listener.announced!('b', JSON.stringify(['s', row]), 1) }
+}
+
+test.for(['has deleted it', 'has joined later'])('a node that %s ignores the layout in an old backup', (role) => {
+  const { layouts, hear } = node()
+  if (role === 'has joined later') hear({ revision: 2 })
+  else for (const one of [layout, undefined]) layouts.set('s', one)
+  layouts.forgetDeletions()
+  hear({ revision: 1, layout })
+  expect(layouts.get('s')).toBeUndefined()
+})
+
+test('only the oldest deletions are forgotten', () => {
+  const { layouts } = node()
+  for (let at = 0; at < 10_002; at++) for (const one of [layout, undefined]) layouts.set(String(at), one)
+  layouts.forgetDeletions()
+  expect([layouts.size, layouts.isDeleted('1'), layouts.isDeleted('2')]).toEqual([10_000, false, true])
+})
