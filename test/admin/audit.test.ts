@@ -8,6 +8,7 @@ const jobs = { name: 'jobs' }
 const log = { name: 'log' }
 const group = { ...log, group: 'g' }
 const rule = { effect: 'deny', actions: ['publish'], topics: ['a'] }
+const definition = { connector: 'missing', filter: 'a' }
 const topics = { messages: 1, topics: ['door/open'] }
 
 type Change = readonly [request: string, body: object | undefined, outcome: string, target: object]
@@ -82,6 +83,12 @@ const changes: readonly Change[] = [
   ['POST /v1/outputs/jobs/test', message, 'failed', { ...jobs, topic: 'door/open' }],
   ['POST /v1/outputs/jobs/messages', message, 'failed', { ...jobs, topic: 'door/open' }],
   ['DELETE /v1/outputs/jobs', undefined, 'failed', jobs],
+  ['POST /v1/stored-outputs', { ...jobs, definition }, 'failed', jobs],
+  ['PUT /v1/stored-outputs/jobs', { definition }, 'failed', jobs],
+  ['DELETE /v1/stored-outputs/jobs', undefined, 'failed', jobs],
+  ['POST /v1/output-drafts/preview', { ...jobs, definition, messages: [message] }, 'failed', jobs],
+  ['POST /v1/output-drafts/check-table', { ...jobs, definition }, 'failed', jobs],
+  ['POST /v1/output-drafts/create-table', { ...jobs, definition }, 'failed', jobs],
   ['POST /v1/bans', { client: 'fan' }, 'done', { client: 'fan' }],
   ['POST /v1/bans/delete', { client: 'fan' }, 'done', { client: 'fan' }],
   ['POST /v1/login/codes', undefined, 'done', {}],

@@ -459,8 +459,9 @@ export class ClusterSimulation {
     // The node learns only with the next link that message streams of earlier starts have ended. For some time after a
     // start it also expects late messages.
     this.restart(node!)
-    const { gossip } = this.machine(node!).cluster
-    this.run(12_000, () => ![...gossip.own.entries()].some(([key]) => key.startsWith('m')))
+    // It also stores the relays of the other nodes, for as long as these have them.
+    const keys = () => this.present.flatMap((one) => [...this.machine(one).cluster.gossip.own.entries()])
+    this.run(12_000, () => !keys().some(([key]) => key.startsWith('m')))
     this.run(3000)
     this.crash(node!, 'kill', false)
     this.inspect(node!, ({ sessions }, store) => this.#kept(node!, [...sessions], clusterTables(store)))
@@ -493,7 +494,8 @@ export class ClusterSimulation {
     if (streams.length > most) this.fail('leak', `${streams.length} streams are left at ${node}: ${streams.join()}`)
     // Each node of the cluster has one key, and the keys of its channels.
     const keys = [...tables.peerValues.keys()].filter((key) => !/^(n$|q)/.test(parseRowKey(key)[1]))
-    if (keys.length > 0) this.fail('leak', `${keys.length} keys of other nodes are left at ${node}`)
+    if (keys.length > 0)
+      this.fail('leak', `${keys.length} keys of other nodes are left at ${node}: ${JSON.stringify(keys)}`)
     if (tables.received.size + tables.exports.size + tables.heldIds.size + tables.ended.size > 0)
       this.fail('leak', `notes of sessions are left at ${node}`)
     for (const { clientId, subscriptions, queue } of kept) {
