@@ -83,6 +83,9 @@ function chunkFileNames({ facadeModuleId: id }) {
   return `command/${id?.endsWith('.ts') ? compiledPath(id).replaceAll('/', '-') : '[name].js'}`
 }
 
+/** Node opens all imports of a module at once. With a file for each small shared module, a start would need over 128 descriptors. */
+const base = { name: 'base', test: (id) => /^(message|util)\//.test(compiledPath(id)) }
+
 export default {
   input: 'src/main.ts',
   platform: 'node',
@@ -94,5 +97,5 @@ export default {
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
   plugins: [moduleUrls, mutableFields, asciiOnly, licenses],
-  output: { dir: 'dist', chunkFileNames, comments: false },
+  output: { dir: 'dist', chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
 }

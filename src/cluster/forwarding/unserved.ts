@@ -63,11 +63,14 @@ export class UnservedMessages {
 
   /** @param timeoutMs how long to wait for a member */
   add(unserved: Unserved, group: string, timeoutMs: number): void {
-    if (this.#move(unserved, group, timeoutMs === 0)) return
-    if (timeoutMs === 0) return this.#effects.lost()
+    const others = this.#held.get(group)
+    // It must not overtake those that wait.
+    if (others === undefined) {
+      if (this.#move(unserved, group, timeoutMs === 0)) return
+      if (timeoutMs === 0) return this.#effects.lost()
+    }
     unserved.stream.hold(unserved.seq)
     const message = { ...unserved, untilMs: this.#context.now() + timeoutMs }
-    const others = this.#held.get(group)
     if (others) others.push(message)
     else this.#held.set(group, [message])
   }
@@ -99,11 +102,15 @@ export class UnservedMessages {
     // Expired, dropped, or moved before a restart.
     if (found === undefined || this.#rerouted.has(stream, seq, group)) return true
     const { message, options, wait } = found
-    const tried = seq < stream.outdatedTo ? [] : [...options.tried, to.node]
-    const fallback = isLastTry ? this.#unknownOwner(to) : undefined
+    const reroute = (tried: readonly NodeId[], last?: NodeQueue): boolean =>
+      this.#effects.reroute(message, options.durabilityCode, group, tried, wait, last)
+    const tried = [...options.tried, to.node]
+    // Other nodes come first: if only some messages were returned once more, they would lose their order.
+    const send = (): boolean =>
+      reroute(tried) || (isLastTry && reroute(seq < stream.outdatedTo ? [] : tried, this.#unknownOwner(to)))
     return this.#context.store.atomically(() => {
       if (isDestinationKey(group)) this.#context.broker.backlog.keepReturned(group, message)
-      else if (!this.#effects.reroute(message, options.durabilityCode, group, tried, wait, fallback)) return false
+      else if (!send()) return false
       if (message.qos === 2 && stream.outbox.lsnOf(seq) !== 0) this.#rerouted.add(stream, seq, group)
       return true
     })
