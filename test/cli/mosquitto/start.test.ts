@@ -127,7 +127,7 @@ test('commands and SIGHUP work with a mosquitto.conf', async () => {
     expect(out + err).not.toContain('bridge secret')
     return out + err
   }
-  expect(existsSync(join(root, 'var/lib/mosquitto/godwit/log')), broker.out.text + broker.err.text).toBe(true)
+  expect(existsSync(join(root, 'var/lib/mosquitto/godwit/store.json')), broker.out.text + broker.err.text).toBe(true)
   expect(await run('config', 'check')).toMatch(/mosquitto.conf:3:1: pid_file: ignored[^]*is valid/)
   expect(await run('config', 'show')).toMatch(/password_file\s.*local\.conf:2\n/)
   expect(await run('doctor')).toMatch(/pid_file: ignored[^]*it runs and accepts clients/)
