@@ -45,10 +45,15 @@ test.each([
   ['acknowledgements do not wait for the database', /is lost|twice/, ['a'], acknowledgeEarly],
   ['deleted files stay in the copy', /keeps deleted|EEXIST/, ['a'], keepFiles],
   ['a start trusts the unsynced part of the copy', /is lost|twice|cannot be read/, ['a'], trustUnsynced],
-  ['a replaced node is not fenced', /is lost|twice|no answer/, ['a', 'b', 'c'], confirmFenced],
+  ['a replaced node is not fenced', /is lost|twice|no answer|have diverged/, ['a', 'b', 'c'], confirmFenced],
 ])('finds an inserted bug: %s', (_name, finding, nodes, insert) => {
-  onTestFinished(insert())
+  const remove = insert()
+  onTestFinished(remove)
+  let seed = 0
   expect(() => {
-    for (let seed = 0; seed < 100; seed++) simulate(seed, nodes)
+    for (; seed < 100; seed++) simulate(seed, nodes)
   }).toThrow(finding)
+  // The bug is the cause only if the seed passes without it.
+  remove()
+  simulate(seed, nodes)
 })
