@@ -80,11 +80,7 @@ export class PublishBatch {
     }
     const offset = stream.log.end
     store.atomically(() => {
-      const atMs = stream.arrivals.next()
-      for (const message of messages) {
-        message.persistent = store.hasDisk
-        if (stream.log.append(message, atMs)) store.endMessage(message)
-      }
+      stream.log.appendBatch(messages, stream.arrivals.next())
       if (sequence) stream.producers.add(owner, sequence, messages.length, offset)
     })
     hosted.checkFull()

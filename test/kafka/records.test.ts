@@ -37,12 +37,12 @@ function start(...settings: Parameters<typeof DestinationBroker.stream>) {
 function restartable(settings = {}) {
   const cluster = new DestinationCluster('ab', { withBroker: kafkaOf }).configure(stream, { node: 'a', ...settings })
   const client = () => new KafkaTestClient(kafkaOf(cluster.machine('a').broker), (done) => cluster.until(done))
-  const restart = (): void => {
-    cluster.run(3000)
+  const restart = (afterMs = 3000): void => {
+    cluster.run(afterMs)
     cluster.powerCycle('a')
     cluster.run(3000)
   }
-  return { client, restart }
+  return { client, restart, cluster }
 }
 
 const values = (count: number): TestRecord[] => numbers(0, count).map((value) => ({ value }))
@@ -198,6 +198,34 @@ describe('Produce', () => {
     cluster.until(() => result() !== undefined, 60_000)
     cluster.run(1000)
     for (const node of 'bb') repeat(node)
+  })
+
+  test.each([[[5000]], [[3, 1500, 2, 1500, 1]], [[70_000, 1]]])('batches of %j records survive a crash', (sizes) => {
+    const { client, restart } = restartable()
+    const all = values(sizes.reduce((sum, size) => sum + size))
+    let end = 0
+    for (const size of sizes) {
+      const baseOffset = end
+      expect(produced(client(), encodeBatch(all.slice(end, (end += size))))).toMatchObject({ errorCode: 0, baseOffset })
+    }
+    restart(0)
+    const read = []
+    while (read.length < end) {
+      const { records } = fetched(client(), read.length)
+      expect(records[0]).toMatchObject({ offset: read.length })
+      for (const { value } of records) read.push({ value })
+    }
+    expect(read).toEqual(all)
+  })
+
+  test('the offsets of a large batch stay used after its deletion and a crash', () => {
+    const { client, restart, cluster } = restartable()
+    // More bytes would cause a checkpoint, which also stores the end.
+    cluster.withSmallTail(stream)
+    produced(client(), encodeBatch(values(3)))
+    cluster.destination(stream).logs[0]!.removeBefore(3)
+    restart(100)
+    expect([offsetAt(client(), -2), produced(client(), one).baseOffset]).toEqual([3, 3])
   })
 
   test('a hook sees each record, and batches keep their order', async () => {

@@ -127,26 +127,47 @@ export class MessageLog {
     return this.tail.add(message, atMs)
   }
 
-  /**
-   * Adds messages of another node as one segment. The tail must be empty.
-   * @param entries at least one, from `end` on, and within `segmentOffsets`
-   */
-  appendSegment(entries: readonly LogEntry[]): void {
-    const first = entries[0]!.offset
-    const last = entries.at(-1)!
-    const end = last.offset + 1
-    const { offsetMs } = this.#store
-    const segment = this.#describe(first, end, last.atMs)
-    const { summary } = segment
-    const encoder = new SegmentEncoder(offsetMs)
-    for (const { offset, atMs, message } of entries) {
-      this.#encode(encoder, first, { offset, atMs, message })
-      segment.include(offset, sizeOf(message))
-      summary.nextExpiry = earlierExpiry(summary.nextExpiry, dropSeconds(message.expiresAtMs + offsetMs))
+  /** Stores messages that have no other recipients. A large batch bypasses the tail, so it is written only once. */
+  appendBatch(messages: readonly Message[], atMs: number): void {
+    const store = this.#store
+    const { tail, end } = this
+    // Compressing several segments at once would delay clients.
+    const isLarge = messages.length > this.#owner.tailLimit.offsets / 4 && !this.#owner.definition.compress
+    // An attempt that would wait for the disk has changed nothing.
+    if (isLarge && tail.size > 0 && !this.#packing) this.#pack().next()
+    if (isLarge && tail.size === 0 && !this.#packing) {
+      this.#addSegments(messages.map((message, at) => ({ offset: end + at, atMs, message })))
+      this.#lastLsn = tail.continueAt(end + messages.length)
+      return this.#wake()
     }
-    this.#write(segment, encoder)
-    this.#add(segment)
-    this.skipTo(end)
+    for (const message of messages) {
+      message.persistent = store.hasDisk
+      if (this.append(message, atMs)) store.endMessage(message)
+    }
+  }
+
+  /** Adds messages of another node. The tail must be empty. @param entries at least one, from `end` on */
+  appendSegment(entries: readonly LogEntry[]): void {
+    this.#addSegments(entries, Infinity)
+    this.skipTo(entries.at(-1)!.offset + 1)
+  }
+
+  #addSegments(entries: readonly LogEntry[], maxBytes = segmentBytes): void {
+    const { offsetMs } = this.#store
+    for (let from = 0, to = 0; from < entries.length; from = to) {
+      const first = entries[from]!.offset
+      const encoder = new SegmentEncoder(offsetMs)
+      while (to < entries.length && entries[to]!.offset < first + segmentOffsets && encoder.bytes < maxBytes)
+        this.#encode(encoder, first, entries[to++]!)
+      const segment = this.#describe(first, entries[to - 1]!.offset + 1, entries[to - 1]!.atMs)
+      const { summary } = segment
+      for (const { offset, message } of entries.slice(from, to)) {
+        segment.include(offset, sizeOf(message))
+        summary.nextExpiry = earlierExpiry(summary.nextExpiry, dropSeconds(message.expiresAtMs + offsetMs))
+      }
+      this.#write(segment, encoder)
+      this.#add(segment)
+    }
   }
 
   /** The next message gets at least this offset. The caller stores it. If it is above `end`, the tail must be empty. */

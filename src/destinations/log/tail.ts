@@ -1,5 +1,5 @@
 import { type Message, overheadBytes } from '../../message/message.ts'
-import { Entry } from '../../store/port.ts'
+import { Entry, type Lsn } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { type KeptCopy, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 
@@ -43,6 +43,14 @@ export class Tail extends StoredMessages {
     // Consumers get only synced messages, so the record is synced whatever its durability class is.
     store.internalRecipient(message, this.number, seq, this.#arrival.arrivalMs, undefined, true)
     return true
+  }
+
+  /** Records that the offsets before `seq` are used, which outlasts their segments. The tail must be empty. */
+  continueAt(seq: number): Lsn {
+    const { store } = this.context
+    this.startAt(seq, 0)
+    store.settled(this.number, seq, seq - 1, 0)
+    return store.sync()
   }
 
   /** @param blocks reads from the disk if necessary */

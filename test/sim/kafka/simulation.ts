@@ -102,6 +102,10 @@ export class KafkaSimulation implements Environment {
   #disturb(count: number, maxPauseMs: number): void {
     const { cluster, random } = this
     for (; count > 0; count--) {
+      // Batches of three or four records then bypass the tail.
+      for (const machine of this.#machines)
+        for (const { destination } of machine.broker.destinations.hosted.values())
+          Object.assign(destination.tailLimit, { offsets: 8 })
       cluster.run(random.below(random.pick([100, maxPauseMs])))
       const { name, isUp, broker } = random.pick(this.#machines)
       const others = [...cluster.machines.keys()].filter((node) => node !== name)
