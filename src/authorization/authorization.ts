@@ -4,7 +4,7 @@ import type { Log } from '../host.ts'
 import { assert, MqttError, Reason } from '../message/reason.ts'
 import type { StoredPublisher } from './stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
-import type { Rights } from '../sessions/rights.ts'
+import { commonRights, type Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Peer, PeerSession } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
@@ -72,7 +72,10 @@ export class SessionPermissions {
   of(client: Peer): Rights | undefined {
     const rules = this.#rules.get(client.listener.authName)
     assert(rules !== undefined, 'a reload keeps the rules of open listeners')
-    return rules.permissions.limiting(this.#identities.holderOf(client), client.clientId)
+    const holder = this.#identities.holderOf(client)
+    const rights = rules.permissions.limiting(holder, client.clientId)
+    if (client.requestedId === undefined) return rights
+    return commonRights(rights, rules.permissions.limiting(holder, client.requestedId))
   }
 
   /** @param before the permissions of the session before the reload */

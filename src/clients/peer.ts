@@ -24,6 +24,8 @@ export interface Peer {
   readonly version: ClientInfo['version']
 
   clientId: string
+  /** The id that it has sent, if the broker has changed it. Bans and rules for that id still restrict it. */
+  requestedId?: string
   /** What the client claims, until the log-in replaces it. */
   username: string | undefined
   /** That of its `PeerLogIn`. */

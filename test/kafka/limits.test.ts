@@ -89,6 +89,21 @@ test("the id of another user's session is accepted, without the permissions for 
   expect(errors).toEqual([ErrorCode.none, ErrorCode.topicAuthorizationFailed])
 })
 
+test("rules and bans for the id of another user's session still restrict a client", () => {
+  const { cluster, broker, connect } = start()
+  cluster.client('a', 'x', { username: 'ann@north' })
+  const policy = compileRules([
+    { effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['$stream/s'] },
+    { effect: 'deny', who: { clientIds: ['x'] }, actions: ['publish'], topics: ['$stream/s'] },
+  ])
+  broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  const eve = connect('eve', 'x')
+  const { errorCode } = produced(eve, batch(1))
+  broker.bans.add({ client: 'x', reason: '', createdMs: 0 })
+  cluster.run(300)
+  expect([errorCode, eve.closed]).toEqual([ErrorCode.topicAuthorizationFailed, true])
+})
+
 test('records count in the traffic of their tenant', () => {
   const { broker, connect } = start()
   const ann = connect('ann')

@@ -74,7 +74,10 @@ export class ConnectedPeers {
    */
   #avoidForeignId(peer: Peer): void {
     if (peer.listener.userNameAsClientId) return
-    while (this.#foreignSession(peer, this.sessionIdOf(peer))) peer.clientId += '~'
+    while (this.#foreignSession(peer, this.sessionIdOf(peer))) {
+      peer.requestedId ??= peer.clientId
+      peer.clientId += '~'
+    }
   }
 
   /** Calls `then` when client id, user and tenant of the peer are known; else closes it. */
