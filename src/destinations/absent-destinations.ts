@@ -33,6 +33,8 @@ interface Absence {
   readonly why: string | undefined
   /** A node has it, but is getting the backlog or lacks a filter. */
   readonly exists: boolean
+  /** Its node still has a deleted one, with which it would delete the messages. */
+  readonly awaitsDeletion?: true
   /** Only these messages of its filters are refused. */
   readonly isMissed?: (message: Message) => boolean
 }
@@ -92,6 +94,17 @@ export class AbsentDestinations implements DestinationBacklog {
   /** Whether messages wait here for a destination. */
   has(address: string): boolean {
     return this.#backlogs.has(address)
+  }
+
+  /** Whether the messages of a partition must be kept here, although a node subscribes to them. */
+  awaitsDeletion(address: string): boolean {
+    for (const absence of this.#current()) if (absence.awaitsDeletion && absence.address === address) return true
+    return false
+  }
+
+  /** See `Partitions.isForDeleted`. */
+  isForDeleted(address: string, copy: Message): boolean {
+    return this.#broker.destinations.partitions.isForDeleted(address, copy)
   }
 
   /** Why a message cannot be stored for a destination. @param isPublished false: only to explain, without a log line */
@@ -239,6 +252,11 @@ export class AbsentDestinations implements DestinationBacklog {
     }
     this.#absences = [...wanted].flatMap(([address, absence]): Absence[] => {
       if (!directory.takesMessages(address)) return [{ ...absence, address, exists: false }]
+      if (this.#isDeletedOnHost(address)) {
+        const node = directory.nodesOf(address)[0]!
+        const why = `${address} does not exist yet: node ${node} still has a deleted one of this name`
+        return [{ ...absence, address, node, why, exists: false, awaitsDeletion: true }]
+      }
       const backlog = this.#backlogs.get(address)
       if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#outdated(address)
       return [
@@ -247,7 +265,12 @@ export class AbsentDestinations implements DestinationBacklog {
     })
   }
 
-  /** The node of the destination has missed a change: a deletion, or a new filter. */
+  #isDeletedOnHost(address: string): boolean {
+    const { directory, partitions } = this.#broker.destinations
+    return partitions.isDeletedOn(directory.nodesOf(address)[0]!, address)
+  }
+
+  /** The node of the destination has missed a new filter. */
   #outdated(address: string): Absence[] {
     const { configured, directory, partitions } = this.#broker.destinations
     const definition = configured.get(address)
@@ -255,11 +278,6 @@ export class AbsentDestinations implements DestinationBacklog {
     const node = directory.nodesOf(address)[0]!
     const absences: Absence[] = []
     const known = { address, filters, node, exists: true }
-    if (partitions.isDeletedOn(node, address))
-      absences.push({
-        ...known,
-        why: `${address} does not exist yet: node ${node} still has a deleted one of this name`,
-      })
     const why = `${address} does not have this filter yet: its node ${node} is not reachable`
     const isUnsubscribed = this.#context.cluster.missedBy(node, filters)
     if (isUnsubscribed) absences.push({ ...known, why, isMissed: ({ topic }) => isUnsubscribed(topic) })
@@ -316,7 +334,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const { store } = queues
     for (const [address, backlog] of this.#backlogs) {
       if (store.full || store.behind || clock.now() < backlog.retryMs) continue
-      if (!this.#broker.destinations.directory.takesMessages(address)) continue
+      if (!this.#broker.destinations.directory.takesMessages(address) || this.#isDeletedOnHost(address)) continue
       // After a crash, each message is in one of the two places.
       if (!store.atomically(() => this.#sendOldest(address, backlog))) continue
       this.#version = -1
@@ -351,7 +369,9 @@ export class AbsentDestinations implements DestinationBacklog {
       return this.#context.cluster.forwarding.move(kept, store.highestDurability, key)
     const delivery = this.hosted(key)
     if (delivery === undefined) return false
-    const message = wrappedFor(kept) === undefined ? kept : unwrap(kept, this.#context.topics)
+    const partition = wrappedFor(kept)
+    if (partition !== undefined && this.isForDeleted(partition, kept)) return true
+    const message = partition === undefined ? kept : unwrap(kept, this.#context.topics)
     message.persistent = store.hasDisk
     ledger.topics.of(message.topic).copies++
     if (delivery.subscriber.deliver(message, delivery, false)) store.endMessage(message)

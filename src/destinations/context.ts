@@ -47,7 +47,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
     tables,
     formats: parts.formats,
-    groupStarts: new GroupStarts(tables.groupStarts, channel),
+    groupStarts: new GroupStarts(tables.groupStarts, channel, clock),
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
     ),

@@ -105,6 +105,8 @@ export class Destinations {
       },
       linked: (node) => {
         this.directory.version++
+        for (const { destination } of this.hosted.values())
+          if (destination instanceof MessageStream) destination.linked()
         this.#context.knownReaders.linked(node)
         this.#context.destinations.groupStarts.rows.linked(node)
       },
@@ -259,7 +261,9 @@ export class Destinations {
   /** Undefined: the node is not reachable. @throws MqttError */
   attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
     if (node === this.self) return this.#attachHere(consumer, request, attached)
-    return this.#remote.attach(node, consumer, request, attached)
+    const attachment = this.#remote.attach(node, consumer, request, attached)
+    if (attachment === undefined) this.#context.destinations.groupStarts.unreached(request)
+    return attachment
   }
 
   tick(nowMs: number): void {
@@ -281,6 +285,7 @@ export class Destinations {
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
       else if (this.#parts.cluster.ready && !this.moves.has(hosted.destination.address)) {
         this.moves.follow(hosted)
+        this.partitions.returned.follow(hosted)
         this.#resolveRank(hosted)
       }
     }

@@ -182,6 +182,7 @@ export class HostedDestination extends InternalSubscriber {
     if (definition.partitions !== undefined && this.state.layoutRevision === undefined)
       this.state = { ...this.state, layoutRevision: partitions.revisionOf(destination.address) }
     formerFilters.changed(this)
+    if (destination instanceof MessageStream) destination.copies = this.state.copies
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
@@ -257,6 +258,11 @@ export class HostedDestination extends InternalSubscriber {
     this.#setFull(takesMessages && (lacksSpace || this.destination.rejects))
   }
 
+  /** Leaves a margin, because space is freed only at the end of a turn. */
+  isSpaceShort(): boolean {
+    return this.#context.parts.store.full || this.#share?.hasRoom(this.#countedBytes / 4) === false
+  }
+
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
   #dropsMatch({ topic }: Message): boolean {
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
@@ -274,7 +280,7 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   #connectBuffer(buffer: BufferStream): void {
-    buffer.isSpaceShort = () => this.#isSpaceShort()
+    buffer.isSpaceShort = () => this.isSpaceShort()
     buffer.spareBytes = () => (this.#share === undefined ? Infinity : this.#share.limit - this.#share.used)
     if (buffer.log.messages > 0)
       this.#context.parts.fullQueues.awaitCount(buffer.address, {
@@ -302,11 +308,6 @@ export class HostedDestination extends InternalSubscriber {
     this.#rooms = new Set(rooms.flatMap((room) => definition.filters.map((filter) => filterOfRoom(filter, room))))
     for (const text of this.#rooms) if (!before.has(text)) directory.publishFull(address, text, true)
     for (const text of before) if (!this.#rooms.has(text)) directory.publishFull(address, text, false)
-  }
-
-  /** Leaves a margin, because space is freed only at the end of a turn. */
-  #isSpaceShort(): boolean {
-    return this.#context.parts.store.full || this.#share?.hasRoom(this.#countedBytes / 4) === false
   }
 
   #countBytes(): void {

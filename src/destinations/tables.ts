@@ -56,6 +56,16 @@ export interface FormerFilter {
   readonly done: readonly string[]
 }
 
+/** What a stream has copied from its earlier parts. See `ReturnedParts`. */
+export interface PartCopies {
+  /** The next offset in each of them, by its identity. */
+  readonly next: Readonly<Record<string, number>>
+  /** The copies are before this offset. */
+  readonly end: number
+  readonly messages: number
+  readonly bytes: number
+}
+
 /** Who has defined a destination. */
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
@@ -77,6 +87,7 @@ export interface DestinationState {
   readonly trimmedTo?: number | undefined
   /** The stream was created again while its node was evicted, so the other one takes the new messages. */
   readonly isSuperseded?: true | undefined
+  readonly copies?: PartCopies | undefined
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined

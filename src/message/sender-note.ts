@@ -37,6 +37,9 @@ const arrivalMark = '\u0003'
 const partitionMark = '\u0005'
 const birthMark = '\u0006'
 
+/** The whole note of a copy that only Kafka consumers get. It is in place of a birth, because a stream keeps no other part of a note. */
+export const copyNote = `${birthMark}"copy"${birthMark}\0\0`
+
 /** The value for `Message.sender`. Only the user can contain U+0000. */
 export function senderNote(output: string, client: string, user: string, shareUser = user): string {
   return `${output}${shareUser === user ? '' : shareMark + JSON.stringify(shareUser)}\0${client}\0${user}`

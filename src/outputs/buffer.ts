@@ -11,6 +11,7 @@ import type { OutputRow } from '../destinations/tables.ts'
 import { Message } from '../message/message.ts'
 import {
   birthNoteOf,
+  copyNote,
   withBirthNote,
   firstArrivalOf,
   parseSenderNote,
@@ -232,6 +233,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   #isDone(record: OutputRecord, row: OutputRow): boolean {
     const { offset } = record
+    if (record.message.sender === copyNote) return true
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
     if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
     return !this.#stream.keepsSenders && this.others.give(record)

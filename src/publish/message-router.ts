@@ -437,8 +437,8 @@ export class MessageRouter {
     const { partitionRoutes } = this.#parts
     let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)
     if (partitionRoutes.any)
-      for (const { topic } of partitionRoutes.targetsOf(message) ?? [])
-        why ??= this.#refusalByTopic(wrap(message, topic), publisher, durability, isPublished, ignoresShares)
+      for (const target of partitionRoutes.targetsOf(message) ?? [])
+        why ??= this.#refusalByTopic(wrap(message, target), publisher, durability, isPublished, ignoresShares)
     return why
   }
 

@@ -40,14 +40,19 @@ export class PartitionCopies {
       const awaited = route()
       let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
       let lsn = typeof awaited === 'number' ? awaited : 0
-      for (const { address, topic } of targets) {
+      for (const target of targets) {
+        const { address, topic } = target
         const local = this.#subscriptionOf(address, topic)
         if (cluster.alone) {
           if (local !== undefined) lsn = Math.max(lsn, this.#store(message, local, durability))
           continue
         }
-        const copy = wrap(message, topic)
+        const copy = wrap(message, target)
         cluster.forwarding.assignSerial(copy)
+        if (repeatedBy !== 'publisher' && copy.qos > 0 && absentDestinations.awaitsDeletion(address)) {
+          if (absentDestinations.keepPublished(copy, false)) lsn = Math.max(lsn, store.endMessage(copy, durability))
+          continue
+        }
         if (local !== undefined) lsn = Math.max(lsn, this.#store(unwrap(copy, this.#parts.topics), local, durability))
         const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
         // A receipt waits for one counter, so further copies are stored here.
@@ -64,6 +69,7 @@ export class PartitionCopies {
   deliverForwarded(forwarded: ForwardedMessage, address: string, unserved: (group: string) => void): Lsn {
     const { message, durability, plain, awaited } = forwarded
     const { absentDestinations, store, topics } = this.#parts
+    if (absentDestinations.isForDeleted(address, message)) return 0
     const key = destinationKey(address)
     message.persistent = store.hasDisk && durability !== 'memory'
     // After a crash, partition 0 may not know of its layout yet.

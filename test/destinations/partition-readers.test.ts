@@ -127,3 +127,30 @@ test('a session that has subscribed while a partition was down gets none of its 
   cluster.run(2000)
   expect(sorted(reader.texts)).toEqual(numbers(0, 20))
 })
+
+test.for([
+  [{ partitions: 3 }, 0],
+  [{ partitions: 3 }, -60_000],
+  [{ partitions: 2, node: 'c' }, 0],
+  [{ node: 'c' }, 0],
+] as const)('a new session gets no history from a cut-off node: %j, clock %i ms', ([settings, skewMs]) => {
+  const cluster = new DestinationCluster('abc')
+  cluster.machine('c').stepClock(skewMs)
+  cluster.configure(stream, settings)
+  const cut = (during: () => void): void => {
+    cluster.partition(['c'], ['a', 'b'])
+    cluster.run(10_000)
+    during()
+    cluster.heal()
+    cluster.run(10_000)
+  }
+  send(cluster, numbers(100, 120))
+  cut(() => {
+    cluster.consume('b', stream, { ...persistent, id: 'r' }).disconnect()
+    send(cluster, numbers(0, 10))
+  })
+  cut(() => send(cluster, numbers(10, 20)))
+  const reader = cluster.client('b', 'r', persistent)
+  cluster.run(2000)
+  expect(sorted(reader.texts)).toEqual(numbers(0, 20))
+})

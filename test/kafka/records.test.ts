@@ -2,7 +2,6 @@ import { gzipSync } from 'node:zlib'
 import { describe, expect, test, vi } from 'vitest'
 import { Denied } from '../../src/access/hooks.ts'
 import { type Action, compileRules } from '../../src/access/rules/rules.ts'
-import { DestinationAlarms } from '../../src/admin/alarms/destinations.ts'
 import { fetch } from '../../src/kafka/records/fetch.ts'
 import { listOffsets } from '../../src/kafka/records/list-offsets.ts'
 import { initProducerId, produce } from '../../src/kafka/records/produce.ts'
@@ -320,24 +319,6 @@ test('what retention has deleted of a compacted stream is out of range, also aft
     restart()
     expect([14, 15].map((offset) => fetched(client(), offset).errorCode)).toEqual([ErrorCode.offsetOutOfRange, 0])
   }
-})
-
-test('an alarm names the part of a returned node that consumers do not get', () => {
-  const cluster = new DestinationCluster('ab', { withBroker: kafkaOf }).configure(stream, {})
-  const at = (node: string) => new KafkaTestClient(kafkaOf(cluster.machine(node).broker), (done) => cluster.until(done))
-  const lost = cluster.hostsOf(stream)[0]!
-  const other = lost === 'a' ? 'b' : 'a'
-  produced(at(lost), one)
-  cluster.crash(lost)
-  cluster.run(10_000)
-  cluster.machine(other).process.enter(() => cluster.node(other).evict(lost))
-  cluster.run(20_000)
-  cluster.restart(lost)
-  cluster.run(20_000)
-  const alarms = new DestinationAlarms(cluster.machine(other).broker.destinations)
-  expect([...alarms.problems(0, [])]).toEqual([])
-  fetched(at(other))
-  expect([...alarms.problems(0, [])]).toMatchObject([{ alarm: 'no-node', names: { source: stream, node: lost } }])
 })
 
 test('compaction uses the keys of records, and keeps a tombstone for a day', () => {

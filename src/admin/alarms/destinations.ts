@@ -20,6 +20,7 @@ export class DestinationAlarms {
   readonly #destinations: Destinations
   readonly #increases = new Increases()
   readonly #withoutNode = new Lasting(graceMs)
+  readonly #uncopied = new Lasting(graceMs)
   readonly #overtaken = new RecentEvents((count) => ({
     alarm: 'overtaken',
     text: `retention has removed ${counted(count, 'message')} that other readers had not read`,
@@ -38,25 +39,27 @@ export class DestinationAlarms {
       if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
         yield* stalled(destination.dispatcher, destination.address, undefined)
       if (!(destination instanceof MessageStream)) continue
-      if (destination.isFetched) yield* this.#unfetchedParts(destination.address)
       for (const reader of destination.readers) {
         this.#countMissed(reader, destination.address)
         if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, destination.address, reader.group)
       }
     }
+    yield* this.#uncopiedParts(nowMs)
     yield* this.#overtaken.problems(nowMs)
     yield* this.#configuredWithoutNode(nowMs, nodes)
   }
 
-  /** A Kafka partition has one leader. A retired part exists until it is empty. */
-  *#unfetchedParts(source: string): Generator<AlarmCause> {
-    const { directory } = this.#destinations
-    for (const node of directory.nodesOf(source).slice(1))
-      if (directory.isRetiredOn(node, source))
+  *#uncopiedParts(nowMs: number): Generator<AlarmCause> {
+    const { hosted, partitions } = this.#destinations
+    const sources = [...hosted.values()]
+      .filter(({ destination }) => destination instanceof MessageStream && destination.isFetched)
+      .flatMap((one) => (partitions.returned.awaitedBy(one).length > 0 ? one.destination.address : []))
+    for (const source of this.#uncopied.of(sources, nowMs))
+      for (const node of partitions.returned.awaitedBy(hosted.get(source)!))
         yield {
           ...{ alarm: 'no-node', names: { source, node } },
-          text: `node ${node} has an earlier part of ${source}, which no node serves to its Kafka consumers`,
-          remedy: 'read those messages with an MQTT client; the alarm ends when that part is empty',
+          text: `node ${node} has an earlier part of ${source}, which is not yet copied for its Kafka consumers`,
+          remedy: 'if the stream does not grow, start or upgrade that node, or give this one more disk space or memory',
         }
   }
 

@@ -1,5 +1,6 @@
 import { assert } from '../../message/reason.ts'
 import type { Message } from '../../message/message.ts'
+import { copyNote } from '../../message/sender-note.ts'
 import { backOff } from '../../util/back-off.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
@@ -24,6 +25,8 @@ export interface DispatchPolicy {
   readonly keyPrefetch: number
   /** Undefined: there is no deadline, and a message that fails is skipped. */
   readonly redelivery: Redelivery | undefined
+  /** Before this offset, messages with `copyNote` are skipped. */
+  readonly copiesEnd?: number | undefined
   keyOf(message: Message): string
   /** Messages before this offset may be delivered. */
   endOf(log: MessageLog): number
@@ -252,16 +255,21 @@ export class Dispatcher {
 
   #deliverNew(lane: Lane): boolean {
     const { log } = lane
-    const { strategy } = this.#policy
+    const { strategy, copiesEnd = 0 } = this.#policy
     const end = this.#policy.endOf(log)
     const maxOpen = lane.cursor < end ? this.#maxOpen() : 0
     while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
       if (this.#steps-- <= 0 || this.#open - this.inFlight >= maxHeld || this.#open >= maxOpen) return false
       const member = this.#pick(undefined)
-      if (member?.consumer.takesRuns === true && this.#sendRun(lane, end, member)) continue
+      const mayBeCopy = lane.cursor < copiesEnd
+      if (member?.consumer.takesRuns === true && !mayBeCopy && this.#sendRun(lane, end, member)) continue
       const entry = member && log.read(lane.cursor)
       if (entry === undefined) return false
       const { message } = entry
+      if (mayBeCopy && message.sender === copyNote) {
+        lane.cursor++
+        continue
+      }
       const bytes = sizeOf(message)
       // A member without room is no longer ready, so another one is picked.
       if (!member!.hasRoomFor(bytes)) continue

@@ -1,3 +1,4 @@
+import type { Message } from '../../message/message.ts'
 import type { KeyOf } from '../message-key.ts'
 import type { Quota } from '../../store/quotas.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
@@ -12,7 +13,7 @@ import { shortKey } from '../../platform/fingerprint.ts'
 const maxKeys = 1_000_000
 export const maxKeyLength = 1024
 /** Memory of a key besides its text. */
-const entryBytes = 110
+export const keyEntryBytes = 110
 /** Readers have this time to learn of a deletion, as in Kafka. */
 const tombstoneMs = 86_400_000
 
@@ -21,6 +22,12 @@ interface CompactedDestination {
   readonly keyOf: KeyOf
   readonly arrivals: ArrivalTimes | undefined
   readonly context: { readonly compactionKeys: Quota }
+}
+
+/** Undefined: the message is not compacted. */
+export function compactionKeyOf(message: Message, keyOf: KeyOf): string | undefined {
+  const text = isRecord(message) ? recordKeyOf(message) : keyOf(message)
+  return text === undefined || text.length > maxKeyLength ? undefined : shortKey(text)
 }
 
 /** Removes each message of a log for which there is a later one with the same key. After a start it reads the log again. */
@@ -95,17 +102,16 @@ export class KeyCompaction {
 
   #replace({ offset, atMs, message }: LogEntry): void {
     const { address, context, keyOf, arrivals } = this.#destination
-    const text = isRecord(message) ? recordKeyOf(message) : keyOf(message)
-    if (text === undefined || text.length > maxKeyLength) return
-    const key = shortKey(text)
+    const key = compactionKeyOf(message, keyOf)
+    if (key === undefined) return
     const earlier = this.#latest.get(key)
     if (earlier === undefined) {
       this.#forgetRemoved()
-      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(address, entryBytes + key.length)) {
+      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(address, keyEntryBytes + key.length)) {
         this.#hasSkipped = true
         return
       }
-      this.#count(entryBytes + key.length)
+      this.#count(keyEntryBytes + key.length)
     } else this.#remove(earlier.offset, earlier.bytes)
     this.#latest.set(key, { offset, bytes: sizeOf(message) })
     this.#tombstones.delete(key)
@@ -142,7 +148,7 @@ export class KeyCompaction {
   #forget(key: string): void {
     this.#latest.delete(key)
     this.#tombstones.delete(key)
-    this.#count(-entryBytes - key.length)
+    this.#count(-keyEntryBytes - key.length)
   }
 
   /** Checks two keys for each new one, so that keys whose message was consumed or trimmed do not collect. */

@@ -6,6 +6,7 @@ import { outputOfAddress } from '../address.ts'
 import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
+import { MessageStream } from '../stream/stream.ts'
 import type { DestinationState, MoveAttempt } from '../tables.ts'
 import { DestinationArrival } from './arrival.ts'
 import { DestinationDeparture } from './departure.ts'
@@ -275,8 +276,10 @@ export class Moves {
   }
 }
 
-/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. */
-function needsThisRelease({ definition, producers }: HostedDestination['destination']): boolean {
+/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. It would also deliver copies. */
+function needsThisRelease(destination: HostedDestination['destination']): boolean {
+  const { definition, producers } = destination
+  if (destination instanceof MessageStream && destination.copied.messages > 0) return true
   return definition.partitions !== undefined || (producers?.size ?? 0) > 0
 }
 

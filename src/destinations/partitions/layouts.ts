@@ -1,5 +1,5 @@
 import type { BrokerServices } from '../../broker-services.ts'
-import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { type Channel, ChannelKind, type ChannelListener } from '../../cluster-port/channel.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClientDefinition } from '../definition.ts'
@@ -41,11 +41,15 @@ export class Layouts {
   readonly #elsewhere = new Map<string, Map<string, number>>()
 
   /** @param adopted called after another node has changed a layout */
-  constructor(parts: Pick<BrokerServices, 'clock' | 'cluster' | 'store'>, adopted: () => void) {
+  constructor(
+    parts: Pick<BrokerServices, 'clock' | 'cluster' | 'store'>,
+    adopted: () => void,
+    frame: ChannelListener['frame'] = () => {},
+  ) {
     this.#parts = parts
     this.#rows = parts.store.table('partition-layouts', jsonCodec<LayoutRow>())
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
-      frame() {},
+      frame,
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
@@ -76,9 +80,15 @@ export class Layouts {
     return this.#rows.get(base)?.revision
   }
 
+  /** The revision of the last deletion; 0: there was none. */
+  deletionOf(base: string): number {
+    const row = this.#rows.get(base)
+    return (row?.layout ? row.after : row?.revision) ?? 0
+  }
+
   /** Whether this revision is of a queue or stream that was deleted, even if another one has its address now. */
   hasEnded(base: string, revision = Infinity): boolean {
-    return this.isDeleted(base) || revision < (this.#rows.get(base)?.after ?? 0)
+    return this.isDeleted(base) || revision < this.deletionOf(base)
   }
 
   /** Whether another node has not heard of a deletion. */

@@ -5,8 +5,10 @@ import { baseAddress, partitionAddress, partitionIndex, publicFilters } from '..
 import type { ClientDefinition, Definition, Definitions } from '../definition.ts'
 import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
+import { ReturnedParts } from '../stream/returned-parts.ts'
 import type { DestinationState } from '../tables.ts'
 import { balancingMoves, type PartitionMove } from './balance.ts'
+import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
 import { PartitionRoute, type PartitionRoutes } from './routes.ts'
 
@@ -29,6 +31,8 @@ export class Partitions {
   inFile: Definitions = new Map()
   /** `expanded` has changed. */
   isChanged = false
+  /** Also of streams without partitions. */
+  readonly returned: ReturnedParts
   readonly #parts: PartitionParts
   readonly #destinations: Destinations
   readonly #layouts: Layouts
@@ -42,7 +46,8 @@ export class Partitions {
     this.#parts = parts
     this.#destinations = destinations
     this.#apply = apply
-    this.#layouts = new Layouts(parts, apply)
+    this.#layouts = new Layouts(parts, apply, (node, reader) => this.returned.frame(node, reader))
+    this.returned = new ReturnedParts(parts, destinations, this.#layouts.channel)
   }
 
   /** Such a node selects no partitions, and its consumers read only partition 0. */
@@ -62,6 +67,25 @@ export class Partitions {
   /** Whether the node will delete its partition when it hears from the others. */
   isDeletedOn(node: string, address: string): boolean {
     return this.#layouts.isOutdatedOn(node, baseAddress(address))
+  }
+
+  /**
+   * Whether a wrapped message belongs to a queue or stream that was deleted. A node that has missed the deletion goes on accepting
+   * messages, of which the new one gets those that are later and pass its filters.
+   */
+  isForDeleted(address: string, copy: Message): boolean {
+    const base = baseAddress(address)
+    const deletion = this.#layouts.deletionOf(base)
+    if (deletion === 0) return false
+    const [known = 0, atMs = Infinity] = stampOf(copy).split(',').map(Number)
+    if (known >= deletion) return false
+    if (atMs < deletion) return true
+    const definition = this.definitionOf(base) ?? this.#destinations.hosted.get(base)?.state.definition
+    if (definition === undefined || definition.kind === 'buffer') return false
+    const { topics, partitionRoutes } = this.#parts
+    const route = partitionRoutes.of(base) ?? new PartitionRoute(base, definition, 1, topics)
+    const message = unwrap(copy, topics)
+    return message.topic.name !== route.direct && route.takes(message) !== true
   }
 
   /** Finds the messages that only the definition in the file takes, while `node` cannot bring that into the layout. */
@@ -229,12 +253,13 @@ export class Partitions {
   }
 
   #updateRoutes(): void {
-    const { topics, partitionRoutes } = this.#parts
+    const { topics, partitionRoutes, clock } = this.#parts
+    const stamp = (base: string) => (): string => `${this.#layouts.deletionOf(base)},${Math.floor(clock.wall())}`
     const routes = this.#layouts
       .all()
-      .map(([base, one]) => new PartitionRoute(base, one.definition, one.active, topics))
+      .map(([base, one]) => new PartitionRoute(base, one.definition, one.active, topics, stamp(base)))
     for (const [base, { definition, count }] of this.#onlyInFile()) {
-      const route = new PartitionRoute(base, definition, count, topics)
+      const route = new PartitionRoute(base, definition, count, topics, stamp(base))
       route.applies = () => !this.#destinations.directory.takesMessages(base)
       routes.push(route)
     }

@@ -13,6 +13,8 @@ export interface PartitionTarget {
   readonly address: string
   /** Its private topic. */
   readonly topic: Topic
+  /** `DELETION,NOW`: the last deletion of `base` that this node knows of, and the time. See `Partitions.isForDeleted`. */
+  readonly stamp: () => string
 }
 
 /** Which messages a partitioned queue or stream takes, and into which partition. */
@@ -27,7 +29,7 @@ export class PartitionRoute {
   readonly #targets: readonly PartitionTarget[]
   readonly #keyOf: KeyOf
 
-  constructor(base: string, definition: ClientDefinition, count: number, topics: TopicTable) {
+  constructor(base: string, definition: ClientDefinition, count: number, topics: TopicTable, stamp = (): string => '') {
     this.direct = topicOfAddress(base)
     this.bindings = bindingsOf(definition).map(({ filter, conditions }) => ({
       filter,
@@ -36,7 +38,7 @@ export class PartitionRoute {
     this.#keyOf = keyFunction(definition.key)
     this.#targets = Array.from({ length: count }, (_, index) => {
       const address = partitionAddress(base, index)
-      return { base, address, topic: topics.named(partitionTopic(address)) }
+      return { base, address, stamp, topic: topics.named(partitionTopic(address)) }
     })
   }
 

@@ -24,7 +24,7 @@ export const Frame = {
   readers: 7,
   /** tag of a large message that no longer waits at the consumer's node varint. Older releases only settle it */
   taken: 8,
-  /** As `readers`, for `GroupStarts` */
+  /** As `readers`, for `GroupStarts`. The Unix time of the sender replaces the number of the attachment */
   groupStarts: 9,
   /** tag of the last message that the consumer has taken varint. It gives back the later ones, and wants none until `resume` */
   pause: 10,

@@ -1,5 +1,8 @@
 import { baseAddress } from '../address.ts'
-import type { StreamStart } from '../consumer.ts'
+import type { AttachRequest, StreamStart } from '../consumer.ts'
+import { maxPartitions } from '../definition.ts'
+import { addressOfKey } from '../tables.ts'
+import type { Clock } from '../../host.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { Frame } from '../remote/frames.ts'
@@ -15,9 +18,16 @@ const maxRows = 100_000
  */
 export class GroupStarts {
   readonly rows: KnownReaders
+  readonly #clock: Clock
 
-  constructor(table: Table<number>, channel: Channel) {
-    this.rows = new KnownReaders(table, channel, Frame.groupStarts, maxRows)
+  constructor(table: Table<number>, channel: Channel, clock: Clock) {
+    this.#clock = clock
+    const wall = (): number => Math.max(0, Math.floor(clock.wall()))
+    this.rows = new KnownReaders(table, channel, Frame.groupStarts, maxRows, {
+      wall,
+      // A clock that is behind would skip messages. One that is ahead cannot be told from a slow link.
+      received: (mark, sentMs) => (mark <= maxPartitions ? mark : Math.max(1, mark - Math.max(0, sentMs - wall()))),
+    })
   }
 
   /** For a partition without an offset of the group. */
@@ -41,16 +51,21 @@ export class GroupStarts {
   }
 
   /** A persistent session has subscribed, or has lost its offset. Sessions leave half of the rows to groups. */
-  setSession(stream: MessageStream, key: string, start: StreamStart | undefined): void {
-    if (stream.partition === undefined) return
-    const time = start === 'latest' ? { atMs: stream.context.clock.wall() } : start
+  setSession(key: string, start: StreamStart | undefined): void {
+    const time = start === 'latest' ? { atMs: this.#clock.wall() } : start
     const isKept = typeof time === 'object' && 'atMs' in time && this.rows.size < maxRows / 2
-    this.rows.set(sessionKeyOf(stream, key), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+    this.rows.set(sessionKeyOf(key), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+  }
+
+  /** The node of a stream is not reachable, so that of the subscriber notes the start. */
+  unreached({ address, client, group, keepSeconds, resets, start = 'latest' }: AttachRequest): void {
+    if (address.startsWith('$stream/') && group === undefined && keepSeconds !== undefined && resets === true)
+      this.setSession(`${address}/client/${client}`, start)
   }
 
   /** For a partition without an offset of a resumed session. @param key of that offset */
-  sessionStart(stream: MessageStream, key: string): StreamStart {
-    const atMs = this.rows.get(sessionKeyOf(stream, key))
+  sessionStart(key: string): StreamStart {
+    const atMs = this.rows.get(sessionKeyOf(key))
     return atMs === undefined ? 'earliest' : { atMs }
   }
 
@@ -59,7 +74,8 @@ export class GroupStarts {
   }
 }
 
-function sessionKeyOf({ address }: MessageStream, key: string): string {
+function sessionKeyOf(key: string): string {
+  const address = addressOfKey(key)
   return baseAddress(address) + key.slice(address.length)
 }
 

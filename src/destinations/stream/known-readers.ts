@@ -9,6 +9,13 @@ const rowsPerFrame = 500
 /** Instead of the mark of a stream: the offset was removed on purpose. */
 const removed = 0
 
+/** For marks that are times, which each node keeps by its own clock. */
+interface MarkTimes {
+  wall(): number
+  /** @param sentMs the time of the sender */
+  received(mark: number, sentMs: number): number
+}
+
 type ReaderRow = readonly [row: string, mark: number]
 
 /**
@@ -25,6 +32,7 @@ export class KnownReaders {
     channel: Channel,
     readonly frameType: number = Frame.readers,
     readonly maxRows = 10_000,
+    readonly times?: MarkTimes,
   ) {
     this.#rows = rows
     this.#channel = channel
@@ -61,11 +69,12 @@ export class KnownReaders {
   }
 
   frame(reader: RecordReader): void {
-    reader.varint()
+    const sentMs = reader.varint()
     const isChange = reader.u8() === 1
     while (reader.left > 0) {
       const [row, mark] = [reader.text(), reader.varint()]
-      if (isChange || (!this.#rows.has(row) && this.#rows.size < this.maxRows)) this.#set(row, mark)
+      if (isChange || (!this.#rows.has(row) && this.#rows.size < this.maxRows))
+        this.#set(row, this.times?.received(mark, sentMs) ?? mark)
     }
   }
 
@@ -83,7 +92,7 @@ export class KnownReaders {
   }
 
   #send(node: string, rows: readonly ReaderRow[], isChange: boolean): void {
-    const send = frameSender(this.#channel, node, 0)
+    const send = frameSender(this.#channel, node, this.times?.wall() ?? 0)
     send(this.frameType, (writer) => {
       writer.u8(isChange ? 1 : 0)
       for (const [row, mark] of rows) {

@@ -124,6 +124,10 @@ export class StreamReader implements DispatchPolicy {
     return this.group === undefined ? undefined : this.#stream.definition
   }
 
+  get copiesEnd(): number | undefined {
+    return this.#stream.copies?.end
+  }
+
   keyOf(message: Message): string {
     return this.#stream.keyOf(message)
   }

@@ -11,7 +11,7 @@ import { ProducerSequences } from '../log/producer-sequences.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
-import type { OffsetCommit, StoredOffset } from '../tables.ts'
+import type { OffsetCommit, PartCopies, StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
@@ -28,6 +28,7 @@ const timeName = propertyName('ts')
 
 /** Consumer groups and readers with a persistent session, in one stream. */
 const maxStoredOffsets = 10_000
+const nothingCopied = { messages: 0, bytes: 0 } as const
 
 export interface StreamContext extends DestinationContext {
   readonly limits: { readonly unusedSeconds: number }
@@ -54,10 +55,11 @@ export class MessageStream extends Destination<StreamDefinition> {
   saveTrimmed = (_offset: number): void => {}
   /** A Kafka client has read it since the start or move. */
   isFetched = false
+  copies: PartCopies | undefined = undefined
   /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
-  /** The end of its log when this node started. */
-  readonly #restoredEnd: number
+  /** The end of its log when this node started, or last got a link to another one. */
+  #linkedEnd: number
   readonly #groupPrefix = `${this.address}/group/`
   readonly #context: StreamContext
   readonly #offsets: Quota
@@ -83,7 +85,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       if (this.#applyRetention() || isCompacting) this.#maintain()
     })
     this.configure(definition)
-    this.#restoredEnd = this.log.end
+    this.#linkedEnd = this.log.end
   }
 
   /** A consumer is attached, or may come back to its stored offset. */
@@ -93,9 +95,15 @@ export class MessageStream extends Destination<StreamDefinition> {
     return false
   }
 
+  /** Raises its limits until all copies of earlier parts are gone, so that these displace no other message. */
+  get copied(): Pick<PartCopies, 'messages' | 'bytes'> {
+    const { copies } = this
+    return copies !== undefined && this.log.seek(0) < copies.end ? copies : nothingCopied
+  }
+
   get rejects(): boolean {
     const { keepsKeys = false, maxBytes = Infinity } = this.definition
-    return keepsKeys && this.log.bytes >= maxBytes
+    return keepsKeys && this.log.bytes >= maxBytes && this.log.bytes >= maxBytes + this.copied.bytes
   }
 
   get dispatchers(): readonly Dispatcher[] {
@@ -113,6 +121,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#compaction = compact ? new KeyCompaction(this.log, this, compactAfterSeconds * 1000) : undefined
     this.#trimDueMs = 0
     this.#maintain()
+  }
+
+  linked(): void {
+    this.#linkedEnd = this.log.end
   }
 
   append(message: Message): boolean {
@@ -200,8 +212,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.setCommit(reader, undefined)
     if (why !== Detached.deleted) this.storedChanged(key, false)
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
-    if (why !== Detached.deleted && reader.group === undefined)
-      this.#context.groupStarts.setSession(this, key, undefined)
+    if (why !== Detached.deleted && reader.group === undefined) this.#context.groupStarts.setSession(key, undefined)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
@@ -269,11 +280,12 @@ export class MessageStream extends Destination<StreamDefinition> {
     const known = this.storedReader(key)
     const { groupStarts } = this.#context
     let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
-    // The time is from another clock, so it skips only messages that were here before this node started.
+    // Clocks can be set, so the time skips only messages that were here before this node was reachable again.
     if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
-      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(this, key)), this.#restoredEnd))
+      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key)), this.#linkedEnd))
     const reader = known ?? this.#newReader(key, offset, owner)
-    if (key !== undefined && resets === true) groupStarts.setSession(this, key, start)
+    if (key !== undefined && resets === true)
+      groupStarts.setSession(key, this.partition === undefined ? undefined : start)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end
@@ -314,8 +326,10 @@ export class MessageStream extends Destination<StreamDefinition> {
       this.#trimDueMs = Infinity
       return false
     }
-    const { log, arrivals } = this
-    const { maxMessages = Infinity, maxBytes = Infinity, maxAgeSeconds = Infinity } = this.definition
+    const { log, arrivals, copied, definition } = this
+    const { maxAgeSeconds = Infinity } = definition
+    const maxMessages = (definition.maxMessages ?? Infinity) + copied.messages
+    const maxBytes = (definition.maxBytes ?? Infinity) + copied.bytes
     const { nowMs } = arrivals
     const oldMs = nowMs - maxAgeSeconds * 1000
     const isTooLarge = (): boolean => log.messages > maxMessages || log.bytes > maxBytes
@@ -344,6 +358,6 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#trimmed(removedTo)
     if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
     if (removedTo > 0) this.outputs.removedBefore(removedTo)
-    return steps === stepsPerRun
+    return steps === stepsPerRun || copied !== this.copied
   }
 }

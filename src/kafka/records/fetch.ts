@@ -95,6 +95,7 @@ interface Cursor {
 }
 
 export function fetchService(context: KafkaContext): KafkaService {
+  context.broker.destinations.partitions.returned.areCopied = true
   const histories = new WeakMap<Peer, FetchHistory>()
   const open = new Set<OpenFetch>()
   const handle = (request: RequestOf<typeof fetch>, call: Call<typeof fetch>): void => {

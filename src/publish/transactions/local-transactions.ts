@@ -25,7 +25,7 @@ import {
 import type { NotedMessage } from '../transfer/movable.ts'
 import { MovableKeys } from '../transfer/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
-import { hasRoom, type RoomParts } from './room.ts'
+import { hasRoom, type RoomParts, withCopies } from './room.ts'
 import { SharedCommits } from './shared-commits.ts'
 import {
   checkTopicBytes,
@@ -310,7 +310,7 @@ export class LocalTransactions {
     const { store, steps, clock, wheel, deduplication, fullQueues } = this.#context
     if (count === 0 && transaction.current.needsCount) return TransactionOutcome.needsCount
     // Only their topics, sizes and senders remain valid.
-    const distinct = new Map<string | number, Message>()
+    const distinct = new Map<string | number, Message[]>()
     for (let seq = 0; seq < transaction.next; seq++) {
       const copy = transaction.copyOf(seq, true)
       if (!copy || copy.message.expiresAtMs <= clock.now())
@@ -319,11 +319,11 @@ export class LocalTransactions {
       if (store.full || steps.router.refusal(message, undefined, store.highestDurability) !== undefined)
         return TransactionOutcome.noRoom
       const key = deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
-      if (!distinct.has(key)) distinct.set(key, message)
+      if (!distinct.has(key)) distinct.set(key, withCopies(this.#context, message))
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
       return this.#abort(transaction, TransactionOutcome.incomplete)
-    transaction.freeRoom = fullQueues.reservations.hold(distinct.values(), (message, ahead) =>
+    transaction.freeRoom = fullQueues.reservations.hold([...distinct.values()].flat(), (message, ahead) =>
       hasRoom(this.#context, message, ahead),
     )
     if (transaction.freeRoom === undefined) return TransactionOutcome.noRoom

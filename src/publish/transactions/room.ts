@@ -1,10 +1,19 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
+import { wrap } from '../../destinations/partitions/envelope.ts'
+import type { PartitionRoutes } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../message/message.ts'
 import type { ReservedAhead } from '../../store/reservations.ts'
 
 export interface RoomParts extends Pick<BrokerServices, 'tree' | 'cluster' | 'store'> {
   readonly fullQueues: FullQueues
+  readonly partitionRoutes: PartitionRoutes
+}
+
+/** A message and its copies for partitions, each of which needs room in the queue to another node. */
+export function withCopies({ cluster, partitionRoutes }: RoomParts, message: Message): Message[] {
+  const targets = cluster.alone ? undefined : partitionRoutes.targetsOf(message)
+  return [message, ...(targets ?? []).map((target) => wrap(message, target))]
 }
 
 /** Whether buffers and the queues to other nodes would take a message after those that are ahead of it. */

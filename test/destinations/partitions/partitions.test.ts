@@ -216,6 +216,47 @@ test.for(['cut off', 'down'])('a stream that is created again while a node is %s
   expect(new Set(reasons)).toEqual(new Set([0, 0x97]))
 })
 
+/** Node `away` is cut off with one of three partitions, which is not the first. */
+function withCutOffPartition() {
+  const cluster = new DestinationCluster('abc')
+  cluster.run(3000)
+  define(cluster, { partitions: 3 })
+  const [away, other] = cluster.hostsOf(stream)[0] === 'b' ? (['c', 'b'] as const) : (['b', 'c'] as const)
+  cluster.partition([away], ['a', other])
+  cluster.run(10_000)
+  return { cluster, away }
+}
+
+test.for(['returns', 'is evicted'])('a new stream gets its wills and no old messages when a node %s', (end) => {
+  const { cluster, away } = withCutOffPartition()
+  for (const node of ['a', away]) send(cluster, node, numbers(0, 10))
+  define(cluster)
+  define(cluster, { partitions: 3 })
+  for (const payload of numbers(10, 20))
+    cluster.client('a', payload, { will: { topic: `t/${payload}`, payload } }).drop()
+  cluster.powerCycle('a')
+  if (end === 'returns') cluster.heal()
+  else cluster.machine('a').process.enter(() => cluster.node('a').evict(away))
+  cluster.run(20_000)
+  expect(stored(cluster).filter(({ node }) => end === 'returns' || node !== away)).toMatchObject(
+    placed(numbers(10, 20), 3),
+  )
+})
+
+test.for([3, undefined])('a new stream with %s partitions applies its filter to a cut-off node', (partitions) => {
+  const { cluster, away } = withCutOffPartition()
+  const texts = numbers(0, 20).filter((text) => indexOf(text, 3) === 0)
+  const { process, broker } = cluster.machine(cluster.hostsOf(stream)[0]!)
+  send(cluster, away, texts)
+  define(cluster)
+  const definition = { ...streamDefaults, filter: `t/${texts[0]}`, key, partitions }
+  process.enter(() => broker.destinations.declare(stream, definition, 'api'))
+  send(cluster, away, texts)
+  cluster.heal()
+  cluster.run(20_000)
+  expect(stored(cluster)).toMatchObject([{ text: texts[0] }])
+})
+
 test.for([undefined, 2])('with %s partitions, a new filter is refused while the node is down', (partitions) => {
   const cluster = new DestinationCluster('ab').configure(stream, { partitions, node: 'a' })
   cluster.crash('a')

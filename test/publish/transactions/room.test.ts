@@ -16,11 +16,16 @@ test('a queue with room takes a whole transaction, and then refuses the next', (
 })
 
 test.each([
-  ['eve', 9],
-  [undefined, 10],
-])('the transactions of user %s leave %i messages for an unreachable node', (user, room) => {
-  const cluster = new DestinationCluster('ab', { logIns: user !== undefined, settings: { handoffMessages: 10 } })
-  cluster.configure(queue, { node: 'a' }).crash('a')
-  cluster.run(20_000)
-  expect(commit(new Producer(cluster, 'b', user), [room + 1, room - 2, 3, 2])).toEqual([0x97, 0, 0x97, 0])
-})
+  ['eve', 9, undefined],
+  [undefined, 10, undefined],
+  ['eve', 9, 2],
+  [undefined, 10, 2],
+])(
+  'the transactions of user %s leave %i messages for an unreachable node with %s partitions',
+  (user, room, partitions) => {
+    const cluster = new DestinationCluster('ab', { logIns: user !== undefined, settings: { handoffMessages: 10 } })
+    cluster.configure(queue, { node: 'a', partitions }).crash('a')
+    cluster.run(20_000)
+    expect(commit(new Producer(cluster, 'b', user), [room + 1, room - 2, 3, 2])).toEqual([0x97, 0, 0x97, 0])
+  },
+)

@@ -1,0 +1,155 @@
+import type { BrokerServices } from '../../broker-services.ts'
+import type { Channel } from '../../cluster-port/channel.ts'
+import type { Message } from '../../message/message.ts'
+import { copyNote } from '../../message/sender-note.ts'
+import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { MessageReader, writeBody } from '../../store/records/message.ts'
+import { stepsPerRun } from '../../util/tasks.ts'
+import type { Destinations } from '../destinations.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import { sizeOf } from '../log/message-log.ts'
+import { batchBytes } from '../move/protocol.ts'
+import { OwnKeys } from './own-keys.ts'
+import { MessageStream } from './stream.ts'
+
+/** A frame begins with this as JSON. */
+type CopyFrame = { readonly address: string } & (
+  | { readonly type: 'request'; readonly next: Readonly<Record<string, number>> }
+  /** Followed by messages: offset varint · body as in the store, with the expiry as the time left */
+  | { readonly type: 'batch'; readonly id: string; readonly from: number }
+)
+
+type HostedStream = HostedDestination & { readonly destination: MessageStream }
+
+interface Copying {
+  requestAtMs: number
+  /** The nodes whose last answer had no messages. */
+  readonly complete: Set<string>
+  keys?: OwnKeys | undefined
+}
+
+const repeatMs = 1000
+
+/**
+ * A node that returns after its eviction has an earlier part of a stream. MQTT readers and outputs read both parts, but a Kafka partition
+ * has one leader. So the current part appends copies, which only Kafka consumers get, atomically with its position in the earlier part.
+ */
+export class ReturnedParts {
+  /** This node has a Kafka listener. */
+  areCopied = false
+  readonly #parts: Pick<BrokerServices, 'clock' | 'store' | 'topics'>
+  readonly #destinations: Destinations
+  readonly #channel: Channel
+  readonly #copying = new WeakMap<HostedDestination, Copying>()
+
+  constructor(parts: Pick<BrokerServices, 'clock' | 'store' | 'topics'>, destinations: Destinations, channel: Channel) {
+    this.#parts = parts
+    this.#destinations = destinations
+    this.#channel = channel
+  }
+
+  /** The nodes whose parts may have messages that are not copied. */
+  awaitedBy(hosted: HostedDestination): string[] {
+    return this.#holdersOf(hosted).filter((node) => !this.#copying.get(hosted)?.complete.has(node))
+  }
+
+  /** Call it regularly. It also asks after the end, because a former filter can add messages to a retired part. */
+  follow(hosted: HostedDestination): void {
+    if (!this.areCopied || !this.#takesCopies(hosted)) return
+    const nodes = this.#holdersOf(hosted)
+    if (nodes.length === 0) return void this.#copying.delete(hosted)
+    const copying = this.#copying.get(hosted) ?? { requestAtMs: 0, complete: new Set() }
+    this.#copying.set(hosted, copying)
+    if (this.#parts.clock.now() >= copying.requestAtMs) for (const node of nodes) this.#request(node, hosted, copying)
+  }
+
+  frame(node: string, reader: RecordReader): void {
+    const frame = JSON.parse(reader.text()) as CopyFrame
+    const hosted = this.#destinations.hosted.get(frame.address)
+    if (hosted === undefined || this.#destinations.partitions.isDeletedOn(node, frame.address)) return
+    if (frame.type === 'request') this.#answer(node, hosted, frame.next[hosted.state.id!] ?? 0)
+    else if (this.#takesCopies(hosted) && frame.from === (hosted.state.copies?.next[frame.id] ?? 0))
+      this.#receive(node, hosted, frame.id, reader)
+  }
+
+  #holdersOf({ destination: { address } }: HostedDestination): string[] {
+    const { directory, self } = this.#destinations
+    const [first, ...others] = directory.nodesOf(address)
+    return first === self ? others.filter((node) => directory.isRetiredOn(node, address)) : []
+  }
+
+  /** A move sends the state at its beginning, and relies on both nodes getting each message. */
+  #takesCopies(hosted: HostedDestination): hosted is HostedStream {
+    const { destination, state } = hosted
+    const { moves, directory } = this.#destinations
+    if (!(destination instanceof MessageStream) || state.isRetired) return false
+    return !moves.has(destination.address) && !directory.isCopied(destination.address)
+  }
+
+  #request(node: string, { destination: { address }, state }: HostedDestination, copying: Copying): void {
+    copying.requestAtMs = this.#parts.clock.now() + repeatMs
+    this.#send(node, { type: 'request', address, next: state.copies?.next ?? {} })
+  }
+
+  #answer(node: string, { destination, state }: HostedDestination, from: number): void {
+    if (!(destination instanceof MessageStream) || !state.isRetired) return
+    const { address, log } = destination
+    const nowMs = this.#parts.clock.now()
+    this.#send(node, { type: 'batch', address, id: state.id!, from }, (writer) => {
+      let [bytes, count] = [0, 0]
+      for (let offset = log.seek(from); offset < log.durable; offset = log.seek(offset + 1)) {
+        const message = log.read(offset, true)?.message
+        if (message === undefined) continue
+        writer.varint(offset)
+        writeBody(writer, message, -nowMs)
+        if ((bytes += message.bytes) >= batchBytes || ++count === stepsPerRun) return
+      }
+    })
+  }
+
+  #receive(node: string, hosted: HostedStream, id: string, reader: RecordReader): void {
+    const stream = hosted.destination
+    const copying = this.#copying.get(hosted)
+    if (copying === undefined) return
+    if (reader.left === 0) {
+      copying.complete.add(node)
+      if (this.awaitedBy(hosted).length === 0) copying.keys = undefined
+      return
+    }
+    copying.complete.delete(node)
+    const keys = (copying.keys = stream.definition.compact ? (copying.keys ?? new OwnKeys(stream)) : undefined)
+    if (hosted.isSpaceShort() || keys?.isFull) return
+    if (keys?.catchUp() === false) return this.#request(node, hosted, copying)
+    this.#append(hosted, id, reader, keys)
+    stream.whenRecorded(() => this.#request(node, hosted, copying))
+  }
+
+  #append(hosted: HostedStream, id: string, reader: RecordReader, keys: OwnKeys | undefined): void {
+    const { store, topics, clock } = this.#parts
+    const stream = hosted.destination
+    const body = new MessageReader()
+    const batch: Message[] = []
+    const next = { ...hosted.state.copies?.next }
+    while (reader.left > 0) {
+      next[id] = reader.varint() + 1
+      const message = body.overBody(reader.buffer, reader.at, reader.end).message(topics, -clock.now())
+      reader.at = body.payloadEnd
+      message.sender = copyNote
+      message.persistent = store.hasDisk
+      if (!keys?.replaces(message)) batch.push(message)
+    }
+    const messages = stream.copied.messages + batch.length
+    const bytes = batch.reduce((sum, message) => sum + sizeOf(message), stream.copied.bytes)
+    store.atomically(() => {
+      for (const message of batch) if (stream.append(message)) store.endMessage(message)
+      hosted.update({ copies: { next, end: stream.log.end, messages, bytes } })
+    })
+  }
+
+  #send(node: string, frame: CopyFrame, rest?: (writer: RecordWriter) => void): void {
+    this.#channel.send(node, (writer) => {
+      writer.text(JSON.stringify(frame))
+      rest?.(writer)
+    })
+  }
+}
