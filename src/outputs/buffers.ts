@@ -21,7 +21,7 @@ const closeAfterMs = 2000
 const forgetMs = 10_000
 /** In the state of an instance: whether it is paused. The instance for a new partition begins like the first one. */
 const pausedKey = 'paused'
-/** The identity of the part of its partition from which an instance has run last. An eviction makes a second part. */
+/** The identity of the part of its source from which an instance has run last. An eviction makes a second part. */
 const partKey = 'part'
 /**
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
@@ -172,16 +172,17 @@ export class OutputBuffers {
   }
 
   /** See `pausedKey`. */
-  #sharePause({ name, state, hosted, isPaused, isPartitioned }: OutputBuffer): void {
-    if (isPartitioned() && state.get(partKey) !== hosted.state.id) state.set(partKey, hosted.state.id)
-    if (this.#definitions.get(name)?.stream !== undefined && isPaused !== (state.get(pausedKey) ?? false))
-      state.set(pausedKey, isPaused || undefined)
+  #sharePause({ state, hosted, isPaused, isPartitioned }: OutputBuffer): void {
+    const lastPart = state.get(partKey)
+    if ((isPaused || lastPart !== undefined || isPartitioned()) && lastPart !== hosted.state.id)
+      state.set(partKey, hosted.state.id)
+    if (isPaused !== (state.get(pausedKey) ?? false)) state.set(pausedKey, isPaused || undefined)
   }
 
   /** A request reaches only the part whose turn it is, so the next part continues as that one has ended. */
   #inheritPause(buffer: OutputBuffer, isNew: boolean): void {
     const { name, output, state, hosted } = buffer
-    if (this.#unsharedPauses.delete(name) || !buffer.isPartitioned()) return
+    if (this.#unsharedPauses.delete(name)) return
     const lastPart = state.get<string>(partKey)
     if (isNew) buffer.isPaused = this.#states.get(output, pausedKey) === true
     else if (lastPart !== undefined && lastPart !== hosted.state.id) buffer.isPaused = state.get(pausedKey) === true
@@ -406,6 +407,8 @@ export class OutputBuffers {
 
   #stop(buffer: OutputBuffer): void {
     this.#running.delete(buffer.name)
+    // A later output with this name must not inherit the pause.
+    if (!this.#definitions.has(buffer.name)) buffer.state.set(pausedKey, undefined)
     buffer.hosted.destination.outputs.readers.delete(buffer)
     this.#listener.stop(buffer)
   }

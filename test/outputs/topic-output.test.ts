@@ -141,25 +141,37 @@ test.for([
   [0, 'after'],
   [0, 'before'],
   [1, 'after'],
+  ['stream', 'after'],
+  ['buffer', 'after'],
+  ['buffer', 'before'],
 ] as const)(
-  'a pause outlasts the eviction of partition %i, and ends with a resume %s its return',
+  'a pause outlasts the eviction of the source or partition %s, and ends with a resume %s its return',
   async ([partition, when]) => {
-    const definitions = await loadOutputs(configOf({ o: { stream: 's', to: 'topic', topic: "'out'" } }).outputs)
+    const source = partition === 'buffer' ? { filter: 'in/#' } : { stream: 's' }
+    const hasPartitions = typeof partition === 'number'
+    const definitions = await loadOutputs(configOf({ o: { ...source, to: 'topic', topic: "'out'" } }).outputs)
     const nodes = new Map<object, Outputs>()
     const cluster = new TestCluster(['a', 'b'], {
       joinsAll: true,
       withBroker(broker) {
-        broker.destinations.configure(new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions: 2 }]]))
+        // The output must skip the copies for Kafka consumers.
+        broker.destinations.partitions.returned.areCopied = true
+        broker.destinations.configure(
+          new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions: hasPartitions ? 2 : undefined }]]),
+        )
         nodes.set(broker, new Outputs(broker)).get(broker)!.configure(definitions)
       },
     })
     cluster.run(10_000)
     const { directory, partitions } = cluster.machine('a').broker.destinations
-    const lost = directory.nodesOf(partitions.addressesOf('$stream/s')[partition]!)[0]!
+    const addresses = partition === 'buffer' ? [...directory.buffers] : partitions.addressesOf('$stream/s')
+    const lost = directory.nodesOf(addresses[hasPartitions ? partition : 0]!)[0]!
     const kept = lost === 'a' ? 'b' : 'a'
     const outputsOf = (node: string): Outputs => nodes.get(cluster.machine(node).broker)!
     const request = (action: 'pause' | 'resume'): void => {
-      for (const node of new OutputAdmin(cluster.machine(kept).broker, outputsOf(kept), kept).nodesOf('o')!)
+      for (const node of new OutputAdmin(cluster.machine(kept).broker, outputsOf(kept), kept).nodesOf('o') ?? [
+        outputsOf(kept).hosted.has('o') ? kept : lost,
+      ])
         cluster.machine(node).process.enter(() => outputsOf(node).hosted.get('o')![action]())
     }
     const subscriber = cluster.persistentSubscriber(kept, 's', 'out')
@@ -179,10 +191,10 @@ test.for([
     cluster.machine(kept).process.enter(() => cluster.node(kept).evict(lost))
     cluster.run(15_000)
     publish()
-    expect(outputsOf(kept).hosted.get('o')!.stats().partitions).toMatchObject([
-      { state: 'paused' },
-      { state: 'paused' },
-    ])
+    const paused = { state: 'paused' }
+    expect(outputsOf(kept).hosted.get('o')!.stats()).toMatchObject(
+      hasPartitions ? { partitions: [paused, paused] } : paused,
+    )
     if (when === 'before') request('resume')
     cluster.restart(lost)
     cluster.run(15_000)
@@ -192,3 +204,22 @@ test.for([
     expect(subscriber.texts.sort()).toEqual(texts.sort())
   },
 )
+
+test('a new output does not inherit the pause of a removed one with its name', async () => {
+  const definitions = await loadOutputs(configOf({ o: to('in', "'out'") }).outputs)
+  let outputs: Outputs
+  const cluster = new TestCluster(['a'], {
+    withBroker: (broker) => (outputs = new Outputs(broker)).configure(definitions),
+  })
+  cluster.run(6000)
+  const states = [
+    () => outputs.hosted.get('o')!.pause(),
+    () => outputs.configure([]),
+    () => outputs.configure(definitions),
+  ].map((step) => {
+    cluster.machine('a').process.enter(step)
+    cluster.run(3000)
+    return outputs.hosted.get('o')?.stats().state
+  })
+  expect(states).toEqual(['paused', undefined, 'running'])
+})
