@@ -32,6 +32,8 @@ class IncomingStream {
   recorded: number
   /** The seqs with a row in `ClusterTables.unserved`, which is the answer if the message is sent again: the first one may be lost. */
   readonly #unserved = new Set<number>()
+  /** The seqs whose `unservedGroups` were not sent on this link, in order. */
+  readonly unanswered = new Set<number>()
   /** Received and not durable, in order from #firstPending on. */
   readonly #pending: { seq: number; readonly lsn: Lsn; readonly durability: Durability }[] = []
   #firstPending = 0
@@ -69,6 +71,9 @@ class IncomingStream {
   begin(resendFrom: number): void {
     this.acknowledged = -1
     this.forgetBefore(resendFrom)
+    // Answers on the last link may be lost. An acknowledgement alone would remove returned messages that were not sent again yet.
+    this.unanswered.clear()
+    for (const seq of [...this.#unserved].sort((a, b) => a - b)) if (seq <= this.received) this.unanswered.add(seq)
   }
 
   /** The sender never sends messages before `resendFrom` again. */
@@ -84,12 +89,8 @@ class IncomingStream {
   addUnserved(seq: number, group: string): void {
     const known = this.unservedGroups(seq)
     this.#unserved.add(seq)
+    this.unanswered.add(seq)
     if (!known.includes(group)) this.#tables.unserved.set(rowKey(this.key, seq), [...known, group])
-  }
-
-  /** The received messages that have `unservedGroups`, in order. */
-  returned(): number[] {
-    return [...this.#unserved].filter((seq) => seq <= this.received).sort((a, b) => a - b)
   }
 
   unservedGroups(seq: number): readonly string[] {
@@ -123,7 +124,7 @@ const noGroups: readonly string[] = []
 /**
  * Receives the messages of one other node.
  *
- *   publish ─▶ received before? ─▶ broker.deliverForwarded ─▶ store ─▶ durable ─▶ `acknowledged`, once a turn
+ *   publish ─▶ received before? ─▶ broker.deliverForwarded ─▶ store ─▶ durable ─▶ `unserved`, `acknowledged`, once a turn
  */
 export class ForwardReceiver {
   readonly node: NodeId
@@ -183,10 +184,6 @@ export class ForwardReceiver {
       this.#listed.push(stream)
     }
     this.#endUnlisted()
-    // Answers on the last link may be lost. An acknowledgement alone would remove returned messages that were not sent again yet.
-    for (const [index, stream] of this.#listed.entries())
-      for (const seq of stream.returned())
-        for (const group of stream.unservedGroups(seq)) this.#sendUnserved(index, seq, group)
     this.#acknowledgeSoon()
   }
 
@@ -215,8 +212,8 @@ export class ForwardReceiver {
   #repeated(stream: IncomingStream, reader: PublishReader, durability: Durability): void {
     const { store } = this.#context
     const { seq } = reader
-    for (const group of stream.unservedGroups(seq)) this.#sendUnserved(reader.stream, seq, group)
     if (seq <= stream.received) return
+    if (stream.unservedGroups(seq).length > 0) stream.unanswered.add(seq)
     // What a start has read may not be durable yet.
     stream.add(seq, stream.received < 0 ? store.sync() : 0, durability)
     if (reader.plain) this.receivedUpTo(reader.message.serial)
@@ -230,17 +227,15 @@ export class ForwardReceiver {
 
   #deliver(stream: IncomingStream, reader: PublishReader, forwarded: ForwardedMessage): void {
     const { seq, stored, message } = reader
-    const index = reader.stream
-    const unserved = (group: string) => {
-      stream.addUnserved(seq, group)
-      this.#sendUnserved(index, seq, group)
-    }
+    const unserved = (group: string) => stream.addUnserved(seq, group)
     const lsn =
       reader.plain || reader.groups[0] !== movedSessions
         ? this.#context.broker.deliverForwarded(forwarded, unserved)
         : this.#context.deliverToMoved(message, forwarded.durability)
-    stream.add(seq, lsn, forwarded.durability)
     if (stored) stream.record(seq)
+    // Another member gets a returned message, so this node must not deliver it when it is sent again after a crash [MQTT-4.3.3].
+    const awaitsRows = stored && message.qos === 2 && stream.unanswered.has(seq)
+    stream.add(seq, awaitsRows ? this.#context.store.sync() : lsn, forwarded.durability)
     // A message for shared subscriptions only may have been published on a third node, which gave it the serial.
     if (reader.plain) this.receivedUpTo(message.serial)
   }
@@ -270,6 +265,14 @@ export class ForwardReceiver {
     }
   }
 
+  #returnDurable(stream: IncomingStream, index: number): void {
+    for (const seq of stream.unanswered) {
+      if (seq > stream.durable) return
+      stream.unanswered.delete(seq)
+      for (const group of stream.unservedGroups(seq)) this.#sendUnserved(index, seq, group)
+    }
+  }
+
   #sendUnserved(index: number, seq: number, group: string): void {
     const { peers } = this.#context
     const writer = peers.begin(this.node, FrameType.unserved)
@@ -290,10 +293,10 @@ export class ForwardReceiver {
   }
 
   #acknowledge(): void {
-    if (this.#holds > 0) return
     const { peers } = this.#context
     this.#listed.forEach((stream, index) => {
-      if (stream.durable <= stream.acknowledged) return
+      if (stream.unanswered.size > 0) this.#returnDurable(stream, index)
+      if (this.#holds > 0 || stream.durable <= stream.acknowledged) return
       const writer = peers.begin(this.node, FrameType.acknowledged)
       if (writer === undefined) return
       writer.varint(index)

@@ -1,11 +1,10 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
-import { type ParsedFilter, parseFilter, type Topic, topicMatches } from '../../message/topic.ts'
+import { type ParsedFilter, parseFilter, type Topic } from '../../message/topic.ts'
 import type { Delivery, Grant, Match } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { Session } from '../../sessions/session.ts'
-import { hasEnded, isLater } from '../handover/epochs.ts'
 import { type RemoteNode, RemoteFullSubscriptions } from './full-subscriptions.ts'
 
 // The subscriptions of a node in its table:
@@ -109,21 +108,6 @@ function shardOf(key: string): number {
 /** `$SYS` topics and filters belong to one node and are not forwarded. */
 export function isOfNode(name: string): boolean {
   return name.startsWith('$SYS/') || name === '$SYS'
-}
-
-/**
- * May a session get a message that arrived late on another node, for the session that had `epoch` there?
- *
- *   the same session             only if it is still subscribed to the topic [MQTT-3.10.4-2]
- *   ended by a clean start       no
- *   another session              yes: its client may not have subscribed again yet
- *   unknown (0)                  yes
- */
-export function mayStillGet(session: Session, { name }: Topic, epoch: number): boolean {
-  if (epoch === 0) return true
-  if (!isLater(session.epoch, epoch)) return !hasEnded(session.epoch, epoch)
-  for (const filter of session.subscriptions.keys()) if (topicMatches(filter, name)) return true
-  return false
 }
 
 /** The number of members that each other node has of one shared subscription. */

@@ -72,6 +72,15 @@ export class DuplicateFilter {
     this.#sessions.get(session)?.received.noteRelay(epoch)
   }
 
+  /** See `ReceivedMessages.inherited`. The filter lasts as long as their relays. */
+  inheritedBy(session: Session): readonly number[] {
+    return this.#sessions.get(session)?.received.inherited() ?? []
+  }
+
+  inherit(session: Session, epoch: number): void {
+    this.#sessions.get(session)?.received.inherit(epoch)
+  }
+
   sessions(): Iterable<Session> {
     return this.#sessions.keys()
   }

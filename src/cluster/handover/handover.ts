@@ -105,8 +105,8 @@ export class Handover implements ClusterModule {
   readonly #merger: SessionMerger
   /** Relays late messages. */
   readonly relay: LateMessageRelay
-  /** The client whose empty session is being opened while its old one is unreachable. */
-  readonly #replacing = new Set<string>()
+  /** The client whose empty session is being opened while its old one is unreachable, with the epoch that it inherits; 0: none. */
+  readonly #replacing = new Map<string, number>()
   readonly #waiting = new WaitingClients()
 
   constructor(parts: HandoverParts) {
@@ -196,10 +196,12 @@ export class Handover implements ClusterModule {
     this.#exporter.sessionRestored(session)
     this.#merger.resumptions.sessionRestored(session)
     this.#context.duplicates.sessionRestored(session)
+    const inherited = this.#replacing.get(session.clientId)
     if (this.#replacing.delete(session.clientId)) {
       // The notes of the filter need the number of the session.
       this.#context.sessions.record(session)
       this.#context.duplicates.beginForMerge(session)
+      if (inherited) this.#context.duplicates.inherit(session, inherited)
     }
     if (!this.#importer.isUndurable(session)) this.#parts.claims.claim(session)
   }
@@ -288,15 +290,16 @@ export class Handover implements ClusterModule {
 
   #decideWithoutOwner({ request, decide }: WaitingClient, { node, epoch, persistent }: SessionClaim): void {
     const { absentOwner, epochs } = this.#parts
-    if (request.clean) return decide({ epoch: epochs.clean(epoch) })
+    if (request.clean && !persistent) return decide({ epoch: epochs.clean(epoch) })
     // A session that is not persistent has ended with its connection.
-    if (persistent && absentOwner === 'wait')
+    if (!request.clean && persistent && absentOwner === 'wait')
       return decide({
         refused: Reason.serverUnavailable,
         why: `the session is on node ${node}, which cannot be reached`,
       })
-    this.#replacing.add(request.clientId)
-    decide({ epoch: epochs.fresh(epoch) })
+    // A clean start is also followed by a merge if the old session has moved or is resumed.
+    this.#replacing.set(request.clientId, request.clean ? 0 : epoch)
+    decide({ epoch: request.clean ? epochs.clean(epoch) : epochs.fresh(epoch) })
     this.#replacing.delete(request.clientId)
   }
 

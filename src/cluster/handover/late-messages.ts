@@ -10,8 +10,8 @@ import type { SessionContext } from '../../sessions/session-context.ts'
 import { type Durability, Entry, type Lsn, type RecoveredSession } from '../../store/port.ts'
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
-import { mayStillGet } from '../forwarding/subscriptions.ts'
-import { hasEnded, isLater } from './epochs.ts'
+import { hasInherited, isUndecided, mayStillGet } from './late-recipients.ts'
+import { hasEnded, isLater, mergedEpoch } from './epochs.ts'
 import type { Drainable } from '../../cluster-port/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -171,11 +171,13 @@ export class LateMessageRelay implements Drainable {
     const known = this.#sessions.get(clientId)
     const absent = [...this.#context.unreachable(), ...this.#context.parts.evictedSenders.all()]
     const pendingNodes = [...new Set([...absent, ...missingNodes, ...(known?.pendingNodes ?? [])])]
-    const kept = known?.isSubscribed && isSeparate(moved, known) ? known : undefined
+    const kept = known?.isSubscribed && this.#outlasts(known, moved) ? known : undefined
     if (known && !kept) this.#end(known)
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
     const relayed = kept ?? this.#create(moved, epoch, { pendingNodes, floors })
+    // The relay serves two sessions now, and must not count as ended by the clean start of this one.
+    if (kept && hasEnded(epoch, kept.epoch)) this.#setEpoch(relayed, epoch === moved.epoch ? mergedEpoch(epoch) : epoch)
     for (const node of pendingNodes) {
       relayed.pendingNodes.add(node)
       relayed.fencedNodes?.delete(node)
@@ -187,6 +189,33 @@ export class LateMessageRelay implements Drainable {
     const { outbox } = moved
     for (let seq = Math.max(completedTo, outbox?.head ?? 0); outbox && seq < outbox.next; seq++)
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
+  }
+
+  /** May the relay have messages that the moved session has not taken along, and that a session still needs? */
+  #outlasts(relayed: RelayedSession, moved: Session): boolean {
+    if (this.#isOfOtherUser(relayed, moved)) return false
+    return (
+      isSeparate(moved, relayed) ||
+      this.#isUndecided(relayed, moved.epoch) ||
+      hasInherited(this.#context, moved, relayed.epoch)
+    )
+  }
+
+  #isUndecided({ relayedClientId, epoch }: RelayedSession, other = 0): boolean {
+    return isUndecided(this.#context, relayedClientId, other, epoch)
+  }
+
+  #isOfOtherUser(relayed: RelayedSession, { username, account }: Session): boolean {
+    const { parts, requiresLogIn } = this.#context.parts.broker()
+    if (!requiresLogIn) return false
+    return isForeign(relayed, { user: username }) || parts.accounts.excludeEachOther(username, relayed.account, account)
+  }
+
+  #setEpoch(relayed: RelayedSession, epoch: number): void {
+    const { claims, store } = this.#context.parts
+    relayed.epoch = epoch
+    if (relayed.number !== 0) store.session(relayed)
+    claims.announceRelay(relayed.relayedClientId, epoch)
   }
 
   #create({ clientId, username, account }: Session, epoch: number, state: RelayState): RelayedSession {
@@ -233,18 +262,16 @@ export class LateMessageRelay implements Drainable {
   sessionReturned(session: Session, received?: ReceivedSummary): boolean {
     const relayed = this.#sessions.get(session.clientId)
     if (!relayed?.isSubscribed) return relayed !== undefined
-    const { accounts } = this.#context.parts.broker().parts
-    const isOfOther =
-      isForeign(relayed, { user: session.username }) ||
-      accounts.excludeEachOther(session.username, relayed.account, session.account)
-    if (this.#context.parts.broker().requiresLogIn && isOfOther) {
-      this.#end(relayed)
+    const waits = this.#isUndecided(relayed, session.epoch)
+    if (this.#isOfOtherUser(relayed, session)) {
+      if (!waits) this.#end(relayed)
       return false
     }
     const exported = this.#exporter.bySession(relayed)
     if (exported) this.#exporter.preempt(exported)
     this.#context.duplicates.begin(session, undefined, received)
     if (!isLater(session.epoch, relayed.epoch)) this.#context.duplicates.beginForMerge(session)
+    if (waits) return true
     if (!isSeparate(session, relayed)) this.#unsubscribe(relayed)
     else if (relayed.pending === 0 || this.#exporter.bySession(session)) return true
     const { outbox } = relayed
@@ -285,7 +312,7 @@ export class LateMessageRelay implements Drainable {
     if (epoch === undefined) return false
     // Finishes reading the queue.
     duplicates.begin(session)
-    return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)
+    return !this.#context.isDirect(session, message, epoch) && mayStillGet(this.#context, session, message.topic, epoch)
   }
 
   /** The session belongs to another user now: drops its late messages. False if `session` is not a relayed one. */
@@ -327,11 +354,12 @@ export class LateMessageRelay implements Drainable {
     if (session) this.sessionReturned(session)
     const best = this.#context.bestClaim(clientId)
     const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
+    const mayLeave = !session && !this.#isUndecided(relayed, best?.epoch)
     // The session has ended.
-    if (best === undefined && !session && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
+    if (best === undefined && mayLeave && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
     this.#queryNodes(relayed, members)
     if (this.#exporter.bySession(relayed)) return
-    if (relayed.pending > 0 && !session && best) this.#offer(relayed, best.node)
+    if (relayed.pending > 0 && mayLeave && best) this.#offer(relayed, best.node)
     else if (pendingNodes.size === 0 && relayed.pending === 0 && knowsAll) this.#end(relayed)
   }
 

@@ -16,7 +16,7 @@ import {
   transferKey,
 } from './context.ts'
 import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
-import { mayStillGet } from '../forwarding/subscriptions.ts'
+import { isUndecided, mayStillGet } from './late-recipients.ts'
 import { longQueueBytes, mergeRoomBytes } from './disk-room.ts'
 import { copyOf, mergeEntry } from './merged-entries.ts'
 import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
@@ -209,6 +209,10 @@ export class SessionMerger {
     const session = this.#context.sessions.get(clientId)
     if (session === undefined || !this.#isOpen({ session }))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    // Undefined: the change of that node's table has not arrived yet.
+    const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
+    if (epoch === undefined || isUndecided(this.#context, clientId, session.epoch, epoch))
+      return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isForeign(session, owner) && !isRelayed && this.#mayBeFromBackup(session, from)) {
       this.#exporter.end(session, from)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -220,9 +224,6 @@ export class SessionMerger {
       const isOver = isRelayed && accounts.hasEnded(session.username, owner?.account)
       return this.#context.refuse(from, id, isOver ? HandoverRefusal.foreign : HandoverRefusal.notNow)
     }
-    const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
-    // The change of that node's table has not arrived yet.
-    if (epoch === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isRelayed) this.#context.filterRelayed(session, epoch)
     else this.#context.duplicates.beginForMerge(session)
     if (this.#context.duplicates.isReading(session)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
@@ -304,16 +305,16 @@ export class SessionMerger {
     parts.store.atomically(() => duplicates.acceptEntry(session, from, epoch, entry.seq) && merge())
   }
 
-  /** Copies entry `seq` of the queue of another session on this node. @param isFor only messages that it accepts */
+  /** Copies entry `seq` of the queue of another session on this node. @param isFor default: late messages that the session needs */
   copyEntry(session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean): void {
     const copy = copyOf(from, seq, this.#context)
-    if (copy && isFor?.(copy.message) !== false && this.#isMissing(session, copy.message, from.epoch))
+    if (copy && (isFor?.(copy.message) ?? this.#isMissing(session, copy.message, from.epoch)))
       mergeEntry(session, copy, 0, this.#context)
   }
 
   /** Does the session need a late message for the one that had `epoch`? */
   #isMissing(session: Session, message: Message, epoch: number): boolean {
-    return !this.#context.isDirect(session, message, epoch) && mayStillGet(session, message.topic, epoch)
+    return !this.#context.isDirect(session, message, epoch) && mayStillGet(this.#context, session, message.topic, epoch)
   }
 
   /** Late messages do not wait: the limits of the queue apply to them. */
@@ -352,6 +353,9 @@ export class SessionMerger {
     if (!this.#isOpen(offer)) return this.#refuse(offer)
     this.remove(offer)
     counts.merged++
+    // For earlier releases, which lack `OfferedState.epochs`.
+    const claim = this.#context.claimsOf(session.clientId).find(({ node }) => node === from)
+    if (claim && !offer.isRelayed) this.#context.duplicates.inherit(session, claim.epoch)
     parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(session.clientId) === session) parts.claims.claim(session)
       this.#context.send(from, FrameType.committed, id, (writer) => writer.u8(1))

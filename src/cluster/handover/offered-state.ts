@@ -16,14 +16,21 @@ export interface OfferedState extends Pick<
   'subscriptions' | 'conditions' | 'expirySeconds' | 'endLeftMs'
 > {
   readonly heldIds: readonly HeldId[]
+  /** Its epoch, and those that it has inherited. Earlier releases send none. */
+  readonly epochs: readonly number[]
 }
 
-export function writeOfferedState(writer: RecordWriter, session: Session, { heldIds, now }: HandoverContext): void {
+export function writeOfferedState(
+  writer: RecordWriter,
+  session: Session,
+  { duplicates, heldIds, now }: HandoverContext,
+): void {
   const subscriptions = withPropertyEntries(session)
   writer.list(subscriptions, ([filter, grant]) => writeSubscription(writer, filter, grant))
   writer.f64(session.expirySeconds)
   writer.f64(session.endDueMs - now)
   writeHeldIds(writer, heldIds.of(session))
+  writer.list([session.epoch, ...duplicates.inheritedBy(session)], (epoch) => writer.f64(epoch))
 }
 
 /** @throws WireError, CorruptRecordError */
@@ -33,6 +40,7 @@ export function readOfferedState(reader: RecordReader): OfferedState {
     expirySeconds: reader.f64(),
     endLeftMs: reader.f64(),
     heldIds: readHeldIds(reader),
+    epochs: reader.left > 0 ? reader.list(() => reader.f64()) : [],
   }
 }
 
@@ -48,6 +56,7 @@ export function mergeOfferedState(session: Session, state: OfferedState, context
     for (const [filter, grant] of state.subscriptions)
       if (addSubscription(session, filter, grant, state, context)) added.push(filter)
     if (added.length > 0) context.duplicates.subscriptionsMerged(session, parts.forwarding.serial)
+    for (const epoch of state.epochs) context.duplicates.inherit(session, epoch)
     heldIds.merge(session, state.heldIds)
     if (!session.online && now + state.endLeftMs > session.endDueMs) {
       session.setExpiry(Math.max(session.expirySeconds, state.expirySeconds))

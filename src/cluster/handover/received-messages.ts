@@ -14,6 +14,8 @@ const defaultSpareRuns = 4_000_000
 /** The changed pages are stored when there are so many of them, or so many notes of single serials. */
 const maxChangedPages = 16
 const maxSingleNotes = 128
+/** Precedes an epoch in place of a node, so that earlier releases also store it and pass it on. */
+const inheritedMark = '\0inherited/'
 
 /** The messages that one session has received, by node and serial. Also stored as notes, which survive a crash. */
 export class ReceivedMessages {
@@ -115,6 +117,17 @@ export class ReceivedMessages {
     if (isStored && this.#notes)
       this.#replacedNotes.push(this.#notes.add({ kind: 'serials', node: origin, serials: [serial] }))
     return true
+  }
+
+  /** The epochs of other sessions of the client whose late messages this one gets. */
+  inherited(): number[] {
+    return [...this.#sets.keys()].flatMap((key) =>
+      key.startsWith(inheritedMark) ? Number(key.slice(inheritedMark.length)) : [],
+    )
+  }
+
+  inherit(epoch: number): void {
+    this.add(inheritedMark + epoch, 1, true)
   }
 
   recordDirect(): void {

@@ -1,13 +1,13 @@
 // @run slow
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 
 // Clean starts, answers and messages that arrive after the session has changed.
 
 const persistent = { clean: false, expirySeconds: 10_000 }
 
-function withSession(filter: string): TestCluster {
-  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+function withSession(filter: string, nodes = ['a', 'b', 'c']): TestCluster {
+  const cluster = new TestCluster(nodes, { joinsAll: true })
   cluster.persistentSubscriber('a', 's', filter).disconnect()
   cluster.run(3000)
   return cluster
@@ -30,6 +30,12 @@ function visit(cluster: TestCluster, node: string, options = persistent): readon
   client.disconnect()
   cluster.run(200)
   return client.texts
+}
+
+/** As if the link ended just before them. Lasts until the result is called, or node `to` restarts. */
+function loseAcknowledgements(cluster: TestCluster, from: string, to: string): () => void {
+  const spy = vi.spyOn(cluster.node(to).forwarding.queueTo(from), 'acknowledged').mockReturnValue()
+  return () => spy.mockRestore()
 }
 
 function textsAfterRepair(cluster: TestCluster): readonly string[] {
@@ -75,9 +81,9 @@ test('a clean start ends a session that was resumed before the partition, whatev
 })
 
 /** Node c is cut off, and has a message for node a. The session has moved from there to b. */
-function withLateMessage(filter: string, qos: 1 | 2): TestCluster {
-  const cluster = withSession(filter)
-  separate(cluster, 'c', ['a', 'b'])
+function withLateMessage(filter: string, qos: 1 | 2, others = ['a', 'b']): TestCluster {
+  const cluster = withSession(filter, [...others, 'c'])
+  separate(cluster, 'c', others)
   cluster.publish(cluster.client('c', 'p'), 't', ['late'], qos)
   visit(cluster, 'b')
   // Until node a has withdrawn its claim.
@@ -129,14 +135,12 @@ test('a returned shared message of QoS 1 survives a crash of its sender on the w
 
 test('a shared message that has gone to another member is not passed on again after a restart', () => {
   const cluster = withSession('$share/g/t')
-  cluster.persistentSubscriber('a', 'other', 't').disconnect()
   separate(cluster, 'c', ['a', 'b'])
   cluster.publish(cluster.client('c', 'p'), 't', ['once'], 2)
   const member = cluster.client('b', 's', persistent)
   cluster.heal()
   separate(cluster, 'c', ['a'])
-  // Node a returns the message at once, and acknowledges it after a sync.
-  cluster.syncMs = () => 100
+  loseAcknowledgements(cluster, 'a', 'c')
   cluster.heal()
   cluster.until(() => cluster.node('c').forwarding.queueTo('b').messages > 0)
   separate(cluster, 'c', ['a'])
@@ -158,3 +162,80 @@ test.each([false, true].flatMap((clean) => [false, true].map((restarts) => ({ cl
     expect(textsAfterRepair(cluster)).toEqual([])
   },
 )
+
+test('a node that has returned a shared message does not deliver it after a power failure', () => {
+  const cluster = withLateMessage('$share/g/t', 2)
+  const member = cluster.client('b', 's', persistent)
+  cluster.heal()
+  separate(cluster, 'c', ['a'])
+  cluster.syncMs = () => 100
+  const restore = loseAcknowledgements(cluster, 'a', 'c')
+  cluster.heal()
+  cluster.until(() => cluster.node('c').forwarding.queueTo('b').messages > 0)
+  cluster.crash('a', 'power')
+  separate(cluster, 'c', ['a'])
+  restore()
+  cluster.restart('a')
+  cluster.until(() => cluster.machine('a').ready)
+  const second = cluster.persistentSubscriber('a', 'second', '$share/g/t')
+  cluster.heal()
+  cluster.run(15_000)
+  expect([...member.texts, ...second.texts]).toEqual(['late'])
+})
+
+test.each([
+  { nodes: ['a'], expirySeconds: 10_000, resumes: true },
+  { nodes: ['a'], expirySeconds: 0, resumes: true },
+  { nodes: ['d'], expirySeconds: 10_000, resumes: true },
+  { nodes: ['a', 'd'], expirySeconds: 10_000, resumes: true },
+  { nodes: ['a'], expirySeconds: 10_000, resumes: false },
+  { nodes: ['a', 'd'], expirySeconds: 10_000, resumes: false },
+])('late messages wait until it is known whether a clean start has ended their session: %o', (row) => {
+  const cluster = withLateMessage('t', 2, ['a', 'b', 'd'])
+  separate(cluster, 'b', ['a', 'd'])
+  for (const [at, node] of row.nodes.entries())
+    visit(cluster, node, { clean: at === 0, expirySeconds: row.expirySeconds })
+  if (row.resumes) visit(cluster, 'b')
+  cluster.heal()
+  separate(cluster, 'b', ['a', 'c', 'd'])
+  cluster.run(8000)
+  expect(textsAfterRepair(cluster)).toEqual(row.resumes ? ['late'] : [])
+})
+
+test.each([false, true])('late messages follow a session that is merged into a clean one; restart: %s', (restarts) => {
+  const cluster = withLateMessage('t', 2)
+  // Node c knows neither the move nor the relay, so this ends only the session that node a had.
+  visit(cluster, 'c', { ...persistent, clean: true })
+  visit(cluster, 'b')
+  cluster.heal()
+  cluster.partition(['c'], ['a'])
+  cluster.until(() => cluster.node('c').handover.counts.merged > 0)
+  cluster.run(1000)
+  if (restarts) restart(cluster, 'c')
+  expect(textsAfterRepair(cluster)).toEqual(['late'])
+})
+
+test('a clean session does not get its own messages again from the relay of a merged one', () => {
+  const cluster = withLateMessage('t', 2)
+  const client = cluster.client('c', 's', { ...persistent, clean: true })
+  cluster.subscribe(client, 't')
+  cluster.publish(cluster.client('c', 'p'), 't', ['direct'], 2)
+  cluster.run(1000)
+  expect([...textsAfterRepair(cluster), ...client.texts]).toEqual(['direct', 'late'])
+})
+
+test.each([false, true])('a new session on a node that missed the relay gets nothing of it; clean: %s', (clean) => {
+  const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true })
+  separate(cluster, 'd', ['a', 'b', 'c'])
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  separate(cluster, 'c', ['a', 'b'])
+  cluster.publish(cluster.client('c', 'p'), 't', ['late'], 2)
+  visit(cluster, 'b')
+  separate(cluster, 'a', ['b'])
+  visit(cluster, 'b', { clean: false, expirySeconds: 1 })
+  cluster.run(3000)
+  visit(cluster, 'd', { ...persistent, clean })
+  cluster.heal()
+  separate(cluster, 'b', ['a', 'c', 'd'])
+  expect(textsAfterRepair(cluster)).toEqual([])
+})
