@@ -68,8 +68,15 @@ export class Accounts {
 
   /** Changes with each deletion of a user with this name, wherever it was defined. Undefined: there was none. */
   generationOf(user: string): string | undefined {
-    const [deleted, removal] = [this.#users.lastDeleted(user), this.#removals.incarnationOf(user)]
-    return (deleted ?? removal) === undefined ? undefined : `${deleted ?? '-'}/${removal ?? '-'}`
+    return this.generationsOf(user)[0]
+  }
+
+  /** `generationOf`, and then what it was for the same user on other sides of a partition. */
+  generationsOf(user: string): string[] {
+    const deleted = this.#users.lastDeleted(user)
+    const removals = this.#removals.concurrent(user).filter(({ id }) => this.#isCurrentInFile(user, inFile + id))
+    if (removals.length === 0) return deleted === undefined ? [] : [`${deleted}/-`]
+    return removals.map(({ id }) => `${deleted ?? '-'}/${id}`)
   }
 
   /** @param claimant the account of a client that wants to take over what `account` has left */

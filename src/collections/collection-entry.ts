@@ -8,6 +8,7 @@ import { fingerprint } from '../platform/fingerprint.ts'
 
 /** Of each entry. When there are so many, all older incarnations count as ended. */
 const maxEnded = 32
+const predecessorMark = '<'
 
 /** How the values of a collection are merged. */
 export interface MergeRules {
@@ -15,6 +16,8 @@ export interface MergeRules {
   readonly fields?: readonly (readonly string[])[]
   /** A field with a list of texts that are added and removed one by one. A removal wins over a concurrent addition. */
   readonly list?: string
+  /** The id of an incarnation names the last deleted one, so that deletions which arrive later can be told from it. */
+  readonly namesPredecessor?: boolean
   /** Of concurrent incarnations, the one with the highest rank applies. Default: the newest. */
   rank?(value: object): number
 }
@@ -50,7 +53,9 @@ export function withValue(entry: CollectionEntry, value: object, stamp: string, 
   const { fields, list } = rules
   if (!current || !fields) {
     // Two nodes can choose the same stamp.
-    const id = stamp + fingerprint(JSON.stringify(value)).slice(0, 4)
+    const own = stamp + fingerprint(JSON.stringify(value)).slice(0, 4)
+    const deleted = rules.namesPredecessor ? lastDeletedIn(entry) : undefined
+    const id = deleted === undefined ? own : own + predecessorMark + deleted.split(predecessorMark)[0]!
     return { ...withoutValue(entry), incarnations: [{ id, value, stamps: [], removals: [] }] }
   }
   const stamps = fields.map((names, at) =>
@@ -70,6 +75,20 @@ export function withoutValue(entry: CollectionEntry, notes: readonly EndNote[] =
 
 export function isEnded({ ended }: Pick<CollectionEntry, 'ended'>, id: string): boolean {
   return ended.includes(id) || (ended.length === maxEnded && id < ended[0]!)
+}
+
+export function lastDeletedIn(entry: CollectionEntry): string | undefined {
+  return entry.ended.findLast((id) => successorIn(entry, id) === undefined)
+}
+
+export function successorIn({ notes }: CollectionEntry, incarnation: string): string | undefined {
+  return notes.find((note) => note.length === 3 && note[0] === incarnation)?.[2]
+}
+
+/** See `MergeRules.namesPredecessor`. Undefined: the current incarnation names none. */
+export function predecessorIn({ incarnations, ended }: CollectionEntry): string | undefined {
+  const named = incarnations[0]?.id.split(predecessorMark)[1]
+  return ended.find((id) => id.split(predecessorMark)[0] === named)
 }
 
 /** The entry with the changes of both. Order and repetition of joins can change only the order within a list. */

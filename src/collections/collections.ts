@@ -12,8 +12,11 @@ import {
   type EndNote,
   isEnded,
   joinEntries,
+  lastDeletedIn,
   type MergeRules,
   noEntry,
+  predecessorIn,
+  successorIn,
   withoutValue,
   withValue,
 } from './collection-entry.ts'
@@ -21,7 +24,7 @@ import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, val
 import { HybridClock } from './hybrid-clock.ts'
 
 const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
-  'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups' },
+  'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups', namesPredecessor: true },
   'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
   'removed-users': {},
@@ -183,9 +186,10 @@ export class Collection<T extends object> {
     return lastDeletedIn(entry) !== undefined || entry.incarnations.length > 1
   }
 
-  /** The newest incarnation that has ended without a successor. */
+  /** The newest incarnation that has ended without a successor, as known when the current one was created. */
   lastDeleted(key: string): string | undefined {
-    return lastDeletedIn(this.#entry(key))
+    const entry = this.#entry(key)
+    return predecessorIn(entry) ?? lastDeletedIn(entry)
   }
 
   successorOf(key: string, incarnation: string): string | undefined {
@@ -248,12 +252,4 @@ export class Collection<T extends object> {
   #valueOf(row: string | undefined): T | undefined {
     return valueOfRow(row) as T | undefined
   }
-}
-
-function lastDeletedIn(entry: CollectionEntry): string | undefined {
-  return entry.ended.findLast((id) => successorIn(entry, id) === undefined)
-}
-
-function successorIn({ notes }: CollectionEntry, incarnation: string): string | undefined {
-  return notes.find((note) => note.length === 3 && note[0] === incarnation)?.[2]
 }

@@ -31,6 +31,8 @@ export class ProducerState {
   producer = ''
   /** Of the producer's mark; undefined: not computed yet. */
   key: string | undefined = undefined
+  /** `key`, and the keys that the mark has had on other sides of a partition. */
+  keys: readonly string[] = []
   scope = ''
   /** The message that is being handled has an offset. */
   isNumbered = false

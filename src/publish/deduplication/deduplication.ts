@@ -11,9 +11,11 @@ import { MovableKeys } from '../transfer/movable-keys.ts'
 import type { BridgeMesh, MeshKey } from './bridge-mesh.ts'
 import { ProducerMarks } from './producer-marks.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
+import type { ScopeAliases } from './scopes.ts'
 
 interface DeduplicationContext extends RecentKeysContext, NodeCallsContext, StoredContext {
   readonly mesh: BridgeMesh
+  readonly aliases: ScopeAliases
   readonly limits: { readonly deduplicationSeconds: number; readonly deduplicationIds: number }
 }
 
@@ -82,8 +84,15 @@ export class Deduplication {
     if (this.#context.limits.deduplicationSeconds === 0 || qos === 0) return undefined
     const id = userPropertyOf(properties, messageId)
     const name = id && userPropertyOf(properties, producerId)
+    if (!name) return undefined
+    const scope = scopeOf(producer)
     // MQTT forbids U+0000 in texts.
-    return name ? fingerprint(`${scopeOf(producer)}\0${name}\0${id}`) : undefined
+    const rest = `\0${name}\0${id}`
+    for (const alias of this.#context.aliases.of(scope)) {
+      const key = fingerprint(alias + rest)
+      if (this.original(key) !== undefined) return key
+    }
+    return fingerprint(scope + rest)
   }
 
   /** The lsn that must be durable before a duplicate is acknowledged. Undefined: the id is new. */

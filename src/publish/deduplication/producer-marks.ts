@@ -53,9 +53,12 @@ export class ProducerMarks {
     })
   }
 
-  covers(key: string, { offset, atMs }: ProducerPosition): boolean {
-    const mark = this.#marks.get(key)
-    return mark !== undefined && offset <= mark.offset && atMs >= mark.fromMs && atMs <= mark.toMs
+  covers(keys: readonly string[], { offset, atMs }: ProducerPosition): boolean {
+    for (const key of keys) {
+      const mark = this.#marks.get(key)
+      if (mark !== undefined && offset <= mark.offset && atMs >= mark.fromMs && atMs <= mark.toMs) return true
+    }
+    return false
   }
 
   /** @param publish records the message, to be synced, and returns the lsn; 0: it needs no record */
@@ -74,10 +77,12 @@ export class ProducerMarks {
     return lsn
   }
 
-  /** Gets a mark from the other nodes, where the last messages of an earlier connection may still wait for the disk. */
-  fetch(key: string, then: () => void): void {
+  /** Gets marks from the other nodes, where the last messages of an earlier connection may still wait for the disk. */
+  fetch(keys: readonly string[], then: () => void): void {
     const { channel } = this.#calls
-    this.#calls.callAll(channel.nodes(), askMs, writerOf({ key, by: channel.self }), then)
+    let left = keys.length
+    const done = (): void => void (--left === 0 && then())
+    for (const key of keys) this.#calls.callAll(channel.nodes(), askMs, writerOf({ key, by: channel.self }), done)
   }
 
   /** Handles a call of another node. */

@@ -1,6 +1,7 @@
 import type { Message } from '../../message/message.ts'
 import type { BridgeMesh } from './bridge-mesh.ts'
 import { Deduplication } from './deduplication.ts'
+import { formatScope, ScopeAliases } from './scopes.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type Lsn, whyFull, type Durability } from '../../store/port.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
@@ -20,6 +21,7 @@ const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user pr
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`, or `producer-offset`. */
 export class PublishOnce {
   readonly deduplication: Deduplication
+  readonly aliases: ScopeAliases
   readonly #parts: PublishOnceParts
   readonly #steps: PublishSteps
   readonly #durability: Durability
@@ -29,19 +31,17 @@ export class PublishOnce {
     this.#parts = parts
     this.#steps = steps
     this.#durability = parts.store.highestDurability
-    this.deduplication = new Deduplication({ ...parts, queues: parts.sessions })
+    this.aliases = new ScopeAliases(parts.accounts)
+    this.deduplication = new Deduplication({ ...parts, aliases: this.aliases, queues: parts.sessions })
   }
 
-  /**
-   * Each tenant and user has separate ids of messages, producers and transactions. A user name that is not verified counts as none.
-   * A name that a deleted user had is followed by its generation; other scopes are those of earlier releases.
-   */
+  /** Each tenant and user has separate ids of messages, producers and transactions. A user name that is not verified counts as none. */
   readonly scopeOf = (client: Peer): string => {
     let scope = this.#scopes.get(client)
     if (scope !== undefined) return scope
     const user = this.#parts.identities.holderOf(client)?.user
     const generation = user === undefined ? undefined : this.#parts.accounts.generationOf(user)
-    scope = JSON.stringify([client.topicPrefix?.tenant, user, ...(generation === undefined ? [] : [generation])])
+    scope = formatScope(client.topicPrefix?.tenant, user, generation)
     this.#scopes.set(client, scope)
     return scope
   }
@@ -71,10 +71,13 @@ export class PublishOnce {
   #fetchMark(from: Peer, message: Message, id: number): void {
     const state = from.producer!
     state.scope = this.scopeOf(from)
-    const key = (state.key = fingerprint(`${state.scope}\0${state.producer}`))
+    state.keys = [state.scope, ...this.aliases.of(state.scope)].map((scope) =>
+      fingerprint(`${scope}\0${state.producer}`),
+    )
+    state.key = state.keys[0]
     holdWhileConnected<void>(
       from,
-      (answer) => this.deduplication.marks.fetch(key, () => answer()),
+      (answer) => this.deduplication.marks.fetch(state.keys, () => answer()),
       () => this.#steps.publish(from, message, id),
     )
   }
@@ -84,7 +87,7 @@ export class PublishOnce {
     const { marks } = this.deduplication
     const state = from.producer!
     // The original may still wait for the disk.
-    if (marks.covers(state.key!, state))
+    if (marks.covers(state.keys, state))
       return this.#steps.receipts.accept(from, message, id, this.#durability, this.#parts.store.sync())
     const key = this.keyOf(from, message)
     if (key !== undefined) return this.publish(from, message, id, key)

@@ -55,6 +55,14 @@ export class ClusterTransactions {
     this.#askNodes(request, ({ holders: [first] }) => then(first?.node === this.#self ? undefined : first?.node))
   }
 
+  /** Finds the other scope of the user in which the transaction has begun, or else gives the scope of the request. */
+  findScope(request: TransactionRequest, [scope, ...aliases]: readonly string[], then: (scope: string) => void): void {
+    if (scope === undefined || this.#local.status(request) !== TransactionOutcome.unknown) return then(request.scope)
+    this.#askNodes({ ...request, scope }, ({ holders }) =>
+      holders.length > 0 ? then(scope) : this.findScope(request, aliases, then),
+    )
+  }
+
   send(node: string, request: TransactionRequest, then: OutcomeCallback): void {
     if (node === this.#self) return this.#handle(request, then)
     this.#calls.call(node, requestMs, this.#writer(request), (code) =>

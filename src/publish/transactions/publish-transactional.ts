@@ -113,12 +113,25 @@ export class PublishTransactional {
 
   /** @param address an error: the packet is refused already, which may abort its transaction */
   publish(from: Peer, message: Message, receiptId: number, address: Address | MqttError): void {
-    const { admission } = this.#steps
     const { id, rest } = parseTransactional(message.topic)
     const action = decisions.get(rest) ?? Action.add
     const producer = { scope: this.#once.scopeOf(from), client: from.session!.clientId }
     const request = { action, id, ...producer, count: 0, checkTopic: '', message: undefined }
     const received = { from, message, receiptId, request }
+    const aliases = this.#once.aliases.of(request.scope)
+    if (aliases.length === 0) return this.#authorize(received, address)
+    message.keep()
+    holdWhileConnected<string>(
+      from,
+      (answer) => this.#cluster.findScope(request, aliases, answer),
+      (scope) => this.#authorize({ ...received, request: { ...request, scope } }, address),
+    )
+  }
+
+  #authorize(received: Received, address: Address | MqttError): void {
+    const { admission } = this.#steps
+    const { from, message, request } = received
+    const { action, id } = request
     const isHalf = action === Action.add && isTransactionId(id)
     if (address instanceof MqttError) return isHalf ? this.#fail(received, address) : this.#refuse(received, address)
     const half = addressed(message, address)

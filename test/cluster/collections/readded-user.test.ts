@@ -54,3 +54,61 @@ test.each([
   remove('c')
   expect(['idle-a', 'idle-b'].flatMap(read)).toEqual([])
 })
+
+test.each([
+  ['a b', 1],
+  ['b a', 1],
+  // The user of side a was removed again on side b.
+  ['a b b', 2],
+])(
+  'after removals on %s during a partition, what is sent before and after the repair arrives %i times',
+  (removals, times) => {
+    const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker, limits: { deduplicationSeconds: 600 } })
+    const reader = cluster.persistentSubscriber('a', 'reader', 't')
+    const send = (node: string, id: string): void => {
+      const client = cluster.client(node, id, { username: 'ann', userProperties: { 'producer-offset': '1' } })
+      client.publish('t', 'id', 1, { userProperties: { 'producer-id': 'p', 'message-id': '1' } })
+      client.publish('t', 'offset', 1, { userProperties: { 'producer-offset': '1 1 p' } })
+      client.publish('$tx/1/t', 'transaction')
+      client.publish('$tx/1/$commit', '1')
+      cluster.run(1000)
+    }
+    cluster.partition(['a'], ['b'])
+    cluster.run(30_000)
+    for (const node of removals.split(' ')) {
+      cluster.machine(node).broker.parts.accounts.remove('ann')
+      cluster.run(1000)
+    }
+    send('a', 'first')
+    cluster.heal()
+    cluster.run(30_000)
+    send('b', 'second')
+    expect(reader.texts).toEqual(Array.from({ length: times }, () => ['id', 'offset', 'transaction']).flat())
+  },
+)
+
+test.each([-5000, 5000])(
+  'a stored user keeps its generation if another side has added and deleted one; skew %i',
+  (skewMs) => {
+    const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker })
+    const parts = (node: string) => cluster.machine(node).broker.parts
+    const users = (node: string) => parts(node).collections.of('stored-users')
+    const replace = (node: string): void => {
+      users(node).delete('ann')
+      users(node).set('ann', { password: node })
+    }
+    replace('a')
+    cluster.run(1000)
+    cluster.partition(['a'], ['b'])
+    cluster.run(10_000)
+    cluster.machine('b').stepClock(skewMs)
+    for (const node of ['a', 'b']) replace(node)
+    users('b').delete('ann')
+    const before = parts('a').accounts.generationOf('ann')
+    cluster.heal()
+    cluster.run(30_000)
+    expect(['a', 'b'].map((node) => parts(node).accounts.generationOf('ann'))).toEqual([before, before])
+    replace('a')
+    expect(parts('a').accounts.generationOf('ann')).not.toBe(before)
+  },
+)

@@ -25,6 +25,7 @@ export interface SessionOptions {
   readonly acks?: boolean
   readonly receiveMaximum?: number
   readonly username?: string
+  readonly userProperties?: UserProperties
   /** `ADDRESS:PORT`. Default: the client id. */
   readonly remote?: string
   /** Of QoS 1. */
@@ -74,6 +75,7 @@ export class TestClient {
       will,
       username,
       receiveMaximum,
+      userProperties,
       remote = id,
     }: SessionOptions = {},
   ) {
@@ -103,7 +105,11 @@ export class TestClient {
       keepalive: 0,
       ...(username !== undefined && { username }),
       ...(version === 5 && {
-        properties: { sessionExpiryInterval: expirySeconds, ...(receiveMaximum && { receiveMaximum }) },
+        properties: {
+          sessionExpiryInterval: expirySeconds,
+          ...(receiveMaximum && { receiveMaximum }),
+          ...(userProperties && { userProperties }),
+        },
       }),
       ...(will && {
         will: {
