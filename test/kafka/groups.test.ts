@@ -243,7 +243,7 @@ test('a user without the permission for its streams cannot see or change a group
   ])
   cluster.machine(host).broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
   expect(eve.call(listGroups, {}).groups).toEqual([])
-  const answers = [eve.join(subscription('open'))(), eve.fetch(), ...eve.call(describeGroups, { groups: ['g'] }).groups]
+  const answers = [eve.join()(), eve.fetch(), ...eve.call(describeGroups, { groups: ['g'] }).groups]
   const errors = [...answers.map(({ errorCode }) => errorCode), eve.commit(0), eve.delete(), ann.beat()]
   expect(new Set(errors)).toEqual(new Set([ErrorCode.groupAuthorizationFailed]))
   eve.lead(subscription('open'))
@@ -353,7 +353,8 @@ test('an absent static member stays until its session ends, and does not lead', 
   const other = new Consumer(cluster)
   expect(other.join({ rebalanceMs: 1000 })().members).toHaveLength(2)
   expect([other.sync(other), other.beat()]).toEqual(['part 0', ErrorCode.none])
-  cluster.until(() => other.beat() === ErrorCode.rebalanceInProgress)
+  cluster.run(6000)
+  expect(other.beat()).toBe(ErrorCode.rebalanceInProgress)
   expect(other.join()().members).toHaveLength(1)
 })
 
@@ -379,4 +380,43 @@ test('a group begins an added partition at its oldest record', () => {
   grow(3)
   const { topics } = client.call(offsetFetch, { group: 'g', topics: [{ name: 'p', partitions: [0, 1, 2] }] }, 7)
   expect(topics[0]!.partitions.map(({ offset }) => offset)).toEqual([0, -1, 0])
+})
+
+function startWithOwnTopics() {
+  const cluster = start([host], { logIns: true })
+  const rules = Object.entries({ ann: '$stream/s', eve: '$stream/open', bob: '$stream/#' }).map(
+    ([user, topic]) =>
+      ({ effect: 'allow', who: { users: [user] }, actions: ['subscribe', 'shared'], topics: [topic] }) as const,
+  )
+  cluster.machine(host).broker.replacePermissions({ policies: [compileRules(rules)], named: (user) => ({ user }) })
+  const connect = (user: string): Consumer => new Consumer(cluster, host, user)
+  return { ann: connect('ann'), eve: connect('eve'), bob: connect('bob') }
+}
+
+test.each([subscription('open'), subscription([], ['other']), { protocolType: 'connect' }])(
+  'a user of another topic cannot block a group (%#)',
+  (changes) => {
+    const { ann, eve } = startWithOwnTopics()
+    ann.commit(1)
+    eve.lead({ ...changes, sessionMs: 1_800_000 }).commit(0, '', 'open')
+    expect([ann.commit(2), ann.lead().commit(3), ann.fetch().offset]).toEqual([0, 0, 3])
+    ann.call(leaveGroup, ann.claim, 0)
+    expect(ann.call(listGroups, {}).groups).toMatchObject([{ group: 'g' }])
+    expect([ann.delete(), eve.beat(), eve.commit(0, '', 'open')]).toEqual([0, 0, 0])
+  },
+)
+
+test('users with a common topic rebalance together', () => {
+  const { ann, eve, bob } = startWithOwnTopics()
+  ann.lead().commit(0)
+  eve.lead(subscription('open'))
+  const seenBy = (user: Consumer): number => user.call(describeGroups, { groups: ['g'] }).groups[0]!.members.length
+  expect([ann, eve, bob].map(seenBy)).toEqual([1, 1, 2])
+  expect([bob.commit(0), bob.delete()]).toEqual([ErrorCode.unknownMemberId, ErrorCode.nonEmptyGroup])
+  bob.lead(subscription([]))
+  const both = subscription(['s', 'open'])
+  expect(bob.join(both)().errorCode).toBe(ErrorCode.unknownMemberId)
+  bob.join({ ...both, memberId: '' })
+  expect([ann.beat(), eve.beat()]).toEqual([ErrorCode.rebalanceInProgress, ErrorCode.unknownMemberId])
+  expect(ann.join()().errorCode).toBe(ErrorCode.groupAuthorizationFailed)
 })

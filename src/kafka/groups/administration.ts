@@ -6,6 +6,7 @@ import { Operation } from '../wire/operations.ts'
 import { type Coordinator, firstError, gather } from './coordinator.ts'
 import type { Group } from './group.ts'
 import { consumerProtocol, metadataOf, noBytes } from './member.ts'
+import { groupsReading } from './named-groups.ts'
 import { deniedTopics, topicOf, topicsOfOthers } from './permissions.ts'
 import type { OffsetResult } from './stored-offsets.ts'
 
@@ -128,16 +129,22 @@ function describe(
   stored: Stored,
   then: (result: Description) => void,
 ): void {
-  const group = coordinator.group(peer, name)
-  const topics = group ? topicsOfOthers(peer, group) : typeof stored === 'number' ? stored : stored.map(topicOf)
-  if (typeof topics !== 'object') return then({ group: name, errorCode: topics ?? ErrorCode.groupAuthorizationFailed })
-  const idle = topics.length > 0 ? { state: 'Empty', protocolType: consumerProtocol } : { state: 'Dead' }
-  const found = group ? describeMembers(group) : idle
-  deniedTopics(coordinator.context, peer, name, topics, 'filter', (denied) => {
-    // Anybody can store offsets of an own topic under the name of an idle group.
-    const hasOwnPart = !group && topics.some((topic) => !denied.has(topic))
-    if (denied.size > 0 && !hasOwnPart) then({ group: name, errorCode: ErrorCode.groupAuthorizationFailed })
-    else then({ ...found, group: name, errorCode: ErrorCode.none })
+  const groups = coordinator
+    .groups(peer, name)
+    .map((group) => ({ topics: topicsOfOthers(peer, [group]), found: describeMembers(group) }))
+  const idle = typeof stored === 'number' ? [] : stored.map(topicOf)
+  const asked = [...idle, ...groups.flatMap(({ topics }) => topics ?? [])]
+  deniedTopics(coordinator.context, peer, name, asked, 'filter', (denied) => {
+    const isAllowed = (topic: string): boolean => !denied.has(topic)
+    const visible = groups.filter(({ topics }) => topics?.every(isAllowed)).map(({ found }) => found)
+    const isPartlyVisible = groups.some(({ topics }) => topics?.some(isAllowed))
+    const known = { group: name, errorCode: ErrorCode.none }
+    if (visible.length > 0) then({ ...visible[0], ...known, members: visible.flatMap(({ members = [] }) => members) })
+    else if (typeof stored === 'number') then({ group: name, errorCode: stored })
+    else if (!isPartlyVisible && idle.some(isAllowed))
+      then({ ...known, state: 'Empty', protocolType: consumerProtocol })
+    else if (groups.length + idle.length === 0) then({ ...known, state: 'Dead' })
+    else then({ group: name, errorCode: ErrorCode.groupAuthorizationFailed })
   })
 }
 
@@ -164,7 +171,9 @@ function remove(
   deniedTopics(coordinator.context, peer, name, stored.map(topicOf), 'use', (denied) => {
     const permitted = stored.filter((address) => !denied.has(topicOf(address)))
     if (denied.size > 0 && permitted.length === 0) return then(ErrorCode.groupAuthorizationFailed)
-    if (coordinator.group(peer, name)) return then(ErrorCode.nonEmptyGroup)
+    const groups = coordinator.groups(peer, name)
+    const active = stored.length === 0 ? groups : groupsReading(groups, permitted.map(topicOf))
+    if (active.length > 0 || coordinator.group(peer, name)) return then(ErrorCode.nonEmptyGroup)
     if (stored.length === 0) return then(ErrorCode.groupIdNotFound)
     gather<string, OffsetResult>(
       permitted,

@@ -5,6 +5,7 @@ import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
+import { groupOfOwner, isOccupied, joinOneOf } from './named-groups.ts'
 import { OffsetCalls } from './offset-calls.ts'
 import { GroupPlacement } from './placement.ts'
 import {
@@ -26,7 +27,7 @@ const maxOpenCallBytes = 64 * 1024 * 1024
 export class Coordinator {
   readonly context: KafkaContext
   /** By `groupKey`. */
-  readonly #groups = new Map<string, Group>()
+  readonly #groups = new Map<string, readonly Group[]>()
   readonly #placement = new GroupPlacement()
   readonly #calls: OffsetCalls
   readonly #groupContext: GroupContext
@@ -64,10 +65,14 @@ export class Coordinator {
     return this.nodeOf(peer, name) === this.context.brokers.self ? undefined : ErrorCode.notCoordinator
   }
 
-  /** Undefined: it has no members. */
+  /** Those of all users. */
+  groups(peer: Peer, name: string): Group[] {
+    return this.#groups.get(keyOf(peer, name))?.filter(isOccupied) ?? []
+  }
+
+  /** Undefined: the client's user has no members in it. */
   group(peer: Peer, name: string): Group | undefined {
-    const group = this.#groups.get(keyOf(peer, name))
-    return group?.state === 'Empty' ? undefined : group
+    return groupOfOwner(this.groups(peer, name), peer.session!.owner)
   }
 
   /** For the request of a member. */
@@ -78,17 +83,17 @@ export class Coordinator {
   /** The groups of a client's tenant that have members here. */
   names(peer: Peer): string[] {
     const prefix = keyOf(peer, '')
-    const own = [...this.#groups].filter(([key, { state }]) => key.startsWith(prefix) && state !== 'Empty')
+    const own = [...this.#groups].filter(([key, groups]) => key.startsWith(prefix) && groups.some(isOccupied))
     return own.map(([key]) => key.slice(prefix.length))
   }
 
   join(peer: Peer, name: string, request: JoinRequest, answer: Answer<Joined>): void {
-    const group = this.group(peer, name) ?? new Group(this.#nextEpoch(), this.#groupContext)
-    group.join(request, answer)
-    if (group.state === 'Empty') return
+    const create = (): Group => new Group(this.#nextEpoch(), this.#groupContext)
+    const groups = joinOneOf(this.groups(peer, name), request, answer, create)
+    if (groups.length === 0) return
     const key = keyOf(peer, name)
     if (!this.#groups.has(key)) this.#placement.announce(this.#calls.channel, key, true)
-    this.#groups.set(key, group)
+    this.#groups.set(key, groups)
   }
 
   /** Reads or changes the offsets of a group on the nodes of its partitions. All calls have one epoch, also after one was fenced. */
@@ -130,11 +135,13 @@ export class Coordinator {
     const nodes = brokers.nodes()
     const isReviewDue = nowMs >= this.#reviewedMs + reviewMs
     if (isReviewDue) this.#reviewedMs = nowMs
-    for (const [key, group] of this.#groups) {
-      if (isReviewDue) group.expelRevoked()
-      if (this.#placement.nodeOf(nodes, key) === brokers.self) group.tick(nowMs)
-      else group.dissolve()
-      if (group.state !== 'Empty') continue
+    for (const [key, groups] of this.#groups) {
+      for (const group of groups) {
+        if (isReviewDue) group.expelRevoked()
+        if (this.#placement.nodeOf(nodes, key) === brokers.self) group.tick(nowMs)
+        else group.dissolve()
+      }
+      if (groups.some(isOccupied)) continue
       this.#groups.delete(key)
       this.#placement.announce(this.#calls.channel, key, false)
     }

@@ -127,9 +127,9 @@ export class Group {
     this.#expel(revoked, ErrorCode.unknownMemberId)
   }
 
-  /** Removes all members, because another coordinator has or had the group. */
-  dissolve(): void {
-    this.#expel([...this.members.values()], ErrorCode.notCoordinator)
+  /** Removes all members, by default because another coordinator has or had the group. */
+  dissolve(why: ErrorCode = ErrorCode.notCoordinator): void {
+    this.#expel([...this.members.values()], why)
   }
 
   #instance(instanceId: string | null): Member | undefined {

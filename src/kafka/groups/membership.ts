@@ -15,6 +15,7 @@ import {
   noBytes,
   subscribedTopics,
 } from './member.ts'
+import { affectedGroups } from './named-groups.ts'
 import { deniedTopics, qualifyingTopics, revocationTest, topicsOfOthers } from './permissions.ts'
 
 export const findCoordinator = {
@@ -176,7 +177,8 @@ function admit(
   answer: Answer<Joined>,
 ): void {
   const { peer } = call
-  const ofOthers = (): string[] | undefined => topicsOfOthers(peer, coordinator.group(peer, name))
+  const ofOthers = (): string[] | undefined =>
+    topicsOfOthers(peer, affectedGroups(coordinator.groups(peer, name), request))
   const asked = new Set([...request.topics, ...(ofOthers() ?? [])])
   deniedTopics(coordinator.context, peer, name, [...asked], 'use', (denied) => {
     const needed = ofOthers()

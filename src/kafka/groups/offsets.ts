@@ -17,6 +17,7 @@ import {
 } from '../wire/fields.ts'
 import { type Coordinator, gather } from './coordinator.ts'
 import { claimOf } from './membership.ts'
+import { groupsReading } from './named-groups.ts'
 import { deniedTopics, topicOf } from './permissions.ts'
 import { type OffsetResult, tryAgain } from './stored-offsets.ts'
 
@@ -143,6 +144,9 @@ function commit(
 /** A client that selects its partitions itself has no generation. It may commit while the group has no members. */
 function checkCommitter(coordinator: Coordinator, peer: Peer, sent: RequestOf<typeof offsetCommit>): ErrorCode {
   const group = coordinator.group(peer, sent.group)
+  const others = coordinator.groups(peer, sent.group).filter((each) => each !== group)
+  const names = sent.topics.map(({ name }) => name)
+  if (groupsReading(others, names).length > 0) return ErrorCode.unknownMemberId
   if (group) return group.checkCommit(claimOf(peer, sent), sent.generation)
   return sent.generation < 0 ? ErrorCode.none : ErrorCode.unknownMemberId
 }

@@ -102,9 +102,11 @@ export function revocationTest(
  * The topics that other users read in a group. A client needs the permission for them, because a leader assigns them.
  * Undefined: they are not known, because the members are not consumers.
  */
-export function topicsOfOthers(peer: Peer, group: Group | undefined): string[] | undefined {
-  const others = [...(group?.members.values() ?? [])].filter(({ request }) => request.owner !== peer.session!.owner)
-  if (others.length > 0 && group?.protocolType !== consumerProtocol) return undefined
+export function topicsOfOthers(peer: Peer, groups: readonly Group[]): string[] | undefined {
+  const others = groups
+    .flatMap(({ members }) => [...members.values()])
+    .filter(({ request }) => request.owner !== peer.session!.owner)
+  if (others.some(({ request }) => request.protocolType !== consumerProtocol)) return undefined
   return [...new Set(others.flatMap(({ request }) => request.topics))]
 }
 
