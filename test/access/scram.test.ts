@@ -5,6 +5,7 @@ import {
   ScramExchange,
   ScramUsers,
   type ScramVerifier,
+  verifierText,
 } from '../../src/access/login/scram.ts'
 import { digests } from '../../src/platform/passwords/digests.ts'
 import { blockingHasher, hashNow } from '../../src/platform/passwords/password-work.ts'
@@ -209,9 +210,22 @@ describe('the stored verifier', () => {
     ['u\u0308', 'ü'],
     ['a\u00a0b', 'a b'],
   ] as const)
-    test(`SASLprep turns ${JSON.stringify(a)} into ${b}`, async () => {
-      const make = (password: string) => makeVerifier(blockingHasher, digests, new SeededRandom(1), password)
-      expect(await make(a)).toBe(await make(b))
+    test(`SASLprep turns ${JSON.stringify(a)} into ${b}, and both log in`, async () => {
+      const kept = (await makeVerifier(blockingHasher, digests, new SeededRandom(1), a))!
+      const scram = verifierOf(kept)
+      const known = new ScramUsers(new Map([['user', { scram }]]), digests, salt)
+      const result = (password: string): string => logIn(new ScramExchange(known, digests, rfc.nonce), { password })
+      const success = logIn(exchange(), {})
+      expect([a, b, 'other'].map(result)).toEqual([success, success, 'wrong password'])
+      expect(verifierText(scram)).toBe(kept)
+      // As earlier releases read it.
+      const { storedKey, serverKey } = keysOf(b, scram.salt, 4096)
+      expect(
+        kept
+          .split(/[$:]/)
+          .slice(3)
+          .map((key) => Buffer.from(key, 'base64')),
+      ).toEqual([storedKey, serverKey])
     })
   for (const password of ['', '\u0007', 'a\u200eb', '\ue000', '\u00ad'])
     test(`SASLprep refuses ${JSON.stringify(password)}`, async () => {

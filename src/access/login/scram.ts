@@ -13,12 +13,20 @@ import { isName, userIdentity, type Denial, type Identity, type UserTraits } fro
 /** The authentication method in CONNECT. */
 export const scramMethod = 'SCRAM-SHA-256'
 
-/** What the server stores instead of a password. */
-export interface ScramVerifier {
-  readonly iterations: number
-  readonly salt: Bytes
+interface ScramKeys {
   readonly storedKey: Bytes
   readonly serverKey: Bytes
+}
+
+/** What the server stores instead of a password. */
+export interface ScramVerifier extends ScramKeys {
+  readonly iterations: number
+  readonly salt: Bytes
+  /**
+   * Of the password as it was given, if SASLprep changes it: Kafka's clients do not apply that. In the text, each key follows the
+   * padding of the normal one, where earlier releases stop decoding.
+   */
+  readonly unprepared?: ScramKeys | undefined
 }
 
 export interface ScramUser extends UserTraits {
@@ -41,7 +49,10 @@ export function parseVerifier(text: string): ScramVerifier | string {
     return 'is not a SCRAM verifier: SCRAM-SHA-256$iterations:salt$stored:server'
   if (Number(iterations) < defaultIterations || Number(iterations) > 1_000_000)
     return `is a SCRAM verifier with iterations that are not from ${defaultIterations} to 1000000`
-  return { iterations: Number(iterations), salt, storedKey, serverKey }
+  const verifier = { iterations: Number(iterations), salt, storedKey, serverKey }
+  const [, stored, server] = keys.map((key) => Buffer.from(key.split('=')[1] ?? '', 'base64'))
+  if (stored?.length !== keyBytes || server?.length !== keyBytes) return verifier
+  return { ...verifier, unprepared: { storedKey: stored, serverKey: server } }
 }
 
 /** Computes the verifier of a new password; undefined when it has characters that SCRAM does not allow. */
@@ -54,16 +65,22 @@ export async function makeVerifier(
   const prepared = saslPrep(password)
   if (prepared === undefined) return undefined
   const salt = random.bytes(saltBytes)
-  const work = { digest: 'sha256', password: Buffer.from(prepared), salt, iterations: defaultIterations } as const
-  const salted = await hasher.hash({ kind: 'pbkdf2', ...work, bytes: keyBytes })
-  const storedKey = digests.sha256(digests.hmacSha256(salted, Buffer.from('Client Key')))
-  const serverKey = digests.hmacSha256(salted, Buffer.from('Server Key'))
-  return verifierText({ iterations: defaultIterations, salt, storedKey, serverKey })
+  const keysOf = async (text: string): Promise<ScramKeys> => {
+    const work = { digest: 'sha256', password: Buffer.from(text), salt, iterations: defaultIterations } as const
+    const salted = await hasher.hash({ kind: 'pbkdf2', ...work, bytes: keyBytes })
+    const storedKey = digests.sha256(digests.hmacSha256(salted, Buffer.from('Client Key')))
+    const serverKey = digests.hmacSha256(salted, Buffer.from('Server Key'))
+    return { storedKey, serverKey }
+  }
+  const unprepared = prepared === password ? undefined : await keysOf(password)
+  return verifierText({ iterations: defaultIterations, salt, ...(await keysOf(prepared)), unprepared })
 }
 
 /** The inverse of `parseVerifier`. */
-export function verifierText({ iterations, salt, storedKey, serverKey }: ScramVerifier): string {
-  return `${scramMethod}$${iterations}:${base64(salt)}$${base64(storedKey)}:${base64(serverKey)}`
+export function verifierText(verifier: ScramVerifier): string {
+  const { iterations, salt, unprepared } = verifier
+  const both = (key: keyof ScramKeys): string => base64(verifier[key]) + (unprepared ? base64(unprepared[key]) : '')
+  return `${scramMethod}$${iterations}:${base64(salt)}$${both('storedKey')}:${both('serverKey')}`
 }
 
 /** Normalizes a password as clients do (RFC 4013), so that different encodings of "ü" are equal. */
@@ -166,13 +183,16 @@ export class ScramExchange {
       return { denied: 'SCRAM: the nonce is not the one that was given' }
 
     const signed = Buffer.from(`${firstMessages},${parsed.withoutProof}`)
-    const mask = this.#digests.hmacSha256(verifier.storedKey, signed)
-    const clientKey = parsed.proof.map((byte, at) => byte ^ mask[at]!)
-    const isCorrect = this.#digests.same(this.#digests.sha256(clientKey), verifier.storedKey)
-    const signature = this.#digests.hmacSha256(verifier.serverKey, signed)
+    // Always two, so that the time tells nothing about the password.
+    const [proven] = [verifier, verifier.unprepared ?? verifier].filter(({ storedKey }) => {
+      const mask = this.#digests.hmacSha256(storedKey, signed)
+      const clientKey = parsed.proof.map((byte, at) => byte ^ mask[at]!)
+      return this.#digests.same(this.#digests.sha256(clientKey), storedKey)
+    })
+    const signature = this.#digests.hmacSha256((proven ?? verifier).serverKey, signed)
     const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
-    if (!isCorrect || verifierText(known.scram) !== verifierText(verifier)) return { denied: 'wrong password' }
+    if (!proven || verifierText(known.scram) !== verifierText(verifier)) return { denied: 'wrong password' }
     return { identity: userIdentity(user, known, 'scram'), data: Buffer.from(`v=${base64(signature)}`) }
   }
 }
