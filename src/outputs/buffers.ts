@@ -27,7 +27,7 @@ const partKey = 'part'
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published']
+const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
 
 export interface BufferListener {
   /** The output must run on this node now. */

@@ -15,6 +15,8 @@ export class MockKafka {
   readonly down = new Set<number>()
   leaders = [1]
   lifetimeMs = 0
+  clusterId = 'c'
+  producerId = 7n
   producerIdError = 0
   judge: (batch: Buffer) => number | 'close' = () => 0
 
@@ -55,7 +57,8 @@ export class MockKafka {
     if (key === 3) return this.#metadata(out)
     if (key === 17) return out.append(Buffer.alloc(6))
     if (key === 18) return out.appendInt16(0).appendInt32(1).appendInt16(22).appendInt32(2)
-    if (key === 22) return out.appendInt32(0).appendInt16(this.producerIdError).appendInt64(7n).appendInt16(0)
+    if (key === 22)
+      return out.appendInt32(0).appendInt16(this.producerIdError).appendInt64(this.producerId).appendInt16(0)
     return version === 1 ? out.append(Buffer.alloc(8)).appendInt64(BigInt(this.lifetimeMs)) : undefined
   }
 
@@ -64,7 +67,7 @@ export class MockKafka {
     out.appendArray(this.ports, (_, port, id) =>
       out.appendInt32(id).appendString('127.0.0.1').appendInt32(port).appendString(null),
     )
-    out.appendString('c').appendInt32(0).appendInt8(2).appendInt16(0).appendString('t').appendBoolean(false)
+    out.appendString(this.clusterId).appendInt32(0).appendInt8(2).appendInt16(0).appendString('t').appendBoolean(false)
     out.appendArray(this.leaders, (_, leader, index) => {
       out.appendInt16(leader < 0 ? 5 : 0)
       out.appendInt32(index).appendInt32(leader).appendInt32(0).append(Buffer.alloc(3, 1))

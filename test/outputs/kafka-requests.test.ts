@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { SinkContext } from '../../src/outputs/definition.ts'
 import type { Sink } from '../../src/outputs/sink.ts'
 import { arrivalMs, recordOf, send, sinkOf } from '../support/http-outputs.ts'
 import { MockKafka } from './kafka-broker.ts'
@@ -85,4 +86,31 @@ test.each([1, 90 * dayMs])('a log-in for %i ms is renewed only before a request 
     await sendOne(sink, offset)
   }
   expect(kafka.requests.filter(({ broker }) => broker === 1).map(({ key }) => key)).toEqual([17, 36, 0, 0, 17, 36, 0])
+})
+
+test.each([
+  ['a crash', '7,32766,0 8,0,0 8,0,1'],
+  ['a lost answer', '7,32766,0 8,0,0 8,0,1'],
+  ['a stop', '8,0,0 8,0,1'],
+  ['a crash without waiting messages', '8,0,0 8,0,1'],
+  ['a crash and a change of the cluster', '8,0,0 8,0,1'],
+])('the former producer is fenced only if its request can be under way: after %s', async (event, numbers) => {
+  const kafka = await new MockKafka().start()
+  const buffer = { state: new Map(), end: 0, progress: { offset: 2 }, mayRun: () => true }
+  const store = { sync: () => 0, whenDurable: (_: number, done: () => void) => done() }
+  const context = { buffer, broker: { parts: { store } } } as unknown as SinkContext
+  const start = (): Promise<Sink> => sinkOf({ to: kafka.to }, {}, Date.now, context)
+  const former = await start()
+  kafka.judge = () => (event === 'a lost answer' && kafka.numbers.length === 1 ? 'close' : 0)
+  await sendOne(former, 1)
+  if (!event.includes('crash')) former.close()
+  if (event.includes('cluster')) kafka.clusterId = 'other'
+  buffer.end = event.includes('without') ? 2 : 4
+  kafka.producerId++
+  const sink = await start()
+  for (const offset of [2, 3]) expect(await sendOne(sink, offset)).toMatchObject(confirmed)
+  expect(kafka.numbers.slice(1).join(' ')).toBe(numbers)
+  buffer.progress.offset = 4
+  sink.close()
+  expect([...buffer.state.values()].filter(Boolean)).toEqual([])
 })

@@ -4,6 +4,7 @@ import { onTestFinished } from 'vitest'
 import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/message/message.ts'
 import { Topic } from '../../src/message/topic.ts'
+import type { SinkContext } from '../../src/outputs/definition.ts'
 import type { Batch, OutputRecord, SendResult, Sink } from '../../src/outputs/sink.ts'
 import { load } from '../config/given.ts'
 
@@ -30,9 +31,14 @@ export function outputGiven(settings: object, files: Record<string, string> = {}
 }
 
 /** The sink of an output, as the configuration makes it. */
-export async function closedSinkOf(settings: object, files?: Record<string, string>, wall = Date.now): Promise<Sink> {
+export async function closedSinkOf(
+  settings: object,
+  files?: Record<string, string>,
+  wall = Date.now,
+  context: Partial<SinkContext> = {},
+): Promise<Sink> {
   const create = await load(outputGiven(settings, files)).outputs![0]!.loadSink()
-  const sink = create({ host: { clock: { wall, now: wall } } as Host, broker: undefined })
+  const sink = create({ host: { clock: { wall, now: wall } } as Host, broker: undefined, ...context })
   onTestFinished(() => sink.close())
   return sink
 }

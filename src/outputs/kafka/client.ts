@@ -9,7 +9,7 @@ import {
 import type { Clock } from '../../host.ts'
 import { type Address, BrokerConnections, type ConnectionSettings, nameOf } from './connections.ts'
 import { DroppedRequest, hasError, sequenceErrors } from './failures.ts'
-import { IdempotentProducer } from './producer.ts'
+import { fencingEpoch, IdempotentProducer } from './producer.ts'
 import { bytesOfRecords, type OutgoingRecord } from './records.ts'
 import { apiVersionsV0, initProducerIdV1 } from './requests.ts'
 
@@ -24,6 +24,7 @@ export interface KafkaTarget extends ConnectionSettings {
 export interface KnownCluster {
   /** The last broker that has named the leaders. */
   answering?: Address
+  clusterId?: string | null | undefined
   brokers?: readonly Address[]
   /** Null: the cluster gives no id to this user. */
   producer?: IdempotentProducer | null
@@ -71,8 +72,7 @@ export class KafkaClient {
 
   /** Resolves when all in-sync replicas have the records. */
   async produce(partition: number, records: readonly OutgoingRecord[]): Promise<void> {
-    const leader = this.#leaders[partition]
-    if (leader === undefined) throw new Error(`partition ${partition} has no leader`)
+    const leader = this.#leaderOf(partition)
     const { producer } = this.#known
     const request = (numbers = {}): Promise<void> => this.#request(leader, partition, records, numbers)
     if (!producer) return request()
@@ -89,12 +89,27 @@ export class KafkaClient {
     }
   }
 
+  /** Makes a partition refuse the requests of a producer. That takes a record, which may or may not be stored. */
+  async fence(producerId: bigint, partition: number, record: OutgoingRecord): Promise<void> {
+    try {
+      await this.#request(this.#leaderOf(partition), partition, [record], { producerId, producerEpoch: fencingEpoch })
+    } catch (error) {
+      if (!hasError(error, sequenceErrors)) throw error
+    }
+  }
+
   forgetLeaders(): void {
     this.#leadersAtMs = -Infinity
   }
 
   close(): void {
     this.#connections.close()
+  }
+
+  #leaderOf(partition: number): Address {
+    const leader = this.#leaders[partition]
+    if (leader === undefined) throw new Error(`partition ${partition} has no leader`)
+    return leader
   }
 
   #request(
@@ -128,6 +143,7 @@ export class KafkaClient {
       try {
         const answer = await this.#metadataFrom(broker)
         known.answering = broker
+        known.clusterId = answer.clusterId
         known.brokers = answer.brokers
         return answer
       } catch (error) {

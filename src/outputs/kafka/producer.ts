@@ -1,6 +1,7 @@
 import { type CreateRecordsBatchOptions, NumericMap } from '@platformatic/kafka'
 
-const maxEpoch = 2 ** 15 - 1
+/** Above all that a producer uses itself. */
+export const fencingEpoch = 2 ** 15 - 2
 
 /**
  * Numbers the batches of an idempotent producer. After a failure, the partition gets a higher epoch (KIP-360), so the broker refuses
@@ -9,11 +10,16 @@ const maxEpoch = 2 ** 15 - 1
 export class IdempotentProducer {
   /** A new id is needed. */
   isSpent = false
-  readonly #id: bigint
+  readonly id: bigint
   readonly #next = new Map<number, { epoch: number; sequence: number }>()
 
   constructor(id: bigint) {
-    this.#id = id
+    this.id = id
+  }
+
+  /** The last request of each partition was confirmed. */
+  get isSettled(): boolean {
+    return [...this.#next.values()].every(({ sequence }) => sequence > 0)
   }
 
   async send(
@@ -23,13 +29,13 @@ export class IdempotentProducer {
     request: (numbers: Partial<CreateRecordsBatchOptions>) => Promise<void>,
   ): Promise<void> {
     const { epoch, sequence } = this.#next.get(partition) ?? { epoch: 0, sequence: 0 }
-    this.isSpent ||= epoch > maxEpoch
+    this.isSpent ||= epoch >= fencingEpoch
     if (this.isSpent) throw new Error('the producer needs a new id')
     // Set before the answer, because the sink may be closed and opened meanwhile.
     const afterFailure = { epoch: epoch + 1, sequence: 0 }
     this.#next.set(partition, afterFailure)
     const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
-    await request({ producerId: this.#id, producerEpoch: epoch, sequences })
+    await request({ producerId: this.id, producerEpoch: epoch, sequences })
     if (this.#next.get(partition) === afterFailure)
       this.#next.set(partition, { epoch, sequence: (sequence + count) % 2 ** 31 })
   }

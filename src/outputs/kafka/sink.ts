@@ -4,6 +4,7 @@ import { convert, type ElementConversion } from '../each.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from '../sink.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
 import { connectionFailure, mayBeTooLarge, sendFailure } from './failures.ts'
+import { FormerProducers } from './former-producers.ts'
 import { bytesOfRecords, describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
 
 /** By default, Kafka refuses a batch above 1 MiB. */
@@ -28,6 +29,7 @@ export class KafkaSink implements Sink {
   /** The size of requests after one was too large. */
   #reduced = { bytes: requestBytes, untilMs: -Infinity }
   #client: KafkaClient | undefined
+  #former: FormerProducers | undefined
 
   constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
     this.#settings = settings
@@ -35,6 +37,7 @@ export class KafkaSink implements Sink {
   }
 
   open(done: (result: OpenResult) => void): void {
+    this.#former ??= new FormerProducers(this.#context)
     this.#client = new KafkaClient(this.#settings, this.#context.host.clock, this.#known)
     const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), connectionFailure)
     this.#answer(opened, done)
@@ -65,6 +68,7 @@ export class KafkaSink implements Sink {
   }
 
   close(): void {
+    if (this.#known.producer?.isSettled) this.#former?.settle()
     this.#client?.close()
     this.#client = undefined
   }
@@ -81,6 +85,9 @@ export class KafkaSink implements Sink {
     if (source !== this.#source) this.#stored.clear()
     this.#source = source
     const count = await client.partitionCount()
+    const { producer, clusterId } = this.#known
+    if (producer && client === this.#client)
+      await this.#former!.begin(`${clusterId}/${this.#settings.topic}`, String(producer.id))
     const partitions = new Map<number, OutgoingRecord[]>()
     for (const record of records) {
       if (this.#stored.has(record.id)) continue
@@ -106,6 +113,9 @@ export class KafkaSink implements Sink {
     while (records.length > 0) {
       if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
       const taken = records.slice(0, requestLength(records, maxBytes))
+      const first = taken[0]!
+      if (this.#known.producer)
+        await this.#former!.fence(partition, first.offset, (id) => client.fence(id, partition, first))
       try {
         await client.produce(partition, taken)
       } catch (error) {
