@@ -164,10 +164,12 @@ export function settingsOf(definition: ClientDefinition): Settings {
     kind: _,
     account: _account,
     keepsKeys: _keepsKeys,
+    incarnation: _incarnation,
     bindings,
     maxAgeSeconds,
     ...settings
-  }: ClientDefinition & Pick<StreamDefinition, 'maxAgeSeconds' | 'account' | 'keepsKeys'> = definition
+  }: ClientDefinition &
+    Pick<StreamDefinition, 'maxAgeSeconds' | 'account' | 'keepsKeys'> & { incarnation?: number } = definition
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),

@@ -2,7 +2,6 @@ import { shownAddress, topicOfAddress } from '../destinations/address.ts'
 import { type Api, handler, type KafkaContext, type KafkaService, type RequestOf, type ResponseOf } from './api.ts'
 import type { KafkaEndpoint } from './brokers.ts'
 import type { KafkaConnection } from './connection.ts'
-import { topicIdOf } from './topics.ts'
 import { ErrorCode } from './wire/errors.ts'
 import {
   array,
@@ -112,7 +111,7 @@ function describeCluster(
       const partitions = leaders.map((node, at) =>
         describePartition(at, node === undefined ? node : endpoints.get(node)),
       )
-      answers.push({ errorCode, name, id: topicIdOf(name), partitions })
+      answers.push({ errorCode, name, id: topics.idOf(peer, name), partitions })
     } else if (asked) answers.push({ errorCode, name })
   }
   if (includesTopicOperations)

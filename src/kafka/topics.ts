@@ -1,16 +1,24 @@
 import type { Peer } from '../clients/peer.ts'
 import { isDestinationName, partitionAddress, shownAddress, topicPrefixOf } from '../destinations/address.ts'
+import type { StreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import { mix } from '../util/hash.ts'
 
 type InTenant = Pick<Peer, 'topicPrefix'>
 
+export interface TopicDefinition extends StreamDefinition {
+  /** A random number, which tells a topic from earlier ones with its name (KIP-516). */
+  readonly incarnation?: number
+}
+
 const streamPrefix = '$stream/'
+/** So many digits of an id depend only on the name. */
+const nameDigits = 24
 
 /** Finds the streams behind the topics of Kafka clients. It checks no permissions. `base` is the address of partition 0. */
 export class KafkaTopics {
   readonly #destinations: Destinations
-  /** Names by tenant and topic id. */
+  /** Names by tenant and the beginning of their id. */
   readonly #names = new Map<string | undefined, Map<string, string>>()
   #version = -1
 
@@ -47,14 +55,20 @@ export class KafkaTopics {
     return this.#destinations.directory.nodesOf(address)[0]
   }
 
-  /** The topics of a client's tenant, by their ids. */
+  /** The topics of a client's tenant, by the beginning of their ids. */
   namesOf({ topicPrefix }: InTenant): ReadonlyMap<string, string> {
     if (this.#version !== this.#destinations.directory.version) this.#index()
     return this.#names.get(topicPrefix?.tenant) ?? new Map()
   }
 
   nameOfId(peer: InTenant, id: string): string | undefined {
-    return this.namesOf(peer).get(id)
+    const name = this.namesOf(peer).get(id.slice(0, nameDigits))
+    return name !== undefined && this.idOf(peer, name) === id ? name : undefined
+  }
+
+  idOf(peer: InTenant, name: string): string {
+    const definition = this.#destinations.partitions.definitionOf(this.baseOf(peer, name) ?? '')
+    return topicIdOf(name, (definition as TopicDefinition | undefined)?.incarnation)
   }
 
   #exists(base: string): boolean {
@@ -70,15 +84,16 @@ export class KafkaTopics {
       const tenant = topicPrefixOf(address)?.tenant
       const name = shownAddress(address).slice(streamPrefix.length)
       const names = this.#names.get(tenant) ?? new Map<string, string>()
-      this.#names.set(tenant, names.set(topicIdOf(name), name))
+      this.#names.set(tenant, names.set(topicIdOf(name).slice(0, nameDigits), name))
     }
   }
 }
 
 /** A hash of the name, so that all nodes agree on it. */
-export function topicIdOf(name: string): string {
+export function topicIdOf(name: string, incarnation = 0): string {
   const words = Uint32Array.of(1, 2, 3, 4)
   for (const byte of Buffer.from(`${name}\0\0`))
     for (let at = 0; at < 4; at++) words[at] = mix((words[at]! + words[(at + 3) % 4]!) ^ byte)
+  words[3]! ^= incarnation
   return Array.from(words, (word) => word.toString(16).padStart(8, '0')).join('')
 }

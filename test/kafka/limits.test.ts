@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { offsetCommit } from '../../src/kafka/groups/offsets.ts'
@@ -181,4 +181,36 @@ test('a fetch with a full partition does not wait for the disk of another one', 
   destination.logs[0]!.scanner = () => () => undefined
   const answers = ann.call(fetch, { topics }, 12).topics
   expect(answers.map(({ partitions }) => partitions[0]!.records.length > 0)).toEqual([true, false])
+})
+
+test.each(['answer', 'close'])('batches that wait for a hook use the share of their user until the %s', async (end) => {
+  const { cluster, broker, connect } = start()
+  const answers: (() => void)[] = []
+  Object.assign(broker.parts.hooks, { authorizePublish: () => new Promise<void>((answer) => answers.push(answer)) })
+  broker.parts.memory.setLimit(8_000_000)
+  const clients = ['eve', 'eve', 'eve', 'ann'].map((user) => connect(user))
+  for (const [at, client] of clients.entries())
+    client.send(produce, produceRequest(encodeBatch([{ value: 'x'.repeat(at < 3 ? 600_000 : 1) }])))
+  cluster.run(300)
+  expect(answers).toHaveLength(2)
+  if (end === 'answer') answers[0]!()
+  else clients[0]!.connection.close(0)
+  await vi.waitFor(() => {
+    cluster.run(100)
+    expect(answers).toHaveLength(3)
+  })
+})
+
+test('a fetch waits for its least size while its user has memory for that', () => {
+  const { cluster, broker, connect } = start()
+  produced(connect('ann'), encodeBatch([{ value: 'x'.repeat(600_000) }]))
+  broker.parts.memory.setLimit(8_000_000)
+  const request = { maxWaitMs: 3000, minBytes: 700_000, topics: [{ name: 's', partitions: [{}] }] }
+  for (let round = 0; round < 2; round++) {
+    const calls = [connect('ann'), connect('ann')].map((client) => client.send(fetch, request, 12))
+    cluster.run(1000)
+    expect(calls.filter(({ response }) => response)).toHaveLength(1)
+    cluster.run(3000)
+    expect(calls.filter(({ response }) => response)).toHaveLength(2)
+  }
 })

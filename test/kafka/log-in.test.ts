@@ -1,5 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
+import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { SessionAdmin } from '../../src/admin/sessions.ts'
+import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Api } from '../../src/kafka/api.ts'
 import { createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -172,4 +174,15 @@ test('an operator lists, shows and disconnects Kafka clients', async () => {
   expect([admin.details({ id: 'b' }).user, admin.disconnect({ id: 'b' }, {}).client]).toEqual(['ann', 'b'])
   expect((await admin.disconnectAll({ user: 'ann' }, {}, false)).online).toBe(2)
   expect((await admin.list(query)).total).toBe(0)
+})
+
+test('a topic keeps its id when an operator changes it', async () => {
+  const { client, broker } = await start()
+  await client.plain()
+  const topics = [{ name: 'own' }]
+  const { id } = (await client.ask(createTopics, { topics }))!.topics[0]!
+  const admin = new DestinationAdmin('stream', broker, 'node')
+  const changed = await admin.declare('own', { ...streamDefaults, partitions: 2 })
+  expect(changed.settings).not.toHaveProperty('incarnation')
+  expect((await client.ask(metadata, { topics }))!.topics).toMatchObject([{ id }])
 })

@@ -295,6 +295,13 @@ describe('Fetch', () => {
     expect(fetched(client, 2).records).toMatchObject([{ offset: 2 }])
   })
 
+  test('that is repeated on the wrong node gets an empty answer in turns with the error', () => {
+    const client = restartable({ node: 'b' }).client()
+    const errorOf = (sessionEpoch: number): number =>
+      client.call(fetch, { ...poll, sessionEpoch }).topics[0]!.partitions[0]!.errorCode
+    expect([0, 0, 0, 0, -1, -1].map(errorOf)).toEqual([6, 0, 6, 0, 6, 6])
+  })
+
   test('keeps to sizes and to the range of offsets', () => {
     const { client, server } = start({ maxMessages: 5 })
     server.fill(8)

@@ -176,8 +176,11 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseFullDisk()
     this.#refuseMoving(name)
     const address = this.addressOf(name)
-    const stored = parseField('filter', () => withTenantFilter(address, definition))
     const { destinations, parts } = this.broker
+    let stored = parseField('filter', () => withTenantFilter(address, definition))
+    const before = destinations.partitions.definitionOf(address)
+    // A topic keeps its id for Kafka's clients.
+    if (before && 'incarnation' in before) stored = Object.assign({ incarnation: before.incarnation }, stored)
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
     if (wanted > count && destinations.partitions.hasEarlierRelease)

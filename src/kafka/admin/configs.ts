@@ -17,7 +17,7 @@ export function topicConfigs(definition: StreamDefinition, limits: Limits): Conf
   return entriesOf({
     'cleanup.policy': compact ? (deletes ? 'compact,delete' : 'compact') : 'delete',
     'retention.ms': maxAgeSeconds === undefined ? -1 : maxAgeSeconds * 1000,
-    'retention.bytes': maxBytes ?? -1,
+    'retention.bytes': definition.keepsKeys && !compact ? -1 : (maxBytes ?? -1),
     'min.compaction.lag.ms': compactAfterSeconds * 1000,
     'max.message.bytes': limits.packetBytes,
     'message.timestamp.type': 'CreateTime',
@@ -46,7 +46,10 @@ export function definitionFrom(configs: readonly ConfigEntry[], limits: Limits):
   }
   // In Kafka, retention applies only with the policy `delete`.
   const onlyCompacts = configs.some(({ name, value }) => name === 'cleanup.policy' && value === 'compact')
-  return onlyCompacts ? { ...definition, maxAgeSeconds: undefined, keepsKeys: true } : definition
+  if (onlyCompacts) return { ...definition, maxAgeSeconds: undefined, keepsKeys: true }
+  if (definition.keepsKeys && definition.maxAgeSeconds !== undefined)
+    return 'retention.bytes can be -1 only if retention.ms is -1'
+  return definition
 }
 
 function changeOf(name: string, value: string, limits: Limits): Partial<StreamDefinition> | string {
@@ -59,8 +62,10 @@ function changeOf(name: string, value: string, limits: Limits): Partial<StreamDe
       if (value === '-1' || /^[1-9]\d{15,18}$/.test(value)) return { maxAgeSeconds: undefined }
       return number > 0 ? { maxAgeSeconds: Math.ceil(number / 1000) } : 'must be -1 or positive'
     case 'retention.bytes':
+      // The size stays limited, but no record is deleted for it.
+      if (value === '-1') return { keepsKeys: true }
       if (number > 0 && number <= limits.clientQueueBytes) return { maxBytes: number }
-      return `must be from 1 to ${limits.clientQueueBytes} (limits.clientQueueBytes)`
+      return `must be -1, or from 1 to ${limits.clientQueueBytes} (limits.clientQueueBytes)`
     case 'min.compaction.lag.ms':
       return number <= maxCompactionLagMs ? { compactAfterSeconds: Math.ceil(number / 1000) } : 'must be at most a year'
     case 'max.message.bytes':

@@ -3,7 +3,6 @@ import { shownAddress } from '../../destinations/address.ts'
 import { type Call, type Handler, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { topicError, visibleName } from '../metadata.ts'
-import { topicIdOf } from '../topics.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { uuid } from '../wire/fields.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from './apis.ts'
@@ -67,7 +66,11 @@ export class TopicAdmin implements KafkaService {
           topics: results.map(([{ name, partitions }, outcome]) => ({
             name,
             ...outcome,
-            ...(outcome.errorCode === ErrorCode.none && { id: topicIdOf(name), partitions, replicationFactor: 1 }),
+            ...(outcome.errorCode === ErrorCode.none && {
+              id: this.#context.topics.idOf(peer, name),
+              partitions,
+              replicationFactor: 1,
+            }),
           })),
         }),
     )

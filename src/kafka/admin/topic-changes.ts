@@ -3,6 +3,7 @@ import type { HostedDestination } from '../../destinations/hosted-destination.ts
 import { whyFull } from '../../store/port.ts'
 import { userOfOwner } from '../../store/quotas.ts'
 import type { KafkaContext } from '../api.ts'
+import type { TopicDefinition } from '../topics.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { type ConfigEntry, topicConfigs } from './configs.ts'
 import { partitionsRefusal } from './limits.ts'
@@ -92,7 +93,8 @@ export class TopicChanges {
       const refusal = check()
       if (refusal) return done(refusal)
       if (why !== undefined) return done(refused(ErrorCode.requestTimedOut, `the stream cannot be created now: ${why}`))
-      destinations.declare(base, { ...definition, partitions: count }, 'client', owner)
+      const topic: TopicDefinition = { ...definition, partitions: count, incarnation: parts.host.random.below(2 ** 31) }
+      destinations.declare(base, topic, 'client', owner)
       this.#whenEffective(command, () => done(created))
     })
   }

@@ -2,6 +2,7 @@ import { checkClient, type Peer } from '../../clients/peer.ts'
 import type { ReadEnd } from '../../destinations/consumers/offset-reader.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
+import type { Quota } from '../../store/quotas.ts'
 import { MiB } from '../../util/units.ts'
 import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -68,12 +69,14 @@ export const fetch = {
 /** Earlier versions need records of format 0 or 1. */
 const firstVersion = 4
 const maxWaitMs = 60_000
-/** A larger `minBytes` would let each waiting fetch keep a full response in memory. */
-const maxWaitingBytes = 64 * 1024
+/** Records up to this size need no quota, and are read also while memory is low. */
+const smallBytes = 64 * 1024
 
 /** What a connection keeps from one fetch to the next. */
 interface FetchHistory {
   count: number
+  /** The last answer had NOT_LEADER_OR_FOLLOWER. */
+  wasRedirected?: boolean
   /** Offsets that had nothing for it. Some clients ask for the same offset until they get a record. */
   readonly gaps: WeakMap<MessageStream, { readonly from: number; readonly to: number; readonly rulesVersion: number }>
 }
@@ -98,11 +101,13 @@ export function fetchService(context: KafkaContext): KafkaService {
   context.broker.destinations.partitions.returned.areCopied = true
   const histories = new WeakMap<Peer, FetchHistory>()
   const open = new Set<OpenFetch>()
+  const { sessions, memory } = context.broker.parts
+  const quota = sessions.quotas.unlisted('the records of waiting fetches', () => memory.tableBytes)
   const handle = (request: RequestOf<typeof fetch>, call: Call<typeof fetch>): void => {
     if (request.sessionEpoch > 0) return call.respond({ errorCode: ErrorCode.fetchSessionIdNotFound, topics: [] })
     const history = histories.get(call.peer) ?? { count: 0, gaps: new WeakMap() }
     histories.set(call.peer, history)
-    new OpenFetch(context, request, call, history, open).begin()
+    new OpenFetch(context, request, call, history, { open, quota }).begin()
   }
   return { handlers: [handler(fetch, handle)], tick: (nowMs) => open.forEach((each) => each.tick(nowMs)) }
 }
@@ -115,6 +120,7 @@ class OpenFetch implements PositionHolder {
   readonly #call: Call<typeof fetch>
   readonly #history: FetchHistory
   readonly #open: Set<OpenFetch>
+  readonly #quota: Quota
   readonly #byTopic: readonly FetchedPartition[][]
   readonly #cursors: Cursor[] = []
   /** Index of the cursor that is read first. */
@@ -122,13 +128,14 @@ class OpenFetch implements PositionHolder {
   #dueMs: number
   #rulesVersion = 0
   #bytes = 0
+  #kept: readonly [owner: string, bytes: number] | undefined
 
   constructor(
     context: KafkaContext,
     request: RequestOf<typeof fetch>,
     call: Call<typeof fetch>,
     history: FetchHistory,
-    open: Set<OpenFetch>,
+    { open, quota }: { readonly open: Set<OpenFetch>; readonly quota: Quota },
   ) {
     const { broker, topics } = context
     this.#context = context
@@ -136,6 +143,7 @@ class OpenFetch implements PositionHolder {
     this.#call = call
     this.#history = history
     this.#open = open
+    this.#quota = quota
     this.#dueMs = broker.parts.now() + Math.min(request.maxWaitMs, maxWaitMs)
     this.onReadable = broker.destinations.tasks.create(() => checkClient(call.peer, () => this.#run()))
     this.#byTopic = request.topics.map((topic) => {
@@ -217,24 +225,53 @@ class OpenFetch implements PositionHolder {
       if (end === 'disk') return
       isFull ||= end === 'full'
     }
-    const hasEnough = this.#bytes >= Math.min(this.#request.minBytes, maxWaitingBytes)
-    if (!isFull && !hasEnough && this.#context.broker.parts.now() < this.#dueMs) return
+    const hasEnough = this.#bytes >= this.#request.minBytes
+    if (!isFull && !hasEnough && this.#context.broker.parts.now() < this.#dueMs && this.#keepRecords()) return
     this.#close()
     const topics = this.#request.topics.map(({ name, id }, at) => ({
       name,
       id,
       partitions: this.#byTopic[at]!.map((partition) => this.#answer(partition)),
     }))
+    this.#endRepetition(topics.flatMap(({ partitions }) => partitions))
     this.#call.respond({ topics })
     const next = cursors[this.#history.count % cursors.length]
     if (isFull && this.#bytes >= MiB / 2) next?.stream.log.readAhead(next.next)
+  }
+
+  /** False: there is no memory to wait for more. */
+  #keepRecords(): boolean {
+    if (this.#bytes <= smallBytes) return true
+    const { owner } = this.#call.peer.session!
+    this.#releaseRecords()
+    if (this.#quota.refusal(owner, this.#bytes)) return false
+    this.#kept = [owner, this.#bytes]
+    this.#quota.take(...this.#kept)
+    return true
+  }
+
+  #releaseRecords(): void {
+    if (this.#kept) this.#quota.release(...this.#kept)
+    this.#kept = undefined
+  }
+
+  /**
+   * After any error, @platformatic/kafka repeats its request on the same node until it gives up. It looks for the leaders only after
+   * an answer without errors. So for requests like its own, a moved partition is empty in every second answer.
+   */
+  #endRepetition(answers: readonly Written<typeof partitionAnswer>[]): void {
+    if (this.#call.version < 13 || this.#request.sessionEpoch !== 0) return
+    const history = this.#history
+    const moved = answers.filter(({ errorCode }) => errorCode === ErrorCode.notLeaderOrFollower)
+    if (history.wasRedirected) for (const answer of moved) answer.errorCode = ErrorCode.none
+    history.wasRedirected = moved.length > 0 && !history.wasRedirected
   }
 
   #read(cursor: Cursor): ReadEnd {
     const { consuming, parts } = this.#context.broker
     const { batch, stream } = cursor
     const others = this.#bytes - batch.bytes
-    const limit = parts.turn.lowMemory ? maxWaitingBytes : parts.limits.unsentBytes
+    const limit = parts.turn.lowMemory ? smallBytes : parts.limits.unsentBytes
     const maxBytes = Math.min(cursor.maxBytes, Math.min(this.#request.maxBytes, limit) - others)
     // Otherwise each partition would read a segment, only to find that nothing fits.
     if (others > 0 && maxBytes - batch.bytes < Math.min(cursor.maxBytes, 1024)) return 'full'
@@ -270,6 +307,7 @@ class OpenFetch implements PositionHolder {
 
   #close(): void {
     this.#open.delete(this)
+    this.#releaseRecords()
     for (const { stream } of this.#cursors) stream.outputs.readers.delete(this)
   }
 }

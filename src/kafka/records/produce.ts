@@ -24,6 +24,7 @@ import { ErrorCode, malformedRequest } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int64, nullableString, string, struct, type Written } from '../wire/fields.ts'
 import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
+import { HookMemory } from './hook-memory.ts'
 import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
 import { readBatch, RefusedBatch } from './read-batch.ts'
 import { ResumedProducers } from './resumed-producers.ts'
@@ -92,6 +93,8 @@ const errorCodes = {
 
 /** The records of a request may expand to this multiple of `limits.packetBytes`. */
 const maxExpansion = 8
+/** The heap of a decoded record. */
+const messageBytes = 256
 
 interface ProducedPartition {
   readonly name: string
@@ -109,16 +112,22 @@ export class Producers implements KafkaService {
   ]
   readonly #context: KafkaContext
   readonly #gate: ProduceGate
+  readonly #hookMemory: HookMemory
   readonly #resumed = new ResumedProducers()
   readonly #refusals = new TemporaryRefusals()
 
   constructor(context: KafkaContext) {
     this.#context = context
     this.#gate = new ProduceGate(context)
+    this.#hookMemory = new HookMemory(context.broker.parts)
   }
 
   tick(): void {
     this.#gate.tick()
+  }
+
+  closed(peer: Peer): void {
+    this.#hookMemory.release(peer)
   }
 
   /** A random id needs no agreement between nodes, and is not repeated after a restore from a backup. */
@@ -161,10 +170,13 @@ export class Producers implements KafkaService {
     inOrder(
       all,
       (partition, next) =>
-        this.#append(peer, partition, budget, (log) => {
-          if (log) logs.push(log)
-          if (peer.state !== 'closed') next()
-        }),
+        this.#hookMemory.admit(peer, () =>
+          this.#append(peer, partition, budget, (log) => {
+            this.#hookMemory.release(peer)
+            if (log) logs.push(log)
+            if (peer.state !== 'closed') next()
+          }),
+        ),
       finish,
     )
   }
@@ -214,7 +226,15 @@ export class Producers implements KafkaService {
     const { limits, store, memory } = this.#context.broker.parts
     const { leftBytes } = budget
     try {
-      return readBatch(asBuffer(records), { topic, publisher: peer.session, limits, budget, areKept: !store.hasDisk })
+      const batch = readBatch(asBuffer(records), {
+        topic,
+        publisher: peer.session,
+        limits,
+        budget,
+        areKept: !store.hasDisk,
+      })
+      this.#hookMemory.take(peer, records.length + leftBytes - budget.leftBytes + messageBytes * batch.messages.length)
+      return batch
     } catch (error) {
       if (error instanceof RefusedBatch) return error
       throw error

@@ -148,7 +148,7 @@ async function logIn({ kafka }: Addresses): Promise<void> {
     const records = await readTopic(kafka[1]!, 'private', saslFlags(mechanism))
     expect(records.map(({ payload }) => payload)).toContain(mechanism)
   }
-  const refused = new Program('kcat', ['-b', kafka[2]!, '-L', '-m', '60', ...saslFlags('PLAIN', 'wrong')])
+  const refused = new Program('kcat', ['-b', kafka[2]!, '-L', ...saslFlags('PLAIN', 'wrong')])
   await refused.err.until('SASL authentication error')
   await refused.kill()
 }

@@ -38,5 +38,6 @@ export function saslFlags(mechanism: string, given = password): string[] {
     'sasl.username=ann',
     `sasl.password=${given}`,
   ]
-  return settings.flatMap((setting) => ['-X', setting])
+  // Checking the password can take longer than kcat waits for metadata.
+  return ['-m', '60', ...settings.flatMap((setting) => ['-X', setting])]
 }

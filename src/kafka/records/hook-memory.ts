@@ -1,0 +1,37 @@
+import type { BrokerParts } from '../../broker/parts.ts'
+import { holdWhileConnected, type Peer } from '../../clients/peer.ts'
+import { MessageRoom, RoomAccount } from '../../sessions/message-room.ts'
+
+/** Limits the decoded batches that wait for `authorizePublish`. A connection has at most one. */
+export class HookMemory {
+  readonly #parts: BrokerParts
+  readonly #room: MessageRoom
+  readonly #accounts = new Map<Peer, RoomAccount>()
+
+  constructor(parts: BrokerParts) {
+    this.#parts = parts
+    this.#room = new MessageRoom(() => parts.memory.tableBytes)
+  }
+
+  /** Holds a producer until its next batch may be decoded. `release` must follow. */
+  admit(peer: Peer, then: () => void): void {
+    if (!this.#parts.hooks.authorizePublish) return then()
+    const wait = (done: () => void): void => {
+      const account = new RoomAccount(this.#room, peer.session!.owner, done)
+      this.#accounts.set(peer, account)
+      if (account.admits()) done()
+    }
+    holdWhileConnected<void>(peer, wait, then)
+  }
+
+  take(peer: Peer, bytes: number): void {
+    this.#accounts.get(peer)?.holdCopy(bytes, 0)
+  }
+
+  release(peer: Peer): void {
+    const account = this.#accounts.get(peer)
+    this.#accounts.delete(peer)
+    // At once, the batches of the waiting producers would run inside each other.
+    if (account) this.#parts.clock.endOfTurn(() => account.close())
+  }
+}
