@@ -41,6 +41,10 @@ const preview = z.object({
   truncated: z.boolean().optional().describe('`payload` has only the first bytes.'),
   format: z.string().optional().describe('That of the topic in `formats`.'),
   decoded: z.string().optional().describe('The payload in that format, as JSON text with exact integers.'),
+  bytesFields: z
+    .array(z.array(z.string()))
+    .optional()
+    .describe('Paths of the first fields of `decoded`, or of its items, that are bytes in Base64.'),
   decodeError: z.string().optional().describe('Why there is no `decoded`.'),
   birthNote: z.string().optional().describe('Names from the Sparkplug birth, for testing an output with this message.'),
 })

@@ -129,6 +129,42 @@ test.each([
   for (const part of parts) expect(messages[0]!.why ?? messages[0]!.preview.join()).toContain(part)
 })
 
+test.each([
+  ['spBv1.0/g/DBIRTH/e/d', 'spBv1.0/g/NBIRTH/#', { edge_node: 'e', device: 'd' }],
+  ['site/spBv1.0/g/DBIRTH/e/d', 'site/spBv1.0/g/NBIRTH/#', { edge_node: 'e', device: 'd' }],
+  ['/spBv1.0/spBv1.0/DATA/NCMD/e', '/spBv1.0/spBv1.0/DATA/NCMD/#', { edge_node: 'e', device: '' }],
+  ['$sparkplug/certificates/a/b/spBv1.0/g/NBIRTH/e', 'a/b/spBv1.0/g/NBIRTH/#', { edge_node: 'e', device: '' }],
+  ['copy/of/line7/DATA', 'copy/of/+/DATA', { topic: 'copy/of/line7/DATA', device: 'line7' }],
+])('a Sparkplug payload on %s gives rows that name their source', async (topic, filter, source) => {
+  const { stored } = await outputNode({
+    connectors: { db: { to: 'postgres://godwit@127.0.0.1:1/db' } },
+    formats: [{ filter: '#', format: 'sparkplug' }],
+  })
+  const proposal = propose(topic, [{ format: 'sparkplug' }])
+  expect(proposal.filters[0]).toBe(filter)
+  const payload = encoded({ metrics: [{ name: 'm', datatype: 3, intValue: 1 }] }).toString('base64')
+  const { messages } = await stored.preview('t', definitionOf(proposedDraft(proposal, database)), {
+    messages: [{ topic: topic.replace('$sparkplug/certificates/', ''), payload, encoding: 'base64' }],
+  })
+  expect(JSON.parse(messages[0]!.preview[0]!)).toMatchObject({ ...source, metric: 'm', value: '1' })
+})
+
+test.each([
+  ['a1616141ff', 'payload.a bytea'],
+  ['a1616143a4cf12', 'payload.a bytea'],
+  ['a16161a1616240', 'payload.a.b bytea'],
+  ['a16161642f773d3d', 'payload.a text'],
+  ['a161618141ff', 'payload.a jsonb'],
+  ['82a16161f6a1616143a4cf12', 'item.a bytea'],
+  ['43a4cf12', 'dyn(payload) bytea'],
+])('the CBOR payload %s gives the column %s', async (hex, expected) => {
+  const { node } = await outputNode({ formats: [{ filter: 't', format: 'cbor' }] })
+  node.broker.inject({ topic: 't', payload: Buffer.from(hex, 'hex'), qos: 0, retain: true })
+  const { items } = await localCalls(() => node.api)(api.topics.search, { text: 't', payload: true })
+  const { fields } = propose('t', [items[0]!.retained!])
+  expect(fields.map(({ expression, type }) => `${expression} ${type}`)).toEqual([expected])
+})
+
 test('a preview shows bytes, although it does not know that their column has the type bytea', async () => {
   const { node } = await outputNode({ connectors: { db: { to: 'postgres://godwit@127.0.0.1:1/db' } } })
   const definition = definitionOf(proposedDraft(propose('t', [binary]), database))
@@ -156,7 +192,6 @@ test.each([
     'payload.a boolean',
   ],
   ['empty and cut payloads', [text(''), { ...text('{"a'), truncated: true }, text('1')], 1, 'payload numeric'],
-  ['decoded bytes', [{ ...binary, decoded: '{"a":"/w=="}' }], 1, 'payload.a bytea'],
   ['too many fields', [text(wide)], 51, 'payload jsonb'],
 ])('the last column for %s', (_, samples, count, last) => {
   expect(
@@ -195,9 +230,22 @@ test.each([
   ['9007199254740993', 'double precision', 'rounds'],
   ['9007199254740993', 'numeric', undefined],
   ['\\xff', 'text', 'refuses'],
+  ['a\0', 'text', 'refuses'],
+  ['a\0', 'bytea', undefined],
+  ['on', 'uuid', 'refuses'],
+  ['{A0EEBC99-9c0b4ef8-bb6d6bb9-bd380a11}', 'uuid', undefined],
+  ['on', 'date', 'refuses'],
+  ['true', 'timestamp with time zone', 'refuses'],
+  ['{"a":1}', 'timestamptz', 'refuses'],
+  ['1900000000', 'timestamptz', undefined],
+  ['infinity', 'timestamptz', undefined],
+  ['off', 'numeric(5,2)', 'refuses'],
+  ['[1]', 'numeric(5,2)[]', undefined],
+  ['open', 'character varying(3)', 'refuses'],
+  ['off', 'character varying(3)', undefined],
   ['off', 'numeric', 'refuses'],
   ['off', 'boolean', undefined],
   ['open', 'boolean', 'refuses'],
-])('%s in a column of the type %s', (cell, type, misfit) => {
+])('%j in a column of the type %s', (cell, type, misfit) => {
   expect(misfitOf(cell, type)).toBe(misfit)
 })

@@ -65,6 +65,7 @@ test('five clicks lead from the topic tree to the rows of a JSON device, whose o
   await shows(ui.card('Columns'), 'Did you mean payload.air?')
   await expression.fill('topic')
   await shows(ui.card('Columns'), 'double precision refuses the value plant/')
+  await shows(ui.card('Preview'), 'would become a dead letter: column air_c')
   await expression.fill('1 +')
   await shows(ui.card('Preview'), 'columns.air_c: ')
   await expression.fill('payload.air["°C"] * 2')

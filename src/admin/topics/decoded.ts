@@ -6,8 +6,9 @@ import type { SeenValue } from '../../monitoring/topic-values.ts'
 import { toJson } from '../../outputs/json.ts'
 import { inTurns } from '../../outputs/pausable.ts'
 import type { Steps } from '../../util/steps.ts'
+import { bytesFieldsOf } from './bytes-fields.ts'
 
-type DecodedFields = Pick<TopicValue, 'format' | 'decoded' | 'decodeError' | 'birthNote'>
+type DecodedFields = Pick<TopicValue, 'format' | 'decoded' | 'bytesFields' | 'decodeError' | 'birthNote'>
 
 const maxAnswerCharacters = 2 * 1024 * 1024
 
@@ -41,7 +42,10 @@ export class AnswerDecoder {
       const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote)
       const decoded = yield* inTurns(() => toJson(value))
       this.#characters += decoded.length
-      return decoded.length > maxAnswerCharacters ? noRoom : { decoded, ...(birthNote !== undefined && { birthNote }) }
+      if (decoded.length > maxAnswerCharacters) return noRoom
+      const bytesFields = yield* bytesFieldsOf(value)
+      this.#characters += JSON.stringify(bytesFields).length
+      return { decoded, ...(bytesFields.length > 0 && { bytesFields }), ...(birthNote !== undefined && { birthNote }) }
     } catch (error) {
       if (!(error instanceof FormatError)) throw error
       return { decodeError: error.message }

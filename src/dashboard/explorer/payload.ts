@@ -6,6 +6,7 @@ export interface Payload {
   readonly truncated?: boolean | undefined
   readonly format?: string | undefined
   readonly decoded?: string | undefined
+  readonly bytesFields?: readonly (readonly string[])[] | undefined
   readonly decodeError?: string | undefined
 }
 

@@ -155,7 +155,11 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
                 messages.length === 0 ? (
                   <Empty>No message yet. The next one of up to 64 KiB appears here.</Empty>
                 ) : (
-                  <DraftRows kind={kind} messages={messages} />
+                  <DraftRows
+                    kind={kind}
+                    columns={table.data?.exists ? table.data.columns : filledRows(draft.maps['columns'])}
+                    messages={messages}
+                  />
                 )
               }
             </Loaded>

@@ -3,7 +3,7 @@ import type { DraftPreview } from '../../api/stored-outputs.ts'
 import { Card, Empty } from '../components/display.tsx'
 import { verbatim } from '../components/form.tsx'
 import { many, visible } from '../format.ts'
-import { misfitOf, type PreviewRow, readsField, rowOf } from './cells.ts'
+import { misfitOf, type PreviewRow, readsField, rowOf, typeIn } from './cells.ts'
 import type { Setting } from './draft.ts'
 import { columnTypes, type ProposedColumn } from './proposal.ts'
 
@@ -44,8 +44,7 @@ export function Expressions({
             const [name, which] = [row.name.trim(), `${noun} ${at + 1}`]
             const edit = (part: keyof ProposedColumn) => (event: { currentTarget: { value: string } }) =>
               onChange(rows.with(at, { ...row, [part]: event.currentTarget.value }))
-            const typeIn = (wanted: string): string | undefined => existing?.find((one) => one.name === wanted)?.type
-            const type = existing ? (typeIn(name) ?? typeIn(name.toLowerCase())) : row.type
+            const type = existing ? typeIn(existing, name) : row.type
             const fault = error?.split(`definition.${key}.${name}: `)[1]
             const note = fault ?? misfitNote(name, type ?? '', results) ?? missingNote(row.expression, messages)
             const noteId = note && `${key}-note-${at}`

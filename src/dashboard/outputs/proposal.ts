@@ -24,6 +24,7 @@ export interface Proposal {
   readonly fields: readonly ProposedColumn[]
 }
 
+type RowSource = Pick<Proposal, 'name' | 'filters' | 'tags'>
 type ColumnType = ProposedColumn['type']
 const column = (name: string, expression: string, type: ColumnType = 'text'): ProposedColumn => ({
   name,
@@ -38,21 +39,26 @@ const mostNameBytes = 56
 
 export function propose(topic: string, samples: readonly Payload[]): Proposal {
   const levels = topic.split('/')
-  if (samples.some(({ format }) => format === 'sparkplug') && levels.length > 3)
-    return ofSparkplug(topic.replace(/^\$sparkplug\/certificates\//, '').split('/'))
+  const hasMetrics = samples.some(({ format }) => format === 'sparkplug')
+  const ofEdge = hasMetrics ? ofEdgeTopic(topic.replace(/^\$sparkplug\/certificates\//, '')) : undefined
+  if (ofEdge) return withMetrics(ofEdge)
   const ids = levels.flatMap((level, at) => (at > 0 && isId(level, at === levels.length - 1) ? [at] : []))
   const tags = [
     column('topic', 'topic'),
     ...ids.map((at) => column(ids.length === 1 ? 'device' : `level_${at}`, `levels[${at}]`)),
   ]
+  const source: RowSource = {
+    name: outputName(levels.filter((_, at) => !ids.includes(at))),
+    filters: [levels.map((level, at) => (ids.includes(at) ? '+' : level)).join('/')],
+    tags,
+  }
+  if (hasMetrics) return withMetrics(source)
   const { fields, ...each } = ofPayloads(samples)
   const taken = new Set(['time', ...tags.map(({ name }) => name)])
   return {
-    name: outputName(levels.filter((_, at) => !ids.includes(at))),
-    filters: [levels.map((level, at) => (ids.includes(at) ? '+' : level)).join('/')],
+    ...source,
     ...each,
     time: 'time',
-    tags,
     fields: fields.map((field) => {
       const name = unusedName(columnName(field.name), taken)
       taken.add(name)
@@ -72,15 +78,29 @@ function isId(level: string, isLast: boolean): boolean {
   return isLast ? /^\d+$|-\d|\d{3}/.test(level) : /\d/.test(level) && !/^v\d[\d.]*$/i.test(level)
 }
 
-/** One row for each metric, as a message has only those that have changed. Births have the first values. */
-function ofSparkplug([prefix, group = '', kind = '']: readonly string[]): Proposal {
+/** A bridge can put levels before the namespace. Undefined: it is no topic of an edge node or device. */
+function ofEdgeTopic(topic: string): RowSource | undefined {
+  const found = /(?:^|\/)spBv1\.0\/([^/]+)\/([ND](?:BIRTH|DATA|DEATH|CMD))((?:\/[^/]+){1,2})$/.exec(topic)
+  if (found === null) return undefined
+  const [, group = '', kind = '', rest = ''] = found
+  const start = topic.slice(0, -(kind + rest).length)
+  const edgeLevel = start.split('/').length
+  // Births have the first values.
   const kinds = /BIRTH|DATA/.test(kind) ? ['NBIRTH', 'NDATA', 'DBIRTH', 'DDATA'] : [kind]
   return {
-    name: outputName([group, 'metrics']),
-    filters: kinds.map((one) => `${prefix}/${group}/${one}/#`),
+    name: outputName([topic.slice(0, found.index), group, 'metrics']),
+    filters: kinds.map((one) => `${start}${one}/#`),
+    tags: [column('edge_node', `levels[${edgeLevel}]`), column('device', `levels[?${edgeLevel + 1}].orValue('')`)],
+  }
+}
+
+/** One row for each metric, as a message has only those that have changed. */
+function withMetrics(source: RowSource): Proposal {
+  return {
+    ...source,
     each: 'payload.metrics',
     time: 'item.?timestamp.orValue(time)',
-    tags: [column('edge_node', 'levels[3]'), column('device', "levels[?4].orValue('')"), column('metric', 'item.name')],
+    tags: [...source.tags, column('metric', 'item.name')],
     fields: [
       column('value', 'type(item.value) in [int, uint, double] ? item.value : null', 'numeric'),
       column('value_bool', 'type(item.value) == bool ? item.value : null', 'boolean'),
@@ -96,12 +116,12 @@ function ofPayloads(samples: readonly Payload[]): Pick<Proposal, 'each' | 'field
   const whole = column('payload', 'payload', 'jsonb')
   const usable = samples.map(readable).filter(({ payload, decodeError }) => payload && decodeError === undefined)
   if (usable.some(({ encoding }) => encoding === 'base64')) return { fields: [column('payload', 'raw', 'bytea')] }
-  const parse = samples.some(({ decoded }) => decoded !== undefined) ? parsedWithBytes : parsed
-  const values = usable.filter(({ truncated }) => !truncated).map(({ payload }) => parse(payload!))
+  const values = usable.filter(({ truncated }) => !truncated).map(({ payload }) => parsed(payload!))
   if (values.includes(undefined)) return { fields: [column('value', 'text')] }
   const items = values.flat()
   const isList = values.every(Array.isArray) && items.length > 0 && items.every(isObject)
-  const fields = isList ? columnsOf(items, 'item', []) : columnsOf(values, 'payload', [])
+  const bytes = new Set(samples.flatMap(({ bytesFields = [] }) => bytesFields.map((path) => JSON.stringify(path))))
+  const fields = isList ? columnsOf(items, 'item', [], bytes) : columnsOf(values, 'payload', [], bytes)
   // The fields without a column must not get lost.
   const rest = fields.length > mostFields ? [isList ? column('item', 'item', 'jsonb') : whole] : []
   return { ...(isList && { each: 'payload' }), fields: [...fields.slice(0, mostFields), ...rest] }
@@ -122,35 +142,37 @@ function parsed(text: string): unknown {
   return numberOf(repaired)
 }
 
-const someBytes = Symbol('bytes')
-
-/** The bytes in a decoded payload are in Base64. Only padding tells them from a word. */
-function parsedWithBytes(json: string): unknown {
-  return JSON.parse(json, (_key, value: unknown) =>
-    typeof value === 'string' && value.length % 4 === 0 && /^[a-z\d+/]+==?$/i.test(value) ? someBytes : value,
-  )
-}
-
 function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** @param all the values that the samples have at one path */
-function columnsOf(all: readonly unknown[], expression: string, path: readonly string[]): ProposedColumn[] {
+/**
+ * @param all the values that the samples have at one path
+ * @param bytes the paths, as JSON, whose texts are bytes in Base64
+ */
+function columnsOf(
+  all: readonly unknown[],
+  expression: string,
+  path: readonly string[],
+  bytes: ReadonlySet<string>,
+): ProposedColumn[] {
   const values = all.filter((value) => value !== null)
   const members = new Map<string, unknown[]>()
   if (path.length < mostDepth && values.every(isObject))
     for (const [key, value] of values.flatMap((one) => Object.entries(one)))
       (members.get(key) ?? members.set(key, []).get(key)!).push(value)
-  if (members.size === 0) return [column(path.join('_'), expression, typeOf(values))]
-  return [...members].flatMap(([key, inner]) => columnsOf(inner, expression + accessOf(key), [...path, key]))
+  if (members.size > 0)
+    return [...members].flatMap(([key, inner]) => columnsOf(inner, expression + accessOf(key), [...path, key], bytes))
+  const type = typeOf(values, bytes.has(JSON.stringify(path)))
+  // For bytea, `payload` alone is the message before it is decoded.
+  return [column(path.join('_'), type === 'bytea' && expression === 'payload' ? 'dyn(payload)' : expression, type)]
 }
 
 const zonedTime = /^[1-9]\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:?\d\d)$/
 
-function typeOf(values: readonly unknown[]): ColumnType {
+function typeOf(values: readonly unknown[], hasBytes: boolean): ColumnType {
   if (values.length === 0 || values.some((value) => typeof value === 'object')) return 'jsonb'
-  if (values.includes(someBytes)) return 'bytea'
+  if (hasBytes) return 'bytea'
   if (values.every((value) => typeof value === 'boolean')) return 'boolean'
   if (values.every((value) => typeof value === 'string' && zonedTime.test(value))) return 'timestamptz'
   if (!values.every((value) => typeof value === 'number')) return 'text'

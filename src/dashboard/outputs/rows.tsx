@@ -7,7 +7,7 @@ import { Card, Empty, Problem } from '../components/display.tsx'
 import { Table } from '../components/table.tsx'
 import { many, sum, visible } from '../format.ts'
 import { useDebounced } from '../polling.ts'
-import { type PreviewRow, rowOf } from './cells.ts'
+import { misfitOf, type PreviewRow, rowOf, typeIn } from './cells.ts'
 
 const mostRows = 10
 const mostReasons = 3
@@ -43,8 +43,33 @@ function Rows({ kind, texts }: { kind: string; texts: readonly string[] }): VNod
   )
 }
 
+interface DraftRowsProps extends DraftPreview {
+  readonly kind: string
+  /** Of the table, as it is or will be created. */
+  readonly columns: readonly { name: string; type: string }[]
+}
+
+type PreviewedMessage = DraftPreview['messages'][number]
+
+/** The broker makes a preview without the table. One refused value costs all rows of its message. */
+function withRefusal(message: PreviewedMessage, columns: DraftRowsProps['columns']): PreviewedMessage {
+  for (const [name, cell] of message.preview.flatMap((text) => [...rowOf(text)])) {
+    const type = typeIn(columns, name)
+    if (cell === null || type === undefined || misfitOf(cell, type) !== 'refuses') continue
+    return {
+      ...message,
+      result: 'dead-letter',
+      why: `column ${name}: the type ${type} refuses the value`,
+      preview: [],
+      total: 0,
+    }
+  }
+  return message
+}
+
 /** What a draft makes of the samples. */
-export function DraftRows({ kind, messages }: DraftPreview & { kind: string }): VNode {
+export function DraftRows({ kind, columns, messages: converted }: DraftRowsProps): VNode {
+  const messages = kind === 'postgres' ? converted.map((message) => withRefusal(message, columns)) : converted
   const reasons = new Map<string, number>()
   for (const { result, why, missingFields = [] } of messages)
     for (const reason of [
