@@ -38,10 +38,19 @@ const age = z
 const keyRule = 'must be topic, level:N with N from 1, or property:NAME'
 
 const ownFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
-const propertyText = z.string().max(256, 'must have at most 256 characters')
+const propertyText = z.string('must be a text in quotes').max(256, 'must have at most 256 characters')
 const binding = z.strictObject({
   topic: ownFilter,
-  match: z.record(propertyText, z.union([propertyText, z.array(propertyText).min(1)])).optional(),
+  match: z
+    .record(
+      propertyText,
+      z.union(
+        [propertyText, z.array(propertyText).min(1, 'must not be empty')],
+        'must be a text in quotes, or a list of them',
+      ),
+      'must be a map of user properties, with names of at most 256 characters',
+    )
+    .optional(),
 })
 const filterList = z
   .array(z.union([ownFilter, binding], 'must be a topic filter, or { topic, match } with texts as values'))
@@ -49,7 +58,10 @@ const filterList = z
   // Each node announces the definition to the others.
   .refine((list) => JSON.stringify(list).length <= 16_384, 'must have at most 16,384 characters in all')
 const filters = z.union([ownFilter, filterList], {
-  error: ({ input }) => (Array.isArray(input) ? filterList : ownFilter).safeParse(input).error?.issues[0]?.message,
+  error: ({ input }) =>
+    Array.isArray(input) || typeof input === 'string'
+      ? (Array.isArray(input) ? filterList : ownFilter).safeParse(input).error?.issues[0]?.message
+      : 'must be a topic filter, or a list like [a/#, { topic: b/#, match: { NAME: VALUE } }]',
 })
 
 function withBindings<
@@ -68,7 +80,10 @@ function withBindings<
   return { bindings, ...settings, partitions: settings.partitions ?? 1 }
 }
 
-function settingOf({ filter, conditions }: Binding): z.input<typeof filterList>[number] {
+export function filterSettingOf({
+  filter,
+  conditions,
+}: Binding): string | { topic: string; match: Record<string, string[]> } {
   const topic = clientFilter(filter as TopicFilter)
   if (conditions === undefined) return topic
   const valuesOf = (name: string): string[] => conditions.flatMap(([other, value]) => (other === name ? value : []))
@@ -173,7 +188,7 @@ export function settingsOf(definition: ClientDefinition): Settings {
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),
-    ...(bindings && { filter: bindings.map(settingOf) }),
+    ...(bindings && { filter: bindings.map(filterSettingOf) }),
     ...(maxAgeSeconds !== undefined && { maxAge: formatDuration(maxAgeSeconds) }),
   }
 }

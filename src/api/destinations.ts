@@ -42,7 +42,10 @@ const partitionSummary = plainSummary.omit({ name: true, origin: true, filter: t
 })
 
 const destinationSummary = plainSummary.extend({
-  filters: z.array(z.string()).optional().describe('In place of `filter`, if it has several or conditions.'),
+  filters: z
+    .array(z.union([z.string(), z.object({ topic: z.string(), match: z.record(z.string(), z.array(z.string())) })]))
+    .optional()
+    .describe('In place of `filter`, if it has several or conditions.'),
   partitionCount: int.optional().describe('If it has several partitions.'),
   partitions: z
     .array(partitionSummary)

@@ -54,6 +54,7 @@ const stored = z.object({
   definition: storedDefinition,
   revision,
   problem: z.string().optional().describe('Why this node cannot run it.'),
+  warnings: z.array(z.string()).optional().describe('What is valid, but probably not meant.'),
 })
 export type StoredOutput = z.output<typeof stored>
 

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { size } from '../api/destination-settings.ts'
 import { wholeNumber } from '../api/fields.ts'
+import { partitionPrefix } from '../destinations/address.ts'
 import { isTenantTopic } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { readText } from '../message/text.ts'
@@ -212,6 +213,7 @@ function validText(text: string): string {
 
 function localText(text: string): string {
   if (isTenantTopic(text)) throw new Error('must not name topics of tenants; use the key tenant')
+  if (text.startsWith(partitionPrefix)) throw new Error(`topics below ${partitionPrefix} belong to the broker`)
   return validText(text)
 }
 

@@ -79,15 +79,15 @@ function parseYaml(source: string, text: string, problems: Problem[]): ParsedFil
   keepHeaderTexts(document, values)
   const result = checkValues(values, (path) => locate(document, index, path, false).node)
   const ambiguous = [...ambiguousNumbers(document, values)].map(([path, message]) => ({ ...where(path), message }))
-  if (result.success && ambiguous.length === 0) return { source, values: result.data, written: values, where }
-  const found = (result.error?.issues ?? []).flatMap((issue): Problem[] => {
+  if (result.data && ambiguous.length === 0) return { source, values: result.data, written: values, where }
+  const found = result.issues.flatMap((issue): Problem[] => {
     // For maps with free names, the name itself is invalid.
     if (issue.code === 'invalid_key') return [{ ...where(issue.path, true), message: issue.message }]
     if (issue.code !== 'unrecognized_keys') {
       const value = valueAt(values, issue.path)
       const { offset } = locate(document, index, issue.path, false)
       const hint = hintFor(value, text.slice(offset, offset + 80))
-      return [{ ...where(issue.path), message: issueText(issue, value, takesSecret(issue.path)) + hint }]
+      return [{ ...where(issue.path), message: issueText(issue, value, takesSecret(issue.path, values)) + hint }]
     }
     const known = keysAt(issue.path)
     return issue.keys.map((key) => {
@@ -123,7 +123,11 @@ function hintFor(value: unknown, written: string): string {
 }
 
 /** Also the map around such a key, and the whole file: the value may be there without its key. */
-function takesSecret(path: readonly PropertyKey[]): boolean {
+function takesSecret(path: readonly PropertyKey[], values: unknown): boolean {
+  // Here `key` is that of a message. In another kind of output, it may be a misplaced API key.
+  if (path[0] === 'queues' || path[0] === 'streams') return false
+  const to = path[0] === 'outputs' && path[2] === 'key' && valueAt(values, path.with(2, 'to'))
+  if (typeof to === 'string' && /^kafkas?:/i.test(to)) return false
   const key = path.join('.')
   return key === '' || isSecretName(key) || keysAt(path).some(isSecretName)
 }

@@ -9,8 +9,10 @@ const filterKeys = [
     ['bridges', '*', direction],
     ['bridges', '*', direction, 'filter'],
   ]),
+  ...['queues', 'streams'].map((section) => [section, '*', 'filter', 'topic']),
   ['deadLetters', 'filters'],
   ['durabilityByTopic', 'filter'],
+  ['formats', 'filter'],
 ]
 
 const prefixKeys = ['localPrefix', 'remotePrefix'].flatMap((key) => [
@@ -18,23 +20,46 @@ const prefixKeys = ['localPrefix', 'remotePrefix'].flatMap((key) => [
   ['bridges', '*', '*', key],
 ])
 
-/** @param takesList the key can have several filters */
-export function filterWarning(filter: string, takesList: boolean): string | undefined {
+/** @param remedy how to give several filters */
+export function filterWarning(filter: string, remedy = 'write each as its own list item'): string | undefined {
   if (/(^|\/)\*+(\/|$)/.test(filter)) return '* is no wildcard in MQTT; use + for one level, or # for all that follow'
   if (!/[,;]/.test(filter)) return undefined
-  const remedy = takesList ? 'for several, write each as its own list item' : 'only one filter is possible here'
-  return `this is one topic filter that contains a ${filter.includes(',') ? 'comma' : 'semicolon'}; ${remedy}`
+  return `this is one topic filter that contains a ${filter.includes(',') ? 'comma' : 'semicolon'}; for several, ${remedy}`
 }
 
 /** @param written the values of a configuration file */
-export function filterWarnings(written: unknown): [KeyPath, string][] {
+export function filterWarnings(written: unknown, remedy?: string): [KeyPath, string][] {
   const ofFilters = filterKeys.flatMap((keys) =>
     textsAt(written, keys, []).flatMap(([path, filter]): [KeyPath, string][] => {
-      const warning = filterWarning(filter, keys[0] !== 'queues' && keys[0] !== 'streams')
+      const warning = filterWarning(filter, remedy)
       return warning === undefined ? [] : [[path, warning]]
     }),
   )
-  return [...ofFilters, ...prefixWarnings(written)]
+  return [...ofFilters, ...prefixWarnings(written), ...keyWarnings(written)]
+}
+
+/** `level:N` counts from 1, and `levels[N]` of an expression from 0. */
+function keyWarnings(written: unknown): [KeyPath, string][] {
+  const sections = (written ?? {}) as Record<string, Record<string, { key?: string; filter?: unknown }> | undefined>
+  return ['queues', 'streams'].flatMap((section) =>
+    Object.entries(sections[section] ?? {}).flatMap(([name, { key, filter }]): [KeyPath, string][] => {
+      if (!key?.startsWith('level:')) return []
+      const filters = [...textsAt(filter, [], []), ...textsAt(filter, ['topic'], [])].map(([, text]) => text)
+      const warning = levelWarning(Number(key.slice('level:'.length)), filters)
+      return warning === undefined ? [] : [[[section, name, 'key'], `${warning}; levels count from 1`]]
+    }),
+  )
+}
+
+function levelWarning(level: number, filters: readonly string[]): string | undefined {
+  const texts = new Set(
+    filters.map((filter) => filter.split('/')[level - 1] ?? (filter.endsWith('#') ? '#' : undefined)),
+  )
+  const [text] = texts
+  if (texts.size !== 1 || text === '+' || text === '#') return undefined
+  return text === undefined
+    ? `the filter has no level ${level}, so the key is the whole topic`
+    : `level ${level} of the filter is always ${JSON.stringify(text)}, so its messages have the same key`
 }
 
 function prefixWarnings(written: unknown): [KeyPath, string][] {

@@ -122,7 +122,7 @@ export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissio
 export function ruleMistakes({ topics, who }: Rule): [key: string, message: string][] {
   const found: [string, string][] = []
   for (const [at, filter] of topics.entries()) {
-    const message = filterWarning(filter, true)
+    const message = filterWarning(filter)
     if (message !== undefined) found.push([`topics.${at}`, message])
   }
   // The subject of a certificate has commas between its `key=value` pairs.

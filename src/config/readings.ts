@@ -10,13 +10,17 @@ import { isSecretName } from './secrets.ts'
 export type KeyPath = readonly PropertyKey[]
 
 /** Checks the values of a file. A value that its key refuses is replaced by its other reading, if the key accepts that. */
-export function checkValues(values: unknown, nodeAt: (path: KeyPath) => unknown): z.ZodSafeParseResult<FileConfig> {
+export function checkValues(
+  values: unknown,
+  nodeAt: (path: KeyPath) => unknown,
+): { data: FileConfig | undefined; issues: z.core.$ZodIssue[] } {
   const replaced = new Map<string, { readonly before: unknown; isRestored: boolean }>()
   // Some checks run only when others have passed, so there are several rounds. Each value changes at most twice.
   for (;;) {
     const result = fileSchema.safeParse(values)
+    const issues = result.error?.issues.flatMap(innerIssues) ?? []
     let hasChanged = false
-    for (const [key, path] of new Map(result.error?.issues.map(({ path }) => [JSON.stringify(path), path]))) {
+    for (const [key, path] of new Map(issues.map(({ path }) => [JSON.stringify(path), path]))) {
       const known = replaced.get(key)
       const node = nodeAt(path)
       if (!isScalar(node) || known?.isRestored || path.length === 0 || isSecretName(path.join('.'))) continue
@@ -26,8 +30,19 @@ export function checkValues(values: unknown, nodeAt: (path: KeyPath) => unknown)
       setValue(values, path, value)
       hasChanged = true
     }
-    if (!hasChanged) return result
+    if (!hasChanged) return { data: result.data, issues }
   }
+}
+
+/** The filter of a queue or stream has nested forms. Its mistakes are those in the form that has the type of the value. */
+function innerIssues(issue: z.core.$ZodIssue): z.core.$ZodIssue[] {
+  const [section, , key] = issue.path
+  if (issue.code !== 'invalid_union' || key !== 'filter' || (section !== 'queues' && section !== 'streams'))
+    return [issue]
+  const form = issue.errors.find((issues) =>
+    issues.some(({ code, path }) => code !== 'invalid_type' || path.length > 0),
+  )
+  return form?.flatMap((inner) => innerIssues({ ...inner, path: [...issue.path, ...inner.path] })) ?? [issue]
 }
 
 /** Finds numbers like `10.000`, which is ten thousand in many languages. */

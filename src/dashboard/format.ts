@@ -68,3 +68,9 @@ export function payloadText({
 export function sum<Item>(items: readonly Item[], value: (item: Item) => number): number {
   return items.reduce((total, item) => total + value(item), 0)
 }
+
+/** Several as JSON, which the form of a queue accepts. A filter can contain any separator. */
+export function filtersText(filters: readonly unknown[]): string | undefined {
+  const [first] = filters
+  return filters.length <= 1 && (typeof first === 'string' || first === undefined) ? first : JSON.stringify(filters)
+}

@@ -8,6 +8,7 @@ import {
 import { type ChannelMember, ChannelKind, noChannel, type OpenChannel } from '../cluster-port/channel.ts'
 import type { Collection, Collections } from '../collections/collections.ts'
 import { type Connectors, storedOutputOf } from '../config/connectors.ts'
+import { filterWarnings } from '../config/filter-warnings.ts'
 import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefinition } from '../outputs/definition.ts'
 import type { Outputs } from '../outputs/outputs.ts'
 import { waitingOutput } from '../outputs/waiting.ts'
@@ -95,7 +96,19 @@ export class NodeStoredOutputs implements OutputStore {
     const { kind, definition } = row
     const revision = fingerprint(JSON.stringify([this.#rows.incarnationOf(name), kind, definition]))
     const problem = this.isInFile(name) ? hiddenProblem : this.#loaded.get(name)?.problem
-    return { name, kind, definition, revision, ...(problem !== undefined && { problem }) }
+    return {
+      name,
+      kind,
+      definition,
+      revision,
+      ...(problem !== undefined && { problem }),
+      ...this.warningsOf(definition),
+    }
+  }
+
+  warningsOf(definition: StoredDefinition): Pick<StoredOutput, 'warnings'> {
+    const found = filterWarnings({ [definition.filter === undefined ? 'bridges' : 'outputs']: { definition } })
+    return found.length === 0 ? {} : { warnings: found.map(([path, text]) => `${path.slice(1).join('.')}: ${text}`) }
   }
 
   isInFile(name: string): boolean {

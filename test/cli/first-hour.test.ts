@@ -172,7 +172,7 @@ durabilityByTopic: [{ filter: 'a, b', durability: os }]
   const { broker } = await start()
   await broker.err.until('durabilityByTopic.0.filter')
   expect(warned(broker.err.text)).toEqual(keys)
-  expect((await run('streams add t --filter a,b')).err).toContain('contains a comma; only one filter is possible')
+  expect((await run('streams add t --filter a,b')).err).toContain('contains a comma; for several, repeat the flag')
   // The start would dial a bridge, and the check does not.
   edit(
     'godwit.yaml',

@@ -134,6 +134,28 @@ test('a loop of outputs ends, and their number is limited', async () => {
   await eventually(async () => (await outputs.get('o0'))?.warning).toContain('in a loop')
 })
 
+test('a definition cannot name an unknown tenant, or the topics of partitions', async () => {
+  const { stored } = await outputNode({ tenants: { north: {} }, connectors: { far: { to: 'mqtt://127.0.0.1:1' } } })
+  const copy = { to: 'topic', filter: 'a', topic: "'b'" } as const
+  await stored.create('o', { ...copy, tenant: 'north' })
+  await expect(stored.update('o', { ...copy, tenant: 'south' })).rejects.toThrow('definition.tenant: ')
+  await expect(stored.create('b', { connector: 'far', in: '#', localPrefix: '$godwit-partition/' })).rejects.toThrow(
+    'belong to the broker',
+  )
+})
+
+test('the commands warn about doubtful filters and keys, and list conditions', async () => {
+  const { run } = await startAdministered()
+  const file = new AuthFiles().write('o.json', JSON.stringify({ to: 'topic', filter: 'a, b/#', topic: "'c'" }))
+  for (const words of [['add', '--dry-run'], ['add'], ['update']])
+    expect.soft((await run(['outputs', ...words, 'o', file])).err).toMatch(/warning: definition.filter: .* comma/)
+  const filter = '{"topic":"o/#","match":{"p":["x"]}}'
+  expect
+    .soft((await run(['streams', 'add', 's', '--filter', filter, '--key', 'level:1'])).err)
+    .toContain('warning: --key: ')
+  expect((await run(['streams', 'ls'])).out).toContain(filter)
+})
+
 test('two bridges of one connector have their own sessions', async () => {
   const remote = await outputNode({})
   const { stored } = await outputNode({ connectors: { far: { to: remote.node.listeners[0]!.url } } })

@@ -198,3 +198,12 @@ test('a computed pattern may have the repetitions of an id', () => {
   const payload = { p: '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$', t: '01234567-89ab-cdef-0123-456789abcdef' }
   expect(json('payload.t.matches(payload.p)', JSON.stringify(payload))).toBe('true')
 })
+
+test.each([
+  ['1', '+1', 901n],
+  ['false', '||false', false],
+  ['true', '&&true', true],
+])('a long chain %s%s… is evaluated or refused', (first, next, value) => {
+  expect(compileExpression(first + next.repeat(900)).evaluate(record('{}'))).toBe(value)
+  expect(expression.safeParse(first + next.repeat(9000)).error?.message).toContain('is not a valid expression')
+})

@@ -1,6 +1,6 @@
 import { baseAddress, partitionIndex } from '../../destinations/address.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
-import { settingsOf } from '../../api/destination-settings.ts'
+import { filterSettingOf, settingsOf } from '../../api/destination-settings.ts'
 import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/destinations.ts'
 import { sum } from '../../api/units.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
@@ -9,7 +9,7 @@ import type { PendingStream } from '../../destinations/creation/pending-streams.
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import type { ClientDefinition } from '../../destinations/definition.ts'
+import type { ClientDefinition, Definition } from '../../destinations/definition.ts'
 
 export function summaryOf({ destination, state, isLeaving }: HostedDestination, node: string): SourceSummary {
   const { address, definition, messages, bytes, received } = destination
@@ -21,14 +21,17 @@ export function summaryOf({ destination, state, isLeaving }: HostedDestination, 
     node,
     origin: state.origin,
     state: state.isRetired || isLeaving ? 'moved' : destination.rejects ? 'full' : 'active',
-    ...{ filter: definition.filter, messages, bytes, received },
-    ...(definition.kind !== 'buffer' &&
-      definition.bindings && { filters: definition.bindings.map(({ filter }) => filter) }),
+    ...{ ...filtersOf(definition), messages, bytes, received },
     consumers: sum(readers, ({ members }) => members.all.length),
     inFlight: sum(readers, ({ inFlight }) => inFlight),
     acknowledged: sum(permanent, ({ acknowledged }) => acknowledged),
     redelivered: sum(permanent, ({ redelivered }) => redelivered),
   }
+}
+
+function filtersOf(definition: Definition): Pick<SourceSummary, 'filter' | 'filters'> {
+  const bindings = definition.kind === 'buffer' ? undefined : definition.bindings
+  return { filter: definition.filter, ...(bindings && { filters: bindings.map(filterSettingOf) }) }
 }
 
 export function detailsOf(hosted: HostedDestination, node: string): SourceDetails {
@@ -52,7 +55,7 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
 
 export function pendingSummaryOf(name: string, { definition }: PendingStream, node: string): SourceSummary {
   const counts = { messages: 0, bytes: 0, received: 0, consumers: 0, inFlight: 0, acknowledged: 0, redelivered: 0 }
-  return { name, node, origin: 'api', state: 'pending', filter: definition.filter, ...counts }
+  return { name, node, origin: 'api', state: 'pending', ...filtersOf(definition), ...counts }
 }
 
 export function pendingDetailsOf(name: string, pending: PendingStream, node: string): SourceDetails {

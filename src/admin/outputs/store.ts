@@ -13,6 +13,7 @@ export interface OutputStore {
   /** As in `Channel`. */
   whenForwarded(then: () => void): void
   get(name: string): StoredOutput | undefined
+  warningsOf(definition: StoredDefinition): Pick<StoredOutput, 'warnings'>
   isInFile(name: string): boolean
   /** @returns the mistake, if there is one */
   compile(name: string, definition: StoredDefinition): OutputDefinition | string

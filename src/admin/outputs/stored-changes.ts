@@ -72,7 +72,8 @@ export class StoredOutputChanges {
         throw new AdminProblem(409, 'unsent', `a removed output ${name} has left unsent messages: ${advice}`)
       }
       this.#checkRoom()
-      if (change.dryRun) return { name, kind: output.kind, definition, revision: '' }
+      if (change.dryRun)
+        return { name, kind: output.kind, definition, revision: '', ...this.#store.warningsOf(definition) }
       await this.#store.withBuffer(output, async () => {
         const { directory } = this.#broker.destinations
         if (!(await this.#until(() => directory.takesMessages(bufferAddress(name)))))
@@ -93,7 +94,7 @@ export class StoredOutputChanges {
       const { revision } = this.show(name)
       if ((change.revision ?? revision) !== revision)
         throw new AdminProblem(409, 'changed', `the output ${name} has changed since it was read`)
-      if (change.dryRun) return { name, kind: output.kind, definition, revision }
+      if (change.dryRun) return { name, kind: output.kind, definition, revision, ...this.#store.warningsOf(definition) }
       this.#store.set(output, definition)
       await this.#confirmed(name, call)
       return this.show(name)
@@ -164,6 +165,8 @@ export class StoredOutputChanges {
     }
     const output = this.#store.compile(name, definition)
     if (typeof output === 'string') throw malformed(output)
+    const refusal = output.tenant && this.#broker.parts.tenants.refusal(output.tenant)
+    if (refusal) throw malformed(`definition.tenant: ${refusal}`)
     return { output, states }
   }
 

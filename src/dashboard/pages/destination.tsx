@@ -15,7 +15,7 @@ import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/disp
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, many, payloadText, time, withLocalZone } from '../format.ts'
+import { bytes, many, payloadText, time, withLocalZone, filtersText } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
@@ -98,7 +98,7 @@ function Summary({ kind, ...destination }: SourceSummary & { kind: DestinationKi
   const facts = {
     State: <Badge state={destination.state} />,
     Node: destination.node,
-    Filter: <Code text={destination.filters?.join(' ') ?? destination.filter} />,
+    Filter: <Code text={filtersText(destination.filters ?? [destination.filter])} />,
     'Defined by': origins[destination.origin],
     Messages: destination.messages,
     Size: bytes(destination.bytes),

@@ -8,7 +8,7 @@ import { Badge, Card, ClientLink, Code, Facts, Loaded, Problem } from '../compon
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { bytes, duration, many, visible, withLocalZone, words } from '../format.ts'
+import { bytes, duration, many, visible, withLocalZone, words, filtersText } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { LatestRows } from '../outputs/rows.tsx'
 import { useAnswer } from '../polling.ts'
@@ -84,7 +84,7 @@ function factsOf(output: OutputSummary) {
     Kind: output.kind,
     Destination: <Code text={output.to} />,
     Source:
-      stream === undefined ? <Code text={output.filters.join(' ')} /> : <ClientLink client={`$stream/${stream}`} />,
+      stream === undefined ? <Code text={filtersText(output.filters)} /> : <ClientLink client={`$stream/${stream}`} />,
     'Defined in': output.state === 'removed' ? undefined : output.isStored ? 'the store' : 'a file (read-only)',
     Offset: String(output.offset),
     Lag: many(output.lagMessages, 'message'),

@@ -4,14 +4,14 @@ import type { SourceSummary } from '../../api/destinations.ts'
 import { Create } from '../components/destination-actions.tsx'
 import { Badge, Card, Code } from '../components/display.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
-import { bytes, visible } from '../format.ts'
+import { bytes, visible, filtersText } from '../format.ts'
 import { linkTo } from '../router.ts'
 import { DeadLetters } from './dead-letters.tsx'
 
 const destinationColumns = (kind: string): Column<SourceSummary>[] => [
   { head: 'Name', cell: ({ name }) => <a href={linkTo(kind, { name })}>{visible(name)}</a> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
-  { head: 'Filter', cell: (row) => <Code text={row.filters?.join(' ') ?? row.filter} /> },
+  { head: 'Filter', cell: (row) => <Code text={filtersText(row.filters ?? [row.filter])} /> },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Consumers', cell: (row) => row.consumers, right: true },
   { head: 'In flight', cell: (row) => row.inFlight, right: true, wide: true },

@@ -1,6 +1,7 @@
 import { api, type ApiCall } from '../../../api/index.ts'
 import type { StoredDefinition } from '../../../api/stored-outputs.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
@@ -23,9 +24,10 @@ export async function changeOutputs(
   const { create, update, remove } = api.storedOutputs
   for (const { action, name = '', after } of changes) {
     const change = { name, definition: after as StoredDefinition, dryRun }
-    if (action === 'add') await call(create, change)
-    else if (action === 'change') await call(update, change)
-    else if (!dryRun) {
+    if (action === 'add' || action === 'change') {
+      const { warnings = [] } = await (action === 'add' ? call(create, change) : call(update, change))
+      if (dryRun) for (const warning of warnings) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
+    } else if (!dryRun) {
       const { unsent } = await call(remove, { name })
       if (unsent > 0)
         note(io, `the removed output ${name} keeps ${plural(unsent, 'unsent message')} until godwit outputs rm`)

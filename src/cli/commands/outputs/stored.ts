@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { api } from '../../../api/index.ts'
+import type { StoredOutput } from '../../../api/stored-outputs.ts'
 import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { printJson, printRows, showFlags, type ShowFlags } from '../../support/output.ts'
@@ -55,17 +56,18 @@ function saveCommand(verb: 'add' | 'update', description: string, io: Io): Comma
       const client = await AdminClient.of(flags, io.env)
       const draft = { name, definition, node: flags.node }
       const { create, update, createTable, checkTable } = api.storedOutputs
-      const save = (dryRun: boolean): Promise<unknown> =>
+      const save = (dryRun: boolean): Promise<StoredOutput> =>
         verb === 'add'
           ? client.call(create, { ...draft, dryRun, resume: flags.resume }, changeLimitMs)
           : client.call(update, { ...draft, dryRun }, changeLimitMs)
-      if (flags.dryRun || flags.createTable) await save(true)
       if (flags.createTable) {
+        await save(true)
         const { problem, statement } = await client.call(flags.dryRun ? checkTable : createTable, draft)
         if (problem !== undefined) throw new CliError(Exit.refused, escapeControls(problem))
         if (statement !== undefined) note(io, `would run: ${escapeControls(statement)}`)
       }
-      if (!flags.dryRun) await save(false)
+      const { warnings = [] } = await save(flags.dryRun === true)
+      for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
       note(io, `output ${name} ${flags.dryRun ? 'would be' : 'was'} ${verb === 'add' ? 'created' : 'changed'}`)
     })
 }

@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { api } from '../../../api/index.ts'
 import { definitionSchemas, settingShapes, type DestinationKind } from '../../../api/destination-settings.ts'
 import { flagName } from '../../../api/units.ts'
-import { filterWarning } from '../../../config/filter-warnings.ts'
+import { filterWarnings } from '../../../config/filter-warnings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
@@ -47,10 +47,8 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   const settings = Object.fromEntries(Object.keys(settingShapes[kind]).map((key) => [key, flags[key] ?? kept(key)]))
   const issue = definitionSchemas[kind].safeParse(settings).error?.issues[0]
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
-  for (const filter of [flags.filter].flat()) {
-    const warning = typeof filter === 'string' ? filterWarning(filter, false) : undefined
-    if (warning !== undefined) note(io, `warning: --filter: ${warning}`)
-  }
+  for (const [[, , key], warning] of filterWarnings({ [`${kind}s`]: { settings } }, 'repeat the flag'))
+    note(io, `warning: --${String(key)}: ${escapeControls(warning)}`)
   const { node, state, partitions } = await client.call(routes.set, { ...settings, name })
   if (state === 'pending')
     return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)

@@ -18,7 +18,7 @@ const countColumns: readonly Column<Partial<Pick<SourceSummary, 'messages' | 'by
 
 const columns: readonly Column<SourceSummary>[] = [
   'name',
-  shortened('FILTER', ({ filter, filters }) => filters?.join(' ') ?? filter),
+  shortened('FILTER', ({ filter, filters }) => (filters ? JSON.stringify(filters) : filter)),
   ...countColumns,
   'state',
   'origin',
