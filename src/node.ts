@@ -287,7 +287,8 @@ export class RunningNode {
     this.#logs = options.logLevels
     this.#adminLog = hostOf('admin').log
     this.configuration =
-      configuration && new Reloads(this, configuration, config, this.#adminLog, parts.access.access.audit)
+      configuration &&
+      new Reloads(this, configuration, config, this.#adminLog, parts.access.access.audit, parts.storedOutputs)
   }
 
   /** URL of the admin listener, if there is one. */

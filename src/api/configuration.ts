@@ -33,6 +33,7 @@ const reloadSchema = z.object({
   restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
   disconnected: int.describe('Connected clients that must log in again.'),
   clients: z.array(z.string()).describe('The client ids of some of them.'),
+  warnings: z.array(z.string()).optional().describe('What does not take effect, stops, or is probably not meant.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
   deleted: deletionsSchema.optional().describe('Users that the files no longer have.'),
 })

@@ -24,9 +24,9 @@ const plainSummary = z.object({
   node: z.string().describe('With partitions: their nodes, separated by commas.'),
   origin: z.enum(['configuration', 'api', 'client']).describe('Who has defined it.'),
   state: z
-    .enum(['active', 'full', 'moved', 'pending'])
+    .enum(['active', 'full', 'moved', 'pending', 'partial'])
     .describe(
-      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: it is new and waits for a majority of the nodes, and its messages are kept.',
+      '`full` refuses messages. `moved`: it is moving to another node, or another node takes the new messages. `pending`: it is new and waits for a majority of the nodes, and its messages are kept. `partial`: the nodes that answered have only some of its partitions.',
     ),
   filter: z.string().optional(),
   messages: int.describe('Including those in flight.'),

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import { columnTypes } from '../outputs/table-setup.ts'
+import { closest } from '../platform/spelling.ts'
 import { int } from './fields.ts'
 import { bodyBytes } from './messages.ts'
 import { previewedMessage, sampleFields } from './outputs.ts'
@@ -31,9 +32,7 @@ export const storedDefinition = z
     },
     {
       error: (issue) =>
-        issue.code === 'unrecognized_keys'
-          ? `a stored output cannot have the key ${JSON.stringify(issue.keys[0]!.slice(0, 40))}`
-          : 'must be a map',
+        issue.code === 'unrecognized_keys' ? unknownKey(issue.keys[0]!.slice(0, 40)) : 'must be a map',
     },
   )
   .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
@@ -41,6 +40,11 @@ export const storedDefinition = z
   .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
   .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
 export type StoredDefinition = z.output<typeof storedDefinition>
+
+function unknownKey(key: string): string {
+  const meant = closest(key, ['connector', ...storedKeys])
+  return `a stored output cannot have the key ${JSON.stringify(key)}${meant ? `, did you mean "${meant}"?` : ''}`
+}
 
 function isShallow(value: unknown, levels: number): boolean {
   if (typeof value !== 'object' || value === null) return true

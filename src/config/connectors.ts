@@ -100,8 +100,12 @@ export function storedOutputOf(
 ): OutputDefinition | string {
   const { connector: named, ...own } = definition
   const connector = named === undefined ? undefined : connectors?.get(named)
-  if (named !== undefined && connector === undefined)
-    return `definition.connector: ${named} is not in the section connectors`
+  if (named !== undefined && connector === undefined) {
+    const known = [...(connectors?.keys() ?? [])].join(', ')
+    return `definition.connector: ${named} is not in the section connectors${known && `, which has ${known}`}`
+  }
+  if (connector?.kind === 'bridge' && own.filter !== undefined)
+    return 'definition.filter: for a broker, give out, in or both instead'
   if (connector?.kind !== 'bridge' && own.filter === undefined) return 'definition.filter: is missing'
   const { table = name } = own
   if (connector?.kind === 'postgres' && typeof table === 'string' && /(^|\.)"?(godwit|pg)_/i.test(table))

@@ -32,6 +32,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     config.connectors ?? [],
     ([name, { to }]) => [`connectors.${name}`, comparableDestination(to)] as const,
   )
+  const kafka = listeners.filter(({ isKafka }) => isKafka).map(({ transport }) => transport)
   const sections: Record<string, readonly SettingRow[]> = {
     'log-in': yield* logInRows(config, entrances, hooks),
     permissions: yield* permissionRows(config, entrances, hooks),
@@ -41,6 +42,8 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
     ],
+    // Only its own node serves a partition to Kafka clients.
+    listeners: [['the Kafka listeners', other, kafka.length > 0 && kafka]],
     formats: [['formats', other, config.formats?.map(({ filter, format }) => [filter, format.name, format.settings])]],
     outputs: named(
       'outputs and bridges',

@@ -2,14 +2,17 @@ import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/problem.ts'
 import type { AppliedChanges, Deletions, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
+import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
+import { filterWarnings } from '../config/filter-warnings.ts'
 import { descriptionOf } from '../config/keys.ts'
 import { ConfigError, firstProblems } from '../config/problem.ts'
 import type { Running } from '../config/reload.ts'
 import { changesOf, needsRestart, withoutSecret } from '../config/settings.ts'
 import { tenantWarnings } from '../config/user-tenants.ts'
 import type { Log } from '../host.ts'
+import type { NodeStoredOutputs } from './stored-outputs.ts'
 
 /** Where the configuration of a node comes from. */
 export interface ConfigurationSource {
@@ -27,6 +30,7 @@ export interface ConfigurationSource {
 
 /** The node, as far as a reload needs it. */
 interface ReloadedNode {
+  readonly broker: Broker
   reload(config: Config): Promise<void>
   redefine(config: Config): void
   effectsOf(config: Config): Promise<ReloadEffects>
@@ -40,13 +44,22 @@ export class Reloads implements ConfigurationControl {
   readonly #first: Config
   readonly #log: Log
   readonly #audit: Audit | undefined
+  readonly #outputs: NodeStoredOutputs
   #current: Config
   #last: Promise<unknown> = Promise.resolve()
   /** A reload by signal that has not begun. Further signals need no other one until then. */
   #next: Promise<void> | undefined
 
-  constructor(node: ReloadedNode, source: ConfigurationSource, config: Config, log: Log, audit: Audit | undefined) {
+  constructor(
+    node: ReloadedNode,
+    source: ConfigurationSource,
+    config: Config,
+    log: Log,
+    audit: Audit | undefined,
+    outputs: NodeStoredOutputs,
+  ) {
     this.#node = node
+    this.#outputs = outputs
     this.#source = source
     this.#first = this.#current = config
     this.#log = log
@@ -155,6 +168,7 @@ export class Reloads implements ConfigurationControl {
     const [first, current, then] = [this.#first, this.#current, next].map((config) =>
       this.#source.settings(config, false),
     )
+    const warnings = this.#warningsOf(next)
     return {
       changes: changesOf(current!, then!).filter(({ key }) => !needsRestart(key)),
       restart: changesOf(first!, then!).filter(({ key }) => needsRestart(key)),
@@ -162,7 +176,18 @@ export class Reloads implements ConfigurationControl {
       clients: [...clients],
       subscriptions,
       deleted: await this.#node.deletionsOf(next),
+      ...(warnings.length > 0 && { warnings }),
     }
+  }
+
+  #warningsOf(next: Config): string[] {
+    const problems = filterWarnings(next.file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
+    for (const [address, { partitions = 1 }] of next.destinations ?? []) {
+      const count = this.#node.broker.destinations.partitions.countOf(address)
+      const source = `${address.slice(1).replace('/', 's.')}.partitions`
+      if (partitions < count) problems.unshift({ source, message: `the number cannot shrink, and stays ${count}` })
+    }
+    return [...this.#outputs.problemsWith(next), ...firstProblems(problems)]
   }
 }
 

@@ -7,6 +7,7 @@ import {
 } from '../api/stored-outputs.ts'
 import { type ChannelMember, ChannelKind, noChannel, type OpenChannel } from '../cluster-port/channel.ts'
 import type { Collection, Collections } from '../collections/collections.ts'
+import type { Config } from '../config/config.ts'
 import { type Connectors, storedOutputOf } from '../config/connectors.ts'
 import { filterWarnings } from '../config/filter-warnings.ts'
 import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefinition } from '../outputs/definition.ts'
@@ -115,10 +116,19 @@ export class NodeStoredOutputs implements OutputStore {
     return this.#inFile.some((output) => output.name === name)
   }
 
-  compile(name: string, definition: StoredDefinition): OutputDefinition | string {
+  compile(name: string, definition: StoredDefinition, connectors = this.#connectors): OutputDefinition | string {
     // A later release may have written the row.
     const [issue] = storedDefinition.safeParse(definition).error?.issues ?? []
-    return issue ? `definition: ${issue.message}` : storedOutputOf(name, definition, this.#connectors)
+    return issue ? `definition: ${issue.message}` : storedOutputOf(name, definition, connectors)
+  }
+
+  /** A line for each stored output that does not run with this configuration. */
+  problemsWith({ outputs = [], connectors = new Map() }: Config): string[] {
+    return [...this.#rows.entries()].flatMap(([name, row]) => {
+      if (outputs.some((one) => one.name === name)) return `output ${name}: ${hiddenProblem}`
+      const output = this.#compileRow(name, row, connectors)
+      return typeof output === 'string' ? `the stored output ${name} is blocked: ${output}` : []
+    })
   }
 
   async withBuffer(output: OutputDefinition, work: () => Promise<void>): Promise<void> {
@@ -169,14 +179,23 @@ export class NodeStoredOutputs implements OutputStore {
       problem,
       output: waitingOutput(buffer, kind, problem),
     })
-    if (connector && connector.kind !== kind)
-      return blocked(`the connector ${connector.name} is of the kind ${connector.kind}, not ${kind}`)
     try {
-      const output = this.compile(name, definition)
+      const output = this.#compileRow(name, row, this.#connectors)
       return typeof output === 'string' ? blocked(output) : { madeFrom, output: (await loadOutputs([output]))[0]! }
     } catch (error) {
       return blocked(`${(error as Error).message}; a reload tries again`)
     }
+  }
+
+  #compileRow(
+    name: string,
+    { definition, kind }: StoredOutputRow,
+    connectors: Connectors | undefined,
+  ): OutputDefinition | string {
+    const connector = connectors?.get(definition.connector ?? '')
+    return connector && connector.kind !== kind
+      ? `the connector ${connector.name} is of the kind ${connector.kind}, not ${kind}`
+      : this.compile(name, definition, connectors)
   }
 
   #apply(): void {

@@ -66,10 +66,14 @@ Try it, in two other terminals:
   godwit pub -p PORT -t demo/hello -m hi
 
 Only this machine can connect. To accept clients of other machines without a log-in:
-  godwit start --listen tcp://0.0.0.0:PORT --allow-public
+  give the listeners an address that those can reach, and add --allow-public
 
 `)
     expect(command.out.text).not.toContain(':0')
+  })
+
+  test('has the command that opens a single listener', async () => {
+    expect((await started(anyPort)).out.text).toMatch(/godwit start --listen tcp:\/\/0.0.0.0:\d+ --allow-public/)
   })
 
   test('has no example at a public address', async () => {

@@ -98,6 +98,8 @@ test.for<[string, object, object, string[]]>([
   ['a rule', { permissions: [rule('a')] }, { permissions: [rule('#')] }, ['node-open permissions']],
   ['the acl_file', logIn(), logIn('/passwd', '/wider'), ['node-open permissions']],
   ['the acl_file of a listener', listener(logIn()), listener(logIn('/passwd', '/wider')), ['node-open permissions']],
+  ['a missing Kafka listener', listener({}, 'kafka://127.0.0.1:1'), {}, ['settings-differ listeners']],
+  ['the addresses of Kafka listeners', listener({}, 'kafka://127.0.0.1:1'), listener({}, 'kafka://127.0.0.2:2'), []],
   ['a missing stream', { streams: { s: {} } }, {}, ['settings-differ queues']],
   ['a queue', { queues: { q: {} } }, { queues: { q: { ackSeconds: 5 } } }, ['settings-differ queues']],
   ['the table of an output', output({}), output({ table: 'other' }), ['settings-differ outputs']],

@@ -144,6 +144,12 @@ test('a definition cannot name an unknown tenant, or the topics of partitions', 
   )
 })
 
+test('a wrong key of a definition gets the right one', async () => {
+  const { stored } = await outputNode({ connectors: { far: { to: 'mqtt://127.0.0.1:1' } } })
+  for (const [key, advice] of Object.entries({ colums: 'did you mean "columns"?', filter: 'out, in or both' }))
+    await expect(stored.create('o', { connector: 'far', [key]: 'a' })).rejects.toThrow(advice)
+})
+
 test('the commands warn about doubtful filters and keys, and list conditions', async () => {
   const { run } = await startAdministered()
   const file = new AuthFiles().write('o.json', JSON.stringify({ to: 'topic', filter: 'a, b/#', topic: "'c'" }))

@@ -154,7 +154,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     for (const [address, one] of hosted) byBase.get(baseAddress(address))?.push(one)
     const page = selectPage(byBase.keys(), request, order, (base) => {
       const parts = byBase.get(base)!.map((one) => withPartition(destinations, one, summaryOf(one, this.#node)))
-      if (parts.length > 1) return totalOf(parts)
+      if (parts.length > 1 || parts[0]?.partitions) return totalOf(parts)
       return parts[0] ?? pendingSummaryOf(base.slice(this.addressOf('').length), pending.own.get(base)!, this.#node)
     })
     return { ...page, total: own.filter((address) => partitionIndex(address) === 0).length }

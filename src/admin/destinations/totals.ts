@@ -10,10 +10,12 @@ export function totalOf<Summary extends SourceSummary>(parts: readonly Summary[]
   // At the end of a move, two nodes have a partition.
   const newest = all.toSorted((a, b) => Number(b.state === 'moved') - Number(a.state === 'moved'))
   const partitions = [...new Map(newest.map((one) => [one.partition, one])).values()]
+  const state = states.find((state) => partitions.some((one) => one.state === state)) ?? parts[0]!.state
+  const lacksSome = parts.some(({ partitionCount = 0 }) => partitions.length < partitionCount)
   return {
     ...parts[0]!,
     node: [...new Set(partitions.map(({ node }) => node))].sort().join(),
-    state: states.find((state) => partitions.some((one) => one.state === state)) ?? parts[0]!.state,
+    state: state === 'active' && lacksSome ? 'partial' : state,
     messages: sum(partitions, ({ messages }) => messages),
     bytes: sum(partitions, ({ bytes }) => bytes),
     received: sum(partitions, ({ received }) => received),

@@ -81,10 +81,20 @@ function withUnit(key: string, value: number): string {
 }
 
 async function preview(): Promise<VNode> {
-  const { changes, restart, disconnected, subscriptions, deleted } = await call(api.config.reload, { dryRun: true })
+  const {
+    changes,
+    restart,
+    disconnected,
+    subscriptions,
+    deleted,
+    warnings = [],
+  } = await call(api.config.reload, { dryRun: true })
   const rows = [...changes, ...restart.map((change) => ({ ...change, needsRestart: true }))]
   return (
     <>
+      {warnings.map((warning) => (
+        <p class="notice warn">{visible(warning)}</p>
+      ))}
       {deleted && (
         <p class="notice warn">
           A reload deletes {many(deleted.users, 'user')}, with {many(deleted.sessions, 'session')} on this node:{' '}
@@ -104,8 +114,8 @@ async function preview(): Promise<VNode> {
 }
 
 async function reload(): Promise<string> {
-  const { changes, restart, disconnected, deleted } = await call(api.config.reload, {})
+  const { changes, restart, disconnected, deleted, warnings = [] } = await call(api.config.reload, {})
   const users = deleted ? `, ${many(deleted.users, 'user')} deleted` : ''
   const rest = restart.length > 0 ? ` A restart is needed for ${restart.map(({ key }) => key).join(', ')}.` : ''
-  return `Reloaded: ${many(changes.length, 'setting')} changed${users}, ${many(disconnected, 'client')} disconnected.${rest}`
+  return `Reloaded: ${many(changes.length, 'setting')} changed${users}, ${many(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`
 }

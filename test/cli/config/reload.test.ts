@@ -91,3 +91,22 @@ test('config reload reports a tenant without settings, and deleted users', async
   writeFileSync(join(file, '../passwd'), passwordLine('deb', 'x'))
   expect((await run('config', 'reload')).err).toContain('has deleted 1 user, with 0 sessions on this node\n  dev\n')
 })
+
+test('config reload names the stored outputs that it stops, and partitions that stay', async () => {
+  const hook = "connectors: { c: { to: 'http://127.0.0.1:1/' } }"
+  const { run, write, file } = await started(`${hook}\nstreams: { s: { partitions: 4 } }`)
+  const definition = join(file, '../o.yaml')
+  writeFileSync(definition, '{ connector: c, filter: a }')
+  expect((await run('outputs', 'add', 'o', definition)).code).toBe(0)
+  expect((await run('config', 'reload')).err).not.toContain('warning')
+  for (const [text, warning] of [
+    [hook.replace(' c:', ' d:'), /stored output o is blocked: .*c is not in the section connectors, which has d/],
+    [hook.replace('http', 'mqtt'), /stored output o is blocked: .*of the kind bridge/],
+    [`${hook}\noutputs: { o: { filter: b, to: topic, topic: "'c'" } }`, /output o: .*the stored one is not used/],
+    [`${hook}\nstreams: { s: { partitions: 2 } }`, /streams.s.partitions: .*cannot shrink, and stays 4/],
+    [`${hook}\nqueues: { q: { filter: 'a, b' } }`, /queues.q.filter: .*comma/],
+  ] as const) {
+    write(text)
+    expect.soft((await run('config', 'reload', '--dry-run')).err).toMatch(warning)
+  }
+})

@@ -89,6 +89,7 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   const are = subscriptions === 1 ? 'is' : 'are'
   note(io, `${plural(subscriptions, 'subscription')} ${dryRun ? 'would no longer be' : `${are} no longer`} allowed`)
   if (!dryRun && restart.length > 0) note(io, 'some changes need a restart of the node')
+  for (const warning of report.warnings ?? []) note(io, `warning: ${escapeControls(warning)}`)
 }
 
 function someOf(names: readonly string[], total: number): string {

@@ -39,7 +39,8 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
       `  ${invocation} sub ${target} -t ${rules ? 'TOPIC' : "'demo/#'"} -v`,
       `  ${invocation} pub ${target} -t ${rules ? 'TOPIC' : 'demo/hello'} -m hi`,
     )
-  if (addresses.every(({ host }) => isLoopback(host))) lines.push('', ...localOnlyHint(ofMqtt, logIns, node, startWith))
+  if (addresses.every(({ host }) => isLoopback(host)))
+    lines.push('', ...localOnlyHint(addresses, logIns, node, startWith))
   if (cluster) lines.push('', ...joinHints(cluster, config.file?.name, io))
   return `${lines.join('\n')}\n\n`
 }
@@ -55,9 +56,11 @@ function localOnlyHint(
     return [
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
     ]
-  const port = addresses.find(({ transport }) => transport === 'tcp')?.port ?? 1883
-  const url = `tcp://0.0.0.0:${port}`
   const hint = 'Only this machine can connect. To accept clients of other machines without a log-in:'
+  // The flag replaces all listeners.
+  if (addresses.length > 1 || addresses.some(({ transport, isKafka }) => isKafka || transport !== 'tcp'))
+    return [hint, '  give the listeners an address that those can reach, and add --allow-public']
+  const url = `tcp://0.0.0.0:${addresses[0]?.port ?? 1883}`
   // In a cluster only the flags: the complete commands that follow are for other nodes.
   return node.cluster
     ? [`${hint} --listen ${url} --allow-public`]
