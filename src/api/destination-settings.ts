@@ -105,7 +105,9 @@ function commonShape(defaults: ClientDefinition) {
       .string(keyRule)
       .regex(/^(topic|level:[1-9][0-9]{0,3}|property:.{1,256})$/, keyRule)
       .default(defaults.key)
-      .describe('Key of a message: `topic`, `level:N` of the topic, or `property:NAME` for a user property.'),
+      .describe(
+        'Key of a message: `topic`, `level:N` of the topic, or `property:NAME` for a user property. If that is missing, the topic.',
+      ),
     maxMessages: wholeNumber(1, 1e12).optional().describe('Most messages. Default: no limit.'),
     maxBytes: size.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),
     compress: flag.default(defaults.compress).describe('Compresses closed segments on disk.'),

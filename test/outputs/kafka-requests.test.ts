@@ -114,3 +114,9 @@ test.each([
   sink.close()
   expect([...buffer.state.values()].filter(Boolean)).toEqual([])
 })
+
+test('a server that closes the first connection gives a hint', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.down.add(0).add(1)
+  expect(await reopen(await sinkOf({ to: kafka.to }))).toMatchObject({ why: expect.stringContaining('kafkas://') })
+})

@@ -28,13 +28,20 @@ export function mayBeTooLarge(error: unknown): boolean {
   return error instanceof DroppedRequest || hasError(error, sizeErrors)
 }
 
-export function connectionFailure(error: unknown): Retry | Blocked {
+function connectionFailure(error: unknown): Retry | Blocked {
   const causes = causesOf(error)
   const texts = causes
     .filter(({ errors }) => errors === undefined)
     .map(({ apiId, message }) => (apiId ? `${apiId}: ${message}` : message))
   const why = [...new Set(texts)].join(' ').slice(0, 500)
   return causes.some(needsOperator) ? { type: 'blocked', why } : { type: 'retry', why, isBroken: true }
+}
+
+/** A server gives no reason when it closes the connection of a client that lacks TLS or a log-in. */
+export function openFailure(error: unknown): Retry | Blocked {
+  const failure = connectionFailure(error)
+  if (!/Connection closed|ECONNRESET/.test(failure.why)) return failure
+  return { ...failure, why: `${failure.why} (check the port, and whether the server needs kafkas:// or a username)` }
 }
 
 export function sendFailure(error: unknown): SendResult {

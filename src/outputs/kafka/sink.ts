@@ -3,7 +3,7 @@ import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion } from '../each.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from '../sink.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
-import { connectionFailure, mayBeTooLarge, sendFailure } from './failures.ts'
+import { openFailure, mayBeTooLarge, sendFailure } from './failures.ts'
 import { FormerProducers } from './former-producers.ts'
 import { bytesOfRecords, describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
 
@@ -39,7 +39,7 @@ export class KafkaSink implements Sink {
   open(done: (result: OpenResult) => void): void {
     this.#former ??= new FormerProducers(this.#context)
     this.#client = new KafkaClient(this.#settings, this.#context.host.clock, this.#known)
-    const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), connectionFailure)
+    const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), openFailure)
     this.#answer(opened, done)
   }
 
