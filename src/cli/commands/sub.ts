@@ -105,7 +105,7 @@ async function subscribe(flags: SubFlags, io: Io): Promise<void> {
     return ''
   }
   const decodes = (flags.decode ?? flags.schema ?? flags.type) !== undefined
-  const decoding = decodes ? new (await import('../support/client/decoding.ts')).Decoding(flags) : undefined
+  const decoding = decodes ? new (await import('../support/client/decoding.ts')).Decoding(flags, filters) : undefined
   const plain = printerFor(flags, io)
   const printer = flags.messageRate ? counted : (decoding?.printer(plain, io) ?? plain)
   const inbox = new Inbox(flags, flags.watch && io.stdout.isTTY ? watchPrinter(printer, endpoint) : printer, io.stdout)

@@ -3,6 +3,7 @@ import { FormatError } from '../../../formats/decoded.ts'
 import { cborFormat, type PayloadFormat, protobufFormat, sparkplugFormat } from '../../../formats/formats.ts'
 import { EdgeNodes } from '../../../formats/sparkplug/edge-nodes.ts'
 import { isStateTopic, parseSparkplugTopic } from '../../../formats/sparkplug/topic.ts'
+import { topicMatches } from '../../../message/topic.ts'
 import { toJson } from '../../../outputs/json.ts'
 import { finish } from '../../../util/steps.ts'
 import { type Io, note, usageError } from '../io.ts'
@@ -22,13 +23,15 @@ const maxBirthBytes = 256 * 2 ** 20
 /** For `sub --decode`. It follows the births itself, so it works with any broker. */
 export class Decoding {
   readonly #format: PayloadFormat
+  readonly #filters: readonly string[]
   readonly #edges = new EdgeNodes({ resize: (_, bytes) => this.#resize(bytes) })
   #birthBytes = 0
   /** Of the last message. */
   #birthNote: string | undefined = undefined
 
   /** @throws CliError */
-  constructor(flags: DecodeFlags) {
+  constructor(flags: DecodeFlags, filters: readonly string[]) {
+    this.#filters = filters
     this.#format = formatOf(flags)
   }
 
@@ -55,7 +58,8 @@ export class Decoding {
         })
       } catch (error) {
         if (!(error instanceof FormatError)) throw error
-        note(io, escapeControls(`${topic}: ${error.message}`))
+        const advice = this.#birthNote === undefined ? '' : filterAdvice(topic, this.#filters)
+        note(io, escapeControls(`${topic}: ${error.message}${advice}`))
         return print(message)
       }
     }
@@ -66,6 +70,16 @@ export class Decoding {
     this.#birthBytes += bytes
     return true
   }
+}
+
+/** A message outside the filters looks like a lost birth. Empty: they match all that the edge node of the topic sends. */
+export function filterAdvice(topic: string, filters: readonly string[]): string {
+  const levels = parseSparkplugTopic(topic)?.edge.split('/')
+  if (levels === undefined) return ''
+  const topicOf = (kind: string): string => levels.with(-2, kind).join('/')
+  const sent = ['BIRTH', 'DATA', 'DEATH'].flatMap((kind) => [topicOf(`N${kind}`), `${topicOf(`D${kind}`)}/+`])
+  if (sent.every((name) => filters.some((filter) => topicMatches(filter, name)))) return ''
+  return `. The likely cause is the filter: aliases need all of ${topicOf('+')}/#, and -T hides topics`
 }
 
 function formatOf({ decode, schema, type }: DecodeFlags): PayloadFormat {
