@@ -4,6 +4,7 @@ import { RemoteKeys } from '../access/login/remote-keys.ts'
 import type { Policy } from '../access/rules/rules.ts'
 import type { StoredAccess, StoredUser } from '../access/stored-access.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
+import { reservationsOf } from '../publish/admission/permission-checks.ts'
 import type { Access } from '../broker/connect/authentication.ts'
 import type { IdentityReview } from '../access/identity.ts'
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
@@ -162,7 +163,7 @@ export class NodeAccess {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, permissions, tenants }: Config,
+  { auth, permissions, tenants, presence, formats }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
@@ -176,6 +177,7 @@ export function accessInUse(
     numbered,
     stored,
     tenants,
+    reservations: reservationsOf({ presence, formats }),
   }
 }
 

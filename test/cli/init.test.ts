@@ -22,6 +22,24 @@ test('the configuration admits only users, and limits those who are not admins',
     expect((await godwit(`pub -p ${port} -q 1 -m x ${flags}`.split(' '))).code, flags).toBe(code)
 })
 
+test('admins may read the topics of the broker, and acl test knows which of them nobody writes', async () => {
+  const folder = temporaryFolder()
+  const config = join(folder, 'godwit.yaml')
+  const areAllowed = async (action: string): Promise<boolean[]> => {
+    const ask = (topic: string) =>
+      godwit(['acl', 'test', 'ann', action, topic, '--group', 'admins', '--config', config])
+    const answers = [await ask('$sparkplug/certificates/a'), await ask('$events/a')]
+    return answers.map(({ out }) => out.startsWith('allowed'))
+  }
+  await godwit(['init', folder])
+  expect(await areAllowed('sub')).toEqual([true, true])
+  const text = readFileSync(config, 'utf8').replace('[subscribe,', '[publish,')
+  writeFileSync(config, `${text}presence: true`)
+  expect(await areAllowed('pub')).toEqual([true, false])
+  writeFileSync(config, `${text}formats: [{ filter: 'spBv1.0/#', format: sparkplug }]`)
+  expect(await areAllowed('pub')).toEqual([false, true])
+})
+
 test('without a user the configuration is valid, and the printed command adds one', async () => {
   const folder = temporaryFolder()
   const users = (): number | undefined =>

@@ -7,6 +7,7 @@ import { logInRefusal } from '../../access/identity.ts'
 import { sumOfPreviews } from '../../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../../api/access.ts'
 import type { Random } from '../../host.ts'
+import type { Reservations } from '../../publish/admission/permission-checks.ts'
 import { answerOf, answerRecord } from '../../publish/admission/rule-test.ts'
 import { type ConfiguredTenants, tenantFault } from '../../limits/tenants.ts'
 import { AccessAdmin } from '../access/changes.ts'
@@ -24,6 +25,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly numbered: number
   readonly stored: StoredAccess
   readonly tenants: ConfiguredTenants
+  readonly reservations?: Reservations
 }
 
 /** Users, groups and permission rules. */
@@ -50,7 +52,7 @@ export function accessRoutes(access: () => AccessInUse, clock: SliceClock, rando
 }
 
 function testRules(
-  { policies, users, mosquitto, stored, tenants }: AccessInUse,
+  { policies, users, mosquitto, stored, tenants, reservations }: AccessInUse,
   query: z.output<typeof ruleQuestion>,
 ): z.input<typeof ruleVerdict> {
   const { user, action, client, retain, will } = query
@@ -58,7 +60,7 @@ function testRules(
   const known = users?.get(user) ?? mosquitto?.get(user) ?? stored.users.get(user)
   const subject = { user, groups: known?.groups ?? [], clientId: client }
   const hasTenant = known?.tenant !== undefined
-  const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant }))
+  const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant, reservations }))
   const fault = logInRefusal(users?.get(user) ?? {}, client || undefined) ?? tenantFault(tenants, known?.tenant)
   return answerRecord(query, subject, unlessRefused(answer, fault))
 }

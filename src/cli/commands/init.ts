@@ -46,7 +46,7 @@ permissions:
   - effect: allow
     who: { groups: [admins] }
     actions: [subscribe, receive, shared]
-    topics: ['$SYS/#', '$dlq/#', '$events/#']
+    topics: ['$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#']
   # %u is the user name.
   - effect: allow
     who: everybody

@@ -1,6 +1,5 @@
 import { HookTimeoutError } from '../../access/hooks.ts'
 import { addressOfTopic } from '../../destinations/address.ts'
-import { isAboutEvents } from '../../message/event-topic.ts'
 import { Message } from '../../message/message.ts'
 import { producerOffsetProperty } from '../../message/producer-offset.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
@@ -12,23 +11,19 @@ import type { LeftBy, StoredPublisher, PublishVerdict } from '../../authorizatio
 import type { Receipts } from '../receipts.ts'
 import { type Address, invalidTopic, isForDestination, reservedTopic, storedAddress } from './address.ts'
 import { addressFor, type Origin, republishedBy } from './origins.ts'
-import { publishActions, publishDenial } from './permission-checks.ts'
+import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { isAboutCertificates } from '../../message/original-topic.ts'
 
 type AdmissionParts = PublisherParts &
   Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'>
 
 /** What the layers above decide. */
-export interface AdmissionRules {
+export interface AdmissionRules extends Reservations {
   /** Whether the cluster has a queue or stream with this address, or will have it. */
   readonly hasDestination: (address: string) => boolean
   /** Why nothing is published for a client any more: its user was deleted, or it is banned. */
   readonly withdrawal: (by: LeftBy) => MqttError | undefined
-  /** Presence is on, so only the broker publishes to `$events/…`. */
-  readonly reservesEvents: () => boolean
-  readonly reservesCertificates: () => boolean
 }
 
 /** The origins that are published for a client that was allowed to send them earlier. */
@@ -73,9 +68,8 @@ export class Admission {
     return invalidTopic('there is no queue or stream with this address')
   }
 
-  eventDenial({ topic }: Address): MqttError | undefined {
-    if (isAboutCertificates(topic.shown) && this.rules.reservesCertificates()) return reservedTopic
-    return this.rules.reservesEvents() && isAboutEvents(topic.shown) ? reservedTopic : undefined
+  eventDenial(address: Address): MqttError | undefined {
+    return isReservedBy(this.rules, address) ? reservedTopic : undefined
   }
 
   /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */

@@ -1,4 +1,7 @@
 import { Act } from '../../access/rules/rules.ts'
+import type { FormatRule } from '../../formats/formats.ts'
+import { isAboutEvents } from '../../message/event-topic.ts'
+import { isAboutCertificates } from '../../message/original-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import { notAllowed } from '../../authorization/authorization.ts'
@@ -11,6 +14,28 @@ export const forbiddenFeature = new MqttError(
   'MQTT-3.3.5-2',
   'a rule denies delayed messages or transactions',
 )
+
+/** Topics that belong to the broker only with some settings. */
+export interface Reservations {
+  /** Presence is on, so only the broker publishes to `$events/…`. */
+  readonly reservesEvents: () => boolean
+  readonly reservesCertificates: () => boolean
+}
+
+export function reservationsOf(config: {
+  readonly presence?: boolean | undefined
+  readonly formats?: readonly FormatRule[] | undefined
+}): Reservations {
+  return {
+    reservesEvents: () => config.presence === true,
+    reservesCertificates: () => config.formats?.some(({ format }) => format.name === 'sparkplug') === true,
+  }
+}
+
+export function isReservedBy(reservations: Reservations, { topic }: Address): boolean {
+  if (isAboutCertificates(topic.shown)) return reservations.reservesCertificates()
+  return reservations.reservesEvents() && isAboutEvents(topic.shown)
+}
 
 /** The bits of `Act` that a message needs. */
 export function publishActions(retain: boolean, isWill: boolean): number {

@@ -16,7 +16,13 @@ import { parseFilter, parseTopicName, Topic } from '../../message/topic.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './origins.ts'
-import { forbiddenFeature, publishActions, publishDenial } from './permission-checks.ts'
+import {
+  forbiddenFeature,
+  isReservedBy,
+  publishActions,
+  publishDenial,
+  type Reservations,
+} from './permission-checks.ts'
 import { neededFilters, reservedFilter, subscribeDenial } from '../../destinations/consumers/subscribe-checks.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import { hasOriginal } from '../../message/original-topic.ts'
@@ -26,6 +32,7 @@ import { hasOriginal } from '../../message/original-topic.ts'
 export interface Question {
   /** The client belongs to a tenant. */
   readonly hasTenant?: boolean | undefined
+  readonly reservations?: Reservations | undefined
   readonly user: string
   readonly action: 'pub' | 'sub'
   readonly topic: string
@@ -62,11 +69,12 @@ export interface Basis extends Permitted {
 
 const topics = { named: (name: string): Topic => new Topic(parseTopicName(name), Buffer.from(name)) }
 
-function mayPublish(basis: Basis, { topic, retain = false, will = false }: Question): RuleResult {
+function mayPublish(basis: Basis, { topic, retain = false, will = false, reservations }: Question): RuleResult {
   // Rules apply to topics without the prefix, so the name of the tenant does not matter.
   const prefix = basis.hasTenant ? `${tenantLevel}/any/` : ''
   const address = addressFor(will ? 'will' : 'publish', topics.named(prefix + parseTopicName(topic)), topics)
   if (address instanceof MqttError) return refusedFor('publish', address.message)
+  if (reservations && isReservedBy(reservations, address)) return refusedFor('publish', reservedTopic.message)
   return explainPublishing(basis, address, publishActions(retain, will))
 }
 

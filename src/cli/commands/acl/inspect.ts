@@ -8,6 +8,7 @@ import { type Config, loadConfig } from '../../../config/config.ts'
 import { faultText } from '../../../config/files.ts'
 import { policiesOf } from '../../../config/permissions.ts'
 import { ConfigError } from '../../../config/problem.ts'
+import { reservationsOf } from '../../../publish/admission/permission-checks.ts'
 import { answerOf, answerRecord, type Question, type RuleAnswer } from '../../../publish/admission/rule-test.ts'
 import { tenantFault } from '../../../limits/tenants.ts'
 import type { AclFlags, AclListFlags, AclTestFlags } from '../acl.ts'
@@ -82,7 +83,13 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
   const { retain, will } = flags
   if (question.action === 'sub' && (retain || will)) throw usageError('--retain and --will need pub')
   const byRules = checkUsage('', () =>
-    answerOf(policies, subject, { ...question, retain, will, hasTenant: tenant !== undefined }),
+    answerOf(policies, subject, {
+      ...question,
+      retain,
+      will,
+      hasTenant: tenant !== undefined,
+      reservations: config && reservationsOf(config),
+    }),
   )
   const answer = unlessRefused(
     byRules,
