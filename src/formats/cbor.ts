@@ -10,26 +10,26 @@ import {
   dateOf,
   type Decoded,
   type DecodedMap,
-  emptyMap,
   exactInteger,
   FormatError,
   quoted,
   shortFloat,
   utf8Of,
-  ValueBudget,
+  type ValueBudget,
 } from './decoded.ts'
+import { heapCost } from './heap-cost.ts'
 
 const Initial = { byteChunks: 0x5f, textChunks: 0x7f, float32: 0xfa, end: 0xff } as const
 const Tag = { timeText: 0, unixTime: 1, bignum: 2, negativeBignum: 3, decimal: 4, selfDescribed: 55_799 } as const
 const maxBignumBytes = 64
 
 /** Loads the library. */
-export function cborDecoder(): (bytes: Buffer) => Steps<Decoded> {
+export function cborDecoder(): (bytes: Buffer, budget: ValueBudget) => Steps<Decoded> {
   const library = loadModule('cborg', 'cborg.js') as { Tokenizer: typeof Tokenizer }
   const options = { allowBigInt: true, coerceUndefinedToNull: true, retainStringBytes: true }
-  return function* (bytes) {
+  return function* (bytes, budget) {
     const tokens = new library.Tokenizer(bytes, options)
-    const value = yield* new CborReader(tokens).item(0)
+    const value = yield* new CborReader(tokens, budget).item(0)
     if (!tokens.done()) throw new FormatError(`more data follows after byte ${tokens.pos()}`)
     return value
   }
@@ -39,9 +39,9 @@ class CborReader {
   readonly #tokens: Tokenizer
   readonly #budget: ValueBudget
 
-  constructor(tokens: Tokenizer) {
+  constructor(tokens: Tokenizer, budget: ValueBudget) {
     this.#tokens = tokens
-    this.#budget = new ValueBudget(tokens.data.length)
+    this.#budget = budget
   }
 
   *item(depth: number): Steps<Decoded> {
@@ -53,14 +53,16 @@ class CborReader {
     const token = this.#next()
     switch (token.type.name) {
       case 'array': {
+        this.#budget.hold(heapCost.container)
         const list: Decoded[] = []
-        while (this.#hasMore(list.length, token)) list.push(yield* this.item(depth + 1))
+        while (this.#hasMore(list.length, token)) list.push(this.#budget.member(yield* this.item(depth + 1)))
         return list
       }
       case 'map':
         return yield* this.#map(token, depth)
       case 'tag':
-        return tagged(token.value as number | bigint, yield* this.item(depth + 1))
+        this.#budget.hold(heapCost.object)
+        return tagged(token.value as number | bigint, this.#budget.member(yield* this.item(depth + 1)))
       case 'string':
         return utf8Of(bytesOf(token))
       case 'break':
@@ -71,12 +73,12 @@ class CborReader {
   }
 
   *#map(token: Token, depth: number): Steps<DecodedMap> {
-    const map = emptyMap()
+    const map = this.#budget.emptyMap()
     for (let count = 0; this.#hasMore(count, token);) {
       checkKeyCount(++count)
-      const key = keyText(yield* this.item(depth + 1))
+      const key = this.#budget.member(keyText(yield* this.item(depth + 1)))
       if (key in map) throw new FormatError(`a map has the key ${quoted(key)} twice`)
-      map[key] = yield* this.item(depth + 1)
+      this.#budget.set(map, key, this.#budget.member(yield* this.item(depth + 1)))
     }
     return map
   }
@@ -86,7 +88,7 @@ class CborReader {
     while (!this.#takes(Initial.end)) {
       const token = this.#next()
       if (token.type.name !== type) throw new FormatError('a string has a chunk of another type')
-      chunks.push(bytesOf(token))
+      chunks.push(this.#budget.member(bytesOf(token)))
       if (this.#budget.spend(8)) yield
     }
     return Buffer.concat(chunks)

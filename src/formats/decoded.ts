@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { heapCost, maxValueBytes, mayBeIndex, memberBytes, needsMoreHeap, setMember } from './heap-cost.ts'
 
 /** A decoded payload. As in JSON payloads, an integer is a `bigint` only if a double would round it. */
 export type Decoded = null | boolean | number | bigint | string | Uint8Array | Date | Decoded[] | DecodedMap
@@ -19,15 +20,41 @@ const maxDepth = 64
 const maxKeys = 10_000
 const valuesPerStep = 2000
 
-/** Bounds the result by the size of the payload, because defaults and names let a few bytes stand for many values. */
+/** Bounds the result by the heap, and by the size of the payload, because defaults and names let a few bytes stand for many values. */
 export class ValueBudget {
   readonly #limit: number
+  readonly #limitBytes: number
   #spent = 0
+  #heldBytes = 0
   #pauseAt = valuesPerStep
 
-  constructor(payloadBytes: number, most = maxValues) {
+  constructor(payloadBytes: number, limitBytes = maxValueBytes, most = maxValues) {
     if (payloadBytes > maxPayloadMiB * 2 ** 20) throw new FormatError(`it is larger than ${maxPayloadMiB} MiB`)
     this.#limit = Math.min(most, 4096 + 32 * payloadBytes)
+    this.#limitBytes = limitBytes
+  }
+
+  /** Counts memory of the result. */
+  hold(bytes: number): void {
+    this.#heldBytes += bytes
+    if (this.#heldBytes > this.#limitBytes) throw new FormatError(needsMoreHeap(this.#limitBytes))
+  }
+
+  /** Counts a value of the result. */
+  member<T>(value: T): T {
+    this.hold(memberBytes(value))
+    return value
+  }
+
+  /** For keys that a client chooses. Add them with `set`. */
+  emptyMap(): DecodedMap {
+    this.hold(heapCost.container)
+    return Object.create(null) as DecodedMap
+  }
+
+  set(map: DecodedMap, key: string, value: Decoded): void {
+    this.hold(mayBeIndex(key) ? heapCost.newKey : heapCost.entry)
+    setMember(map, key, value)
   }
 
   /** True: the decoder should pause. */
@@ -47,9 +74,6 @@ export function checkDepth(depth: number): void {
 export function checkKeyCount(count: number): void {
   if (count > maxKeys) throw new FormatError(`a map has more than ${maxKeys} keys`)
 }
-
-/** For keys that a client chooses, such as `__proto__`. */
-export const emptyMap = (): DecodedMap => Object.create(null) as DecodedMap
 
 export const quoted = (text: string): string => JSON.stringify(text.slice(0, 100))
 

@@ -3,11 +3,11 @@ import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { Steps } from '../util/steps.ts'
 import { cborDecoder } from './cbor.ts'
-import { type Decoded, FormatError } from './decoded.ts'
+import { type Decoded, FormatError, ValueBudget } from './decoded.ts'
 import { decodeProtobuf } from './protobuf/decode.ts'
 import type { ProtobufSchema } from './protobuf/schema.ts'
 import { decodeSparkplug } from './sparkplug/decode.ts'
-import { certificatePrefix, isStateTopic } from './sparkplug/topic.ts'
+import { certificatePrefix, isStateTopic, matchesEdge } from './sparkplug/topic.ts'
 
 export const formatNames = ['sparkplug', 'protobuf', 'cbor'] as const
 
@@ -18,9 +18,10 @@ export interface PayloadFormat {
   /**
    * @param bytes must not change while the result is in use
    * @param birthNote a result of `birthNoteOf`
+   * @param limitBytes of the heap, for the result
    * @throws FormatError
    */
-  decode(bytes: Uint8Array, birthNote?: string): Steps<Decoded>
+  decode(bytes: Uint8Array, birthNote?: string, limitBytes?: number): Steps<Decoded>
 }
 
 /** An entry of the key `formats`. */
@@ -38,17 +39,17 @@ export function cborFormat(): PayloadFormat {
 /** @throws Error if the schema lacks the type */
 export function protobufFormat(schema: ProtobufSchema, typeName: string): PayloadFormat {
   const type = schema.type(typeName)
-  const decode = explained(type.name, (bytes) => decodeProtobuf(type, bytes))
+  const decode = explained(type.name, (bytes, budget) => decodeProtobuf(type, bytes, budget))
   return { name: 'protobuf', settings: [type.name, schema.definitions], decode }
 }
 
 function explained(
   title: string,
-  decode: (bytes: Buffer, birthNote?: string) => Steps<Decoded>,
+  decode: (bytes: Buffer, budget: ValueBudget, birthNote?: string) => Steps<Decoded>,
 ): PayloadFormat['decode'] {
-  return function* (bytes, birthNote) {
+  return function* (bytes, birthNote, limitBytes) {
     try {
-      return yield* decode(asBuffer(bytes), birthNote)
+      return yield* decode(asBuffer(bytes), new ValueBudget(bytes.length, limitBytes), birthNote)
     } catch (error) {
       throw error instanceof FormatError
         ? new FormatError(`cannot decode the payload as ${title}: ${error.message}`)
@@ -76,6 +77,14 @@ export class Formats {
       if (topicMatches(filter, shown) || (tenantEnd > 0 && topicMatches(filter, name.slice(0, tenantEnd) + shown)))
         return format === sparkplugFormat && isStateTopic(shown) ? undefined : format
     return undefined
+  }
+
+  /** Whether a filter for Sparkplug matches any topic of an edge node. @param edge `SparkplugTopic.edge` */
+  coversEdge(edge: string): boolean {
+    const shown = edge.slice(hiddenPrefixLength(edge))
+    return this.rules.some(
+      ({ filter, format }) => format === sparkplugFormat && (matchesEdge(filter, shown) || matchesEdge(filter, edge)),
+    )
   }
 
   /** The deletion of a retained message has none. As Protobuf, it would be a reading of zeros. */

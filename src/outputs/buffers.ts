@@ -7,6 +7,7 @@ import type { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
 import { type OtherSources, OutputBuffer } from './buffer.ts'
+import { ConversionRoom } from './conversion-room.ts'
 import type { BufferDefinition } from './definition.ts'
 import { instanceName, instancesOf, streamOfAddress } from './instances.ts'
 import { intakesKey, isGivenByOther } from './intakes.ts'
@@ -45,6 +46,7 @@ export interface BufferListener {
  * The same holds for a former source after a reload.
  */
 export class OutputBuffers {
+  readonly conversionRoom = new ConversionRoom()
   /** Why the outputs of this node are stopped. */
   stoppedBy: string | undefined = undefined
   readonly #broker: Broker

@@ -71,6 +71,11 @@ export class Draft {
     this.#context = context
   }
 
+  /** The payload size of the message that `continue` works on. */
+  get unfinishedBytes(): number | undefined {
+    return (this.#unjudged ?? this.#unfinished)?.record.message.payloadLength
+  }
+
   /** @param size most messages in the batch */
   isFull(size: number): boolean {
     // Progress is also stored while a long backlog has only skipped messages.

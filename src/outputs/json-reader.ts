@@ -1,3 +1,4 @@
+import { heapCost, maxValueBytes, mayBeIndex, memberBytes, needsMoreHeap, setMember } from '../formats/heap-cost.ts'
 import type { Value } from './expression.ts'
 import { LargeObject, manyKeys } from './large-object.ts'
 import { addWork, pauseIfDue } from './pausable.ts'
@@ -8,6 +9,8 @@ const longDigits = 16
 const maxDigits = 100
 /** Far below the limits of PostgreSQL for levels and digits, which depend on its settings. */
 const jsonbLimit = 1000
+/** V8 shares a hidden class between objects with the same keys, but only for so many keys and classes. */
+const sharing = { keys: 16, classes: 500 }
 const tokensPerStep = 1024
 const charactersPerPiece = 32_768
 /** In place of a character: the white space continues. */
@@ -28,7 +31,10 @@ const endsPair = (text: string, at: number): boolean =>
 
 export class JsonSyntaxError extends Error {}
 
-export class JsonDepthError extends Error {}
+export class JsonLimitError extends Error {}
+
+/** A sequence of keys, with those that have followed it. */
+type KeySequence = Map<string, KeySequence>
 
 /** What is made of the text. For `jsonb`, characters outside of ASCII are not escaped, as a database in SQL_ASCII needs it. */
 export type JsonGoal = 'value' | 'json' | 'jsonb'
@@ -41,10 +47,12 @@ interface OpenContainer {
   /** Where its elements or keys begin in `#members`. */
   readonly start: number
   key: string
+  /** Undefined: its keys need memory of their own. */
+  sequence: KeySequence | undefined
 }
 
 /** Without values, all levels can share two objects. */
-const opened = (closer: number): OpenContainer => ({ closer, value: undefined, start: 0, key: '' })
+const opened = (closer: number): OpenContainer => ({ closer, value: undefined, start: 0, key: '', sequence: undefined })
 const [unbuiltList, unbuiltMap] = [opened(0x5d), opened(0x7d)]
 
 /** Reads JSON. Unlike `JSON.parse`, it can pause, keeps long integers exact, and accepts `nan` and `inf`. */
@@ -60,6 +68,10 @@ export class JsonReader {
   readonly #text: string
   readonly #goal: JsonGoal
   readonly #maxDepth: number
+  readonly #limitBytes: number
+  #heldBytes = 0
+  readonly #noKeys: KeySequence | undefined
+  #sequences = 0
   readonly #open: OpenContainer[] = []
   /**
    * The elements of all open lists, and the keys of small maps. So each list is allocated once and has no spare room. After the `null`, V8 stores no list as plain
@@ -77,10 +89,13 @@ export class JsonReader {
   /** The beginning of a long string, whose quote is at `start`. */
   #partial: { readonly start: number; readonly value: string } | undefined = undefined
 
-  constructor(text: string, goal: JsonGoal, maxDepth = Infinity) {
+  constructor(text: string, goal: JsonGoal, maxDepth = Infinity, limitBytes = maxValueBytes) {
     this.#text = text
     this.#goal = goal
     this.#maxDepth = maxDepth
+    this.#limitBytes = limitBytes
+    // A short text fits even if all its keys are new.
+    this.#noKeys = text.length * heapCost.newKey > limitBytes ? new Map() : undefined
   }
 
   /** Valid JSON: the text as it is written, with `null` for `nan` and `inf`. */
@@ -88,7 +103,7 @@ export class JsonReader {
     return (this.#json ??= [...this.#pieces.splice(0), this.#text.slice(this.#copied)].join(''))
   }
 
-  /** Continues after a pause. @throws JsonSyntaxError or JsonDepthError */
+  /** Continues after a pause. @throws JsonSyntaxError or JsonLimitError */
   read(): void {
     while (this.#expects !== 'nothing') {
       const start = this.#at
@@ -139,12 +154,18 @@ export class JsonReader {
     const isMap = code === 0x7b
     const depth = this.#open.push(
       this.#goal === 'value'
-        ? { closer: code + 2, value: isMap ? {} : undefined, start: this.#members.length, key: '' }
+        ? {
+            closer: code + 2,
+            value: isMap ? {} : undefined,
+            start: this.#members.length,
+            key: '',
+            sequence: this.#noKeys,
+          }
         : isMap
           ? unbuiltMap
           : unbuiltList,
     )
-    if (depth > this.#maxDepth) throw new JsonDepthError()
+    if (depth > this.#maxDepth) throw new JsonLimitError(`JSON with more than ${this.#maxDepth} levels is not parsed`)
     if (depth > this.depth) this.depth = depth
     if (depth > jsonbLimit) this.fitsJsonb = false
     this.#at++
@@ -156,6 +177,7 @@ export class JsonReader {
     this.#at++
     if (this.#goal !== 'value') return this.#add(null)
     addWork(8)
+    this.#hold(heapCost.object)
     const members = this.#members.splice(start)
     this.#add(value instanceof LargeObject ? value.view() : (value ?? members))
   }
@@ -166,15 +188,30 @@ export class JsonReader {
     if (open === undefined) return void (this.value = member)
     if (this.#goal !== 'value') return
     const { value, key } = open
+    this.#hold(memberBytes(member) + (value === undefined ? 0 : this.#keyBytes(open)))
     if (value === undefined) return void this.#members.push(member)
     addWork(8)
     if (value instanceof LargeObject) return value.set(key, member)
-    if (key !== '__proto__') value[key] = member
-    else Object.defineProperty(value, key, { value: member, enumerable: true, writable: true, configurable: true })
+    setMember(value, key, member)
     if (this.#members.push(key) - open.start < manyKeys) return
     const large = (open.value = new LargeObject())
     for (const name of this.#members.splice(open.start) as string[]) large.set(name, value[name]!)
     addWork(4 * manyKeys)
+  }
+
+  #keyBytes(open: OpenContainer): number {
+    const { key, sequence, start } = open
+    open.sequence = sequence?.get(key)
+    if (open.sequence !== undefined) return 0
+    const isShared = sequence !== undefined && !mayBeIndex(key) && this.#members.length - start < sharing.keys
+    if (isShared && this.#sequences++ < sharing.classes) sequence.set(key, (open.sequence = new Map()))
+    return heapCost.newKey + 2 * key.length
+  }
+
+  #hold(bytes: number): void {
+    this.#heldBytes += bytes
+    if (this.#heldBytes > this.#limitBytes)
+      throw new JsonLimitError(`the JSON is not parsed: ${needsMoreHeap(this.#limitBytes)}`)
   }
 
   #scalar(code: number): Value {

@@ -1,6 +1,6 @@
 import { asBuffer } from '../message/bytes.ts'
 import type { Value } from './expression.ts'
-import { JsonDepthError, type JsonGoal, JsonReader, JsonSyntaxError } from './json-reader.ts'
+import { type JsonGoal, JsonLimitError, JsonReader, JsonSyntaxError } from './json-reader.ts'
 import { largeSize, pauseIfDue } from './pausable.ts'
 import { decodeAtOnce, decodeInSteps, type PayloadText } from './payload-text.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
@@ -121,12 +121,13 @@ export class Payload {
     try {
       if (reader instanceof JsonReader) reader.read()
     } catch (error) {
-      if (!(error instanceof JsonSyntaxError || error instanceof JsonDepthError)) throw error
+      if (!(error instanceof JsonSyntaxError || error instanceof JsonLimitError)) throw error
+      // The frames of its stack refer to the reader, with all values so far.
+      error.stack = ''
       reader = readers[goal] = error
     }
     if (reader instanceof JsonReader) return reader
-    if (reader instanceof JsonDepthError)
-      throw new RecordError(`JSON with more than ${maxJsonDepth} levels is not parsed`)
+    if (reader instanceof JsonLimitError) throw new RecordError(reader.message)
     if ((this.text === undefined ? meantAsJsonInBytes : meantAsJson).test(content.slice(0, 1024)))
       throw new RecordError(`the payload is broken JSON: ${reader.message}`)
     return undefined

@@ -4,6 +4,7 @@ import type { Host } from '../host.ts'
 import type { Tasks } from '../util/tasks.ts'
 import { Attempts, OneShotTimer } from './attempts.ts'
 import { BatchLimit } from './batch-size.ts'
+import type { ConversionRoom } from './conversion-room.ts'
 import type { LoadedOutput } from './definition.ts'
 import { Draft } from './draft.ts'
 import { Evidence, type MessageProbe } from './evidence.ts'
@@ -31,6 +32,7 @@ export interface ReaderContext {
   readonly host: Host
   readonly tasks: Tasks
   readonly source: OutputSource
+  readonly room: ConversionRoom
 }
 
 /** The sink of an output, and the settings that belong to it. */
@@ -55,6 +57,7 @@ export class OutputReader {
   readonly wake: () => void
   readonly #host: Host
   readonly #source: OutputSource
+  readonly #room: ConversionRoom
   readonly #delay: OneShotTimer
   readonly #linger: OneShotTimer
   readonly #grace: OneShotTimer
@@ -79,6 +82,8 @@ export class OutputReader {
   #bounds = { size: 0, to: 0 }
   /** The draft is complete, and is sent when no change waits for the disk. */
   #isSealed = false
+  /** This run has ended inside a draft, so another one follows. */
+  #isFilling = false
   #syncs = 0
   /** Of the last batch. Its duration matters only while no other is under way. */
   #sentMs = 0
@@ -89,12 +94,17 @@ export class OutputReader {
   /** Of the same batch in a row, which one of its messages may have caused. */
   #failures = 0
 
-  constructor({ host, tasks, source }: ReaderContext) {
+  constructor({ host, tasks, source, room }: ReaderContext) {
     this.#host = host
     this.#source = source
+    this.#room = room
     this.attempts = new Attempts(host)
     this.outcomes = new RecentOutcomes(host)
-    this.wake = tasks.create(() => this.#run())
+    this.wake = tasks.create(() => {
+      this.#isFilling = false
+      this.#run()
+      if (!this.#isFilling) room.leave(this)
+    })
     this.#delay = new OneShotTimer(host.clock, this.wake)
     this.#linger = new OneShotTimer(host.clock, this.wake)
     this.#due = new OneShotTimer(host.clock, this.wake)
@@ -184,6 +194,7 @@ export class OutputReader {
     if (draft === undefined) return
     if (this.#isSealed) this.#send(draft)
     else if (this.#fill(draft)) this.#seal(draft)
+    else this.#isFilling = true
     this.wake()
   }
 
@@ -317,7 +328,7 @@ export class OutputReader {
     return new Draft(sink.batch(), start, { when, log: this.#host.log, outcomes })
   }
 
-  /** False: the time of this run is over. */
+  /** False: the time of this run is over, or other readers need the memory. */
   #fill(draft: Draft): boolean {
     const { clock } = this.#host
     const purpose = this.#purpose
@@ -326,6 +337,9 @@ export class OutputReader {
     const done = source.progress.rejected.length > 0 ? new Set(source.progress.rejected) : undefined
     const startMs = clock.now()
     for (let step = 1; ; step++) {
+      const bytes = draft.unfinishedBytes
+      if (bytes === undefined) this.#room.leave(this)
+      else if (!this.#room.admits(this, bytes)) return false
       if (!draft.continue()) {
         if (draft.isFull(size)) return true
         // Out of order, a message that is still being read must not be taken for the end.

@@ -132,6 +132,7 @@ describe('Protobuf', () => {
     ['values', '0a00'.repeat(1000)],
     ['the field f0 of acme.M has another type', '1200'],
     ['ends inside a field', '0a0510'],
+    ['none of its fields is in the schema', 'f87f01'],
     ['64 levels', '0b'.repeat(1000)],
   ])('refusal: %s', (why, bytes) => {
     const fields = Array.from({ length: 200 }, (_, at) => `int32 f${at} = ${at + 2};`).join('')

@@ -1,5 +1,6 @@
 import { silentLog } from '../../src/api/log-level.ts'
 import type { StreamStart } from '../../src/destinations/consumer.ts'
+import { ConversionRoom } from '../../src/outputs/conversion-room.ts'
 import type { Expression } from '../../src/outputs/expression.ts'
 import { OutputReader, type Target } from '../../src/outputs/reader.ts'
 import {
@@ -69,7 +70,12 @@ export class World {
     source.crash()
     const warn = (_: object, text: string): void => void this.warnings.push(text)
     const log = { ...silentLog, warn, error: warn }
-    this.reader = new OutputReader({ host: { clock, random, log }, tasks: (this.#tasks = new Tasks(clock)), source })
+    this.reader = new OutputReader({
+      host: { clock, random, log },
+      tasks: (this.#tasks = new Tasks(clock)),
+      source,
+      room: new ConversionRoom(),
+    })
     this.reader.use(this.target)
     return this
   }

@@ -2,6 +2,7 @@ import type { Broker } from '../../src/broker/broker.ts'
 import { Tasks } from '../../src/util/tasks.ts'
 import { OutputBuffers } from '../../src/outputs/buffers.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
+import { ConversionRoom } from '../../src/outputs/conversion-room.ts'
 import { OutputReader } from '../../src/outputs/reader.ts'
 import { type OutputRecord, type Position, RecordError, type Sink } from '../../src/outputs/sink.ts'
 import type { Machine } from '../cluster/support/machine.ts'
@@ -111,7 +112,7 @@ export class SimulatedOutputs {
     const readers = new Map<string, OutputReader>()
     const buffers = new OutputBuffers(broker, {
       start: (source) => {
-        const reader = new OutputReader({ host, tasks, source })
+        const reader = new OutputReader({ host, tasks, source, room: new ConversionRoom() })
         readers.set(source.name, reader)
         source.onReadable = reader.wake
         source.isBusy = () => reader.isBusy

@@ -144,7 +144,8 @@ export class OutputAdmin {
       bytes += record.message.bytes
       return records.push(record) < limit && bytes < previewBytes
     })
-    for (const record of records) await preview.addStored(record, parts.now())
+    // A record keeps its parsed payload.
+    while (records.length > 0) await preview.addStored(records.shift()!, parts.now())
     return preview.read()
   }
 

@@ -2,6 +2,7 @@ import type { TopicValue } from '../../api/topics.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { FormatError } from '../../formats/decoded.ts'
 import type { PayloadFormat } from '../../formats/formats.ts'
+import { maxValueBytes } from '../../formats/heap-cost.ts'
 import type { SeenValue } from '../../monitoring/topic-values.ts'
 import { toJson } from '../../outputs/json.ts'
 import { inTurns } from '../../outputs/pausable.ts'
@@ -11,6 +12,8 @@ import { bytesFieldsOf } from './bytes-fields.ts'
 type DecodedFields = Pick<TopicValue, 'format' | 'decoded' | 'bytesFields' | 'decodeError' | 'birthNote'>
 
 const maxAnswerCharacters = 2 * 1024 * 1024
+/** Several requests can decode at the same time as the outputs. */
+const maxDecodedBytes = maxValueBytes / 8
 
 /** Decodes the payloads of one answer. */
 export class AnswerDecoder {
@@ -39,7 +42,7 @@ export class AnswerDecoder {
     const noRoom = { decodeError: 'the answer has no room for the decoded payload' }
     if (this.isFull) return noRoom
     try {
-      const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote)
+      const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote, maxDecodedBytes)
       const decoded = yield* inTurns(() => toJson(value))
       this.#characters += decoded.length
       if (decoded.length > maxAnswerCharacters) return noRoom

@@ -1,11 +1,14 @@
 import type { Steps } from '../../util/steps.ts'
-import { checkKeyCount, dateOf, type Decoded, type DecodedMap, emptyMap, FormatError, ValueBudget } from '../decoded.ts'
+import { checkKeyCount, dateOf, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
+import { heapCost, memberBytes } from '../heap-cost.ts'
 import { type MessageType, type ProtobufField, readFields } from './fields.ts'
 import { ProtobufReader } from './wire.ts'
 
-export function* decodeProtobuf(type: MessageType, bytes: Buffer): Steps<Decoded> {
-  const budget = new ValueBudget(bytes.length)
-  return yield* messageValue(type, yield* readFields(new ProtobufReader(bytes), type, budget), budget)
+export function* decodeProtobuf(type: MessageType, bytes: Buffer, budget: ValueBudget): Steps<Decoded> {
+  const sent = yield* readFields(new ProtobufReader(bytes), type, budget)
+  // It is valid, but most likely of another type, and would be a reading of zeros.
+  if (bytes.length > 0 && Object.keys(sent).length === 0) throw new FormatError('none of its fields is in the schema')
+  return yield* messageValue(type, sent, budget)
 }
 
 const onlyField = (message: DecodedMap): Decoded => Object.values(message)[0] ?? null
@@ -28,6 +31,8 @@ function* messageValue(type: MessageType, sent: DecodedMap, budget: ValueBudget)
   for (const field of type.fields.values()) {
     const { name } = field
     const value = Object.hasOwn(sent, name) ? sent[name] : field.fallback
+    // The JSON of the result repeats each name.
+    if (field.isRepeated || value !== undefined) budget.hold(heapCost.entry + memberBytes(name))
     if (field.isRepeated) message[name] = yield* repeatedValue(field, (value ?? []) as Decoded[], budget)
     else if (value !== undefined) message[name] = yield* fieldValue(field, value, budget)
     else if (field.isRequired) throw new FormatError(`the required field ${name} of ${type.name} is missing`)
@@ -44,13 +49,16 @@ function* repeatedValue(field: ProtobufField, items: Decoded[], budget: ValueBud
     if (budget.spend()) yield
   }
   if (!field.isMap) return items
-  const map = emptyMap()
-  for (const { key, value } of items as { key: string; value: Decoded }[]) map[key] = value
+  const map = budget.emptyMap()
+  for (const { key, value } of items as { key: string | number | bigint | boolean; value: Decoded }[]) {
+    budget.set(map, String(key), value)
+    if (budget.spend()) yield
+  }
   return map
 }
 
 function* fieldValue({ type, enumNames }: ProtobufField, value: Decoded, budget: ValueBudget): Steps<Decoded> {
   if ('fields' in type) return yield* messageValue(type, value as DecodedMap, budget)
   const name = enumNames?.[value as number]
-  return name === undefined ? value : name
+  return name === undefined ? value : budget.member(name)
 }

@@ -2,6 +2,7 @@
 
 import type { Steps } from '../../util/steps.ts'
 import { checkDepth, type Decoded, type DecodedMap, FormatError, type ValueBudget } from '../decoded.ts'
+import { heapCost } from '../heap-cost.ts'
 import { type ProtobufReader, type ScalarType, Wire } from './wire.ts'
 
 export interface MessageType {
@@ -34,6 +35,8 @@ export function* readFields(
   endTag = 0,
 ): Steps<DecodedMap> {
   checkDepth(depth)
+  // With the value that it is converted to.
+  budget.hold(heapCost.object + heapCost.container)
   while (reader.at < reader.end || endTag !== 0) {
     if (budget.spend()) yield
     const tag = reader.tag()
@@ -46,6 +49,7 @@ export function* readFields(
     const { name, type } = field
     const wire = tag & 7
     const earlier = Object.hasOwn(into, name) ? into[name] : undefined
+    if (earlier === undefined) budget.hold(field.isRepeated ? heapCost.container : heapCost.entry)
     const list = field.isRepeated ? ((earlier ?? (into[name] = [])) as Decoded[]) : undefined
     let value: Decoded
     if ('fields' in type && (wire === Wire.block || wire === Wire.group)) {
@@ -59,6 +63,7 @@ export function* readFields(
       continue
     } else throw new FormatError(`the field ${name} of ${message.name} has another type`)
     if (field.excludes) for (const other of field.excludes) delete into[other]
+    budget.member(value)
     if (list) list.push(value)
     else into[name] = value
   }
@@ -68,7 +73,7 @@ export function* readFields(
 function* readPacked(reader: ProtobufReader, type: ScalarType, budget: ValueBudget, list: Decoded[]): Steps<void> {
   const end = reader.enter()
   while (reader.at < reader.end) {
-    list.push(type.read(reader))
+    list.push(budget.member(type.read(reader)))
     if (budget.spend()) yield
   }
   reader.end = end

@@ -1,6 +1,7 @@
 import { asBuffer } from '../../message/bytes.ts'
 import { finish } from '../../util/steps.ts'
 import { FormatError, ValueBudget } from '../decoded.ts'
+import { maxValueBytes } from '../heap-cost.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
 import type { MetricNotes } from './decode.ts'
@@ -18,7 +19,7 @@ const charactersPerNote = 8
 /** The sequence number of a message, and the names, aliases and types of its metrics. */
 export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
   try {
-    const budget = new ValueBudget(bytes.length, maxOutlineFields)
+    const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
     const outline: SentPayload = finish(readFields(new ProtobufReader(asBuffer(bytes)), outlineType, budget))
     return outline.uuid === compressedMark ? new FormatError('compressed payloads are not supported') : outline
   } catch (error) {

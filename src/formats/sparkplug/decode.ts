@@ -4,10 +4,9 @@ import {
   dateOf,
   type Decoded,
   type DecodedMap,
-  emptyMap,
   FormatError,
   quoted,
-  ValueBudget,
+  type ValueBudget,
 } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
@@ -28,8 +27,11 @@ import { arrayValue, plainValue } from './values.ts'
 export type MetricNotes = readonly (0 | readonly [name: string, type: number, members?: MetricNotes])[]
 
 /** @param birthNote JSON of `MetricNotes`, or of a text that says why there are none */
-export function* decodeSparkplug(bytes: Buffer, birthNote = '"no birth is known for this message"'): Steps<Decoded> {
-  const budget = new ValueBudget(bytes.length)
+export function* decodeSparkplug(
+  bytes: Buffer,
+  budget: ValueBudget,
+  birthNote = '"no birth is known for this message"',
+): Steps<Decoded> {
   const payload = yield* readFields(new ProtobufReader(bytes), payloadType, budget)
   const { timestamp, metrics, uuid } = payload as SentPayload
   if (uuid === compressedMark) throw new FormatError('compressed payloads are not supported')
@@ -131,9 +133,9 @@ class MetricConverter {
     if (keys.length !== values.length) throw new FormatError('its properties need one value for each key')
     checkKeyCount(keys.length)
     if (this.#budget.spend()) yield
-    const properties = emptyMap()
+    const properties = this.#budget.emptyMap()
     for (const [at, sent] of values.entries())
-      properties[keys[at]!] = yield* this.#value(this.#typeOf(sent.type, sent), sent)
+      this.#budget.set(properties, keys[at]!, yield* this.#value(this.#typeOf(sent.type, sent), sent))
     return properties
   }
 }

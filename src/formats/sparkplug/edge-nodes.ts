@@ -9,7 +9,8 @@ import type { SparkplugTopic } from './topic.ts'
 
 const seqCount = 256
 const bytesPerEdge = 800
-const noBirth = 'its birth is unknown here, has ended, or found no room; the edge node must send it again'
+const noBirth =
+  'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
 
 /** The current session of an edge node. */
 export class EdgeNode {
@@ -105,8 +106,13 @@ export class EdgeNodes {
 
   #born(topic: SparkplugTopic, outline: SentPayload, owner: string): void {
     const edge = this.all.get(topic.edge)
+    if (edge && topic.device !== '') this.#count(edge, outline)
+    if (edge?.births.has('') && topic.device !== '' && edge.owner !== owner) {
+      // To keep it would take from the share of the edge node's owner.
+      edge.doubt = 'a DBIRTH came from another user than the NBIRTH'
+      return this.#endBirth(edge, topic.device)
+    }
     if (edge && (topic.device === '' || edge.owner !== owner)) this.remove(edge)
-    else if (edge) this.#count(edge, outline)
     this.define(topic, outline, owner)
   }
 

@@ -1,5 +1,6 @@
 import { hasOriginal } from '../../message/original-topic.ts'
 import { hiddenPrefixLength } from '../../message/tenant-name.ts'
+import { topicMatches } from '../../message/topic.ts'
 
 /** Before the topic of a birth, for its retained copy. */
 export const certificatePrefix = '$sparkplug/certificates/'
@@ -28,6 +29,14 @@ export function parseSparkplugTopic(name: string): SparkplugTopic | undefined {
     device,
     kind: kind as SparkplugTopic['kind'],
   }
+}
+
+/** Whether a filter matches an edge node, with any type of message and any device. */
+export function matchesEdge(filter: string, edge: string): boolean {
+  const [wanted, levels] = [filter.split('/'), edge.split('/')]
+  const [type, device] = [levels.length - 2, levels.length]
+  for (const at of [type, device]) if (at < wanted.length) levels[at] = wanted[at]!
+  return topicMatches(filter, levels.join('/'))
 }
 
 export function certificateTopic(birth: string): string {

@@ -65,7 +65,7 @@ const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, 
 export function* arrayValue(type: string, bytes: Buffer, budget: ValueBudget): Steps<Decoded[]> {
   const list: Decoded[] = []
   for (const element of bytes.length === 0 ? [] : elementsIn(type, bytes)) {
-    list.push(element)
+    list.push(budget.member(element))
     if (budget.spend()) yield
   }
   return list

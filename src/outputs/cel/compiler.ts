@@ -1,3 +1,4 @@
+import { setMember } from '../../formats/heap-cost.ts'
 import type { ASTNode } from '@marcbachmann/cel-js'
 import type { TimeZone } from '../../platform/time-zone.ts'
 import { isList } from '../json.ts'
@@ -194,7 +195,7 @@ export class CelCompiler {
       this.#budget.read(key)
       const text = mapKey(key)
       if (text in map) throw new RecordError('a map has the same key twice')
-      map[text] = keysAndValues[at + 1]
+      setMember(map, text, keysAndValues[at + 1])
       if (text !== key) typedKeys.set(map, (typedKeys.get(map) ?? new Map<string, unknown>()).set(text, key))
     }
     return map

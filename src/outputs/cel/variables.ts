@@ -1,3 +1,4 @@
+import { setMember } from '../../formats/heap-cost.ts'
 import type { Message } from '../../message/message.ts'
 import { decodeMessageProperties } from '../../message/message-properties.ts'
 import type { Value } from '../expression.ts'
@@ -39,7 +40,7 @@ const properties = shared((message): Value => {
   const { userProperties = [], payloadFormatIndicator, ...standard } = decodeMessageProperties(message.properties) ?? {}
   const format = payloadFormatIndicator === undefined ? undefined : { payloadFormatIndicator }
   const all = Object.assign(Object.create(null), standard, format) as Record<string, Value>
-  for (const [name, value] of userProperties) all[name] ??= value
+  for (const [name, value] of userProperties) setMember(all, name, all[name] ?? value)
   return all
 })
 

@@ -56,7 +56,8 @@ export class SparkplugBirths {
     const { formats } = this.#parts
     this.isOn = formats.rules.some(({ format }) => format === sparkplugFormat)
     this.#parts.senders.births = this.isOn ? this : undefined
-    if (!this.isOn) this.#removeAll()
+    const { edges } = this.#store
+    for (const edge of edges.all.values()) if (!formats.coversEdge(edge.name)) edges.remove(edge)
   }
 
   /** Call it once for each message that is published on this node, before its record begins. */
@@ -64,6 +65,7 @@ export class SparkplugBirths {
     const topic = this.#topicOf(message.topic)
     const { retain, sender } = message
     if (topic === undefined || (retain && (message.payloadLength === 0 || sender?.[0] === allOutputs))) return
+    if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
     // An output has copied it with its names.
     if (birthNoteOf(sender) !== undefined && topic.kind !== 'BIRTH') return
     const connection = (message.publisher as PeerSession | undefined)?.connection
@@ -118,6 +120,7 @@ export class SparkplugBirths {
     this.#certify(message)
     const edge = edges.all.get(topic.edge)
     if (edge === undefined) return undefined
+    if (edge.owner !== owner) return void this.#store.advanced(edge)
     this.#sources.set(edge, {
       connection: connection && new WeakRef(connection),
       client: connection?.clientId,

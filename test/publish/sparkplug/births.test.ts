@@ -7,6 +7,8 @@ import { recentValues } from '../../../src/admin/topics/values.ts'
 import type { Broker } from '../../../src/broker/broker.ts'
 import { SegmentContent, SegmentEncoder } from '../../../src/destinations/log/segment-content.ts'
 import { sparkplugFormat } from '../../../src/formats/formats.ts'
+import { EdgeNodes } from '../../../src/formats/sparkplug/edge-nodes.ts'
+import { certificateTopic } from '../../../src/formats/sparkplug/topic.ts'
 import { Message } from '../../../src/message/message.ts'
 import * as notes from '../../../src/message/sender-note.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
@@ -92,6 +94,29 @@ test.each<[string, Step[], string]>([
     'exactly once',
   ],
 ])('%s', async (_, steps, expected) => expect(await (await start()).run(...steps)).toContain(expected))
+
+test.each([
+  ['spBv1.0/#', 'devices/eve/', false],
+  ['spBv1.0/other/#', '', false],
+  ['$tenant/north/spBv1.0/#', '$tenant/south/', false],
+  ['$tenant/north/spBv1.0/#', '$tenant/north/', true],
+  ['+/spBv1.0/#', 'site/', true],
+  ['spBv1.0/+/DDATA/+/pump', '', true],
+])('the filter %s certifies a birth under "%s": %s', async (filter, prefix, isCertified) => {
+  const { broker } = (await start({ config: { formats: [{ filter, format: sparkplugFormat }] } })).node
+  const topic = prefix + topicOf('NBIRTH')
+  broker.inject({ topic, payload: born[1], qos: 0, retain: false })
+  expect(broker.parts.retained.get(certificateTopic(topic)) !== undefined).toBe(isCertified)
+})
+
+test('the DBIRTH of another user ends only the birth of that device', () => {
+  const edges = new EdgeNodes({ resize: () => true })
+  edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, born[1], 'ann')
+  edges.follow({ edge: 'e', device: 'd', kind: 'BIRTH' }, birth(1, 'x'), 'ann')
+  edges.follow({ edge: 'e', device: 'd', kind: 'BIRTH' }, birth(2, 'y'), 'eve')
+  expect(edges.follow({ edge: 'e', device: '', kind: 'DATA' }, data(3), '')).toContain('["a",3]')
+  expect(edges.follow({ edge: 'e', device: 'd', kind: 'DATA' }, data(4), '')).toContain('another user')
+})
 
 test('a packet that is too large ends the births of its client', async () => {
   const { run, connect } = await start()
