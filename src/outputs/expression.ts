@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { TimeZone } from '../platform/time-zone.ts'
 import { CelCompiler } from './cel/compiler.ts'
 import { CostBudget } from './cel/cost.ts'
-import { checkTypes, parse } from './cel/library.ts'
+import { checkTypes, ExpressionError, parse } from './cel/library.ts'
 import { keysOf } from './cel/operators.ts'
 import { CelDuration, isMap, Uint } from './cel/types.ts'
 import { isSmallPart, memberOf } from './large-object.ts'
@@ -31,6 +31,15 @@ export interface Expression {
 
 /** Loads the CEL library on first use. @throws ExpressionError */
 export function compileExpression(source: string, timezone?: TimeZone): Expression {
+  try {
+    return compile(source, timezone)
+  } catch (error) {
+    // The library limits brackets, but a chain like `1 + 1 + …` needs the stack just as much.
+    throw error instanceof RangeError ? new ExpressionError('it has too many operators', 0) : error
+  }
+}
+
+function compile(source: string, timezone: TimeZone | undefined): Expression {
   const tree = parse(source)
   const budget = new CostBudget()
   const compiler = new CelCompiler(budget, timezone)

@@ -200,10 +200,10 @@ test('a computed pattern may have the repetitions of an id', () => {
 })
 
 test.each([
-  ['1', '+1', 901n],
+  ['1', '+1', 1101n],
   ['false', '||false', false],
   ['true', '&&true', true],
 ])('a long chain %s%s… is evaluated or refused', (first, next, value) => {
-  expect(compileExpression(first + next.repeat(900)).evaluate(record('{}'))).toBe(value)
-  expect(expression.safeParse(first + next.repeat(9000)).error?.message).toContain('is not a valid expression')
+  expect(compileExpression(first + next.repeat(1100)).evaluate(record('{}'))).toBe(value)
+  expect(expression.safeParse(first + next.repeat(30_000)).error?.message).toContain('is not a valid expression')
 })

@@ -54,22 +54,9 @@ function declareExtensions(environment: Environment): void {
 /** @throws ExpressionError */
 export function parse(source: string): ASTNode {
   try {
-    const { ast } = environment().parse(source)
-    checkDepth(ast)
-    return ast
+    return environment().parse(source).ast
   } catch (error) {
     throw invalid(error as LibraryError)
-  }
-}
-
-const maxDepth = 1000
-
-/** The library limits brackets, but not a chain like `1 + 1 + …`, which needs the stack just as much. */
-function checkDepth(root: ASTNode): void {
-  const isNode = (part: unknown): part is ASTNode => typeof part === 'object' && part !== null && 'op' in part
-  for (let level = [root], depth = 0; level.length > 0; depth++) {
-    if (depth > maxDepth) throw new Error(`it has a chain of more than ${maxDepth} operators`)
-    level = level.flatMap(({ args }) => [args as unknown].flat(2).filter(isNode))
   }
 }
 
