@@ -132,10 +132,12 @@ function tagged(tag: number | bigint, value: Decoded): Decoded {
       return value
     case Tag.timeText:
       if (typeof value !== 'string' || !/^\d{4}-\d\d-\d\dT[\d:.]{8,30}(Z|[+-]\d\d:\d\d)$/.test(value)) break
-      return dateOf(Date.parse(value))
-    case Tag.unixTime:
+      return dateOf(Date.parse(value), Number(/\.\d{3}(\d{1,6})/.exec(value)?.[1]!.padEnd(6, '0') ?? 0))
+    case Tag.unixTime: {
       if (typeof value !== 'number') break
-      return dateOf(Math.round(value * 1000))
+      const micros = Math.round((value - Math.floor(value)) * 1e6)
+      return dateOf(Math.floor(value) * 1000 + Math.floor(micros / 1000), (micros % 1000) * 1000)
+    }
     case Tag.bignum:
     case Tag.negativeBignum: {
       if (!(value instanceof Uint8Array) || value.length > maxBignumBytes) break

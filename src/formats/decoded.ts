@@ -94,9 +94,24 @@ export function shortFloat(value: number): number {
 
 const [firstMs, lastMs] = [-62_135_596_800_000, 253_402_300_799_999]
 
-export function dateOf(unixMs: number | bigint): Date {
+/** A time with digits below a millisecond, for JSON and time columns. Calculations ignore them. */
+export class FineDate extends Date {
+  readonly nanos: number
+
+  constructor(unixMs: number, nanos: number) {
+    super(unixMs)
+    this.nanos = nanos
+  }
+
+  override toJSON(): string {
+    return `${this.toISOString().slice(0, -1)}${String(this.nanos).padStart(6, '0').replace(/000$/, '')}Z`
+  }
+}
+
+/** @param nanos after `unixMs`: 0 to 999,999 */
+export function dateOf(unixMs: number | bigint, nanos = 0): Date {
   if (!(unixMs >= firstMs && unixMs <= lastMs)) throw new FormatError('a time is not in the years 1 to 9999')
-  return new Date(Number(unixMs))
+  return nanos > 0 ? new FineDate(Number(unixMs), nanos) : new Date(Number(unixMs))
 }
 
 export function utf8Of(bytes: Buffer, start = 0, end = bytes.length): string {

@@ -162,9 +162,11 @@ export class RecentOutcomes {
   }
 
   /** Names the expression that has failed for a message, and quotes nothing of its payload. */
-  #failure({ message }: OutputRecord): string | undefined {
+  #failure({ message, decoded }: OutputRecord): string | undefined {
     const source = this.fields.failedSource
     if (source === undefined) return undefined
+    if (decoded) return `${source} fails`
+    if (message.topic.shown.includes('spBv1.0/')) return `${source} fails; Sparkplug needs an entry in formats`
     const first = message
       .payload()
       .subarray(0, 64)

@@ -1,3 +1,4 @@
+import { FineDate } from '../formats/decoded.ts'
 import { type Instant, isInYearRange, parseTime } from '../platform/parse-time.ts'
 import type { TimeZone } from '../platform/time-zone.ts'
 import { RecordError } from './sink.ts'
@@ -10,8 +11,9 @@ import { RecordError } from './sink.ts'
  */
 export function instantOf(value: unknown, zone: TimeZone | undefined, arrivalMs: number): Instant {
   const isReadable = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
+  const nanos = value instanceof FineDate ? value.nanos : 0
   const instant =
-    value instanceof Date ? { ms: value.getTime(), nanos: 0 } : isReadable && parseTime(value, zone, arrivalMs)
+    value instanceof Date ? { ms: value.getTime(), nanos } : isReadable && parseTime(value, zone, arrivalMs)
   if (!instant) {
     const shown = typeof value === 'string' ? JSON.stringify(value.slice(0, 40)) : 'the value'
     throw new RecordError(`${shown} is no time: it needs a number of Unix seconds, or a text like 2030-01-31 12:00:00`)

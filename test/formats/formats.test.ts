@@ -10,9 +10,10 @@ import { cborFormat, Formats, type PayloadFormat, sparkplugFormat } from '../../
 import { EdgeNodes } from '../../src/formats/sparkplug/edge-nodes.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'
 import { DecodedPayload } from '../../src/outputs/decoded-payload.ts'
+import { compileExpression } from '../../src/outputs/expression.ts'
 import { toJson } from '../../src/outputs/json.ts'
 import { inTurns } from '../../src/outputs/pausable.ts'
-import { defaultShape } from '../../src/outputs/postgres/values.ts'
+import { defaultShape, shapeOf } from '../../src/outputs/postgres/values.ts'
 import { nodeHost } from '../../src/platform/host.ts'
 import { finish } from '../../src/util/steps.ts'
 import { recordOf } from '../support/http-outputs.ts'
@@ -46,6 +47,8 @@ describe('CBOR', () => {
     ['7f616160626263ff', '"abc"'],
     ['5f41014102ff', '"AQI="'],
     ['d9d9f7c11a514b67b0', '"2013-03-21T20:04:00.000Z"'],
+    ['c1fb41d452d9ec07e6b4', '"2013-03-21T20:04:00.123456Z"'],
+    [`c0781b${Buffer.from('2013-03-21T20:04:00.000056Z').toString('hex')}`, '"2013-03-21T20:04:00.000056Z"'],
     ['d8206161', '{"tag":32,"value":"a"}'],
     ['a1695f5f70726f746f5f5fa1616101', '{"__proto__":{"a":1}}'],
   ])('%s is %s', (bytes, text) => expect(json(cborFormat(), hex(bytes))).toBe(text))
@@ -109,6 +112,16 @@ describe('Protobuf', () => {
     ['google.protobuf.Struct s = 1;', '0a120a070a0161120220010a070a016212020800', '{"s":{"a":true,"b":null}}'],
   ])('%s', (fields, bytes, text) => expect(json(formatOf(source(fields, imports)), hex(bytes))).toBe(text))
 
+  test('a Timestamp keeps its digits in JSON and in a time column', () => {
+    const [format, bytes] = [formatOf(source('google.protobuf.Timestamp t = 1;', imports)), hex('0a05108194ef3a')]
+    const time = '1970-01-01T00:00:00.123456001'
+    expect(json(format, bytes)).toBe(`{"t":"${time}Z"}`)
+    const record = { ...recordOf(bytes), decoded: new DecodedPayload(format) }
+    const shape = shapeOf(new Map([['t', compileExpression('payload.t')]]))
+    expect(shape.row(record, [{ kind: 'time', isArray: false }])).toEqual([`${time}+00:00`])
+    expect(compileExpression('payload.t.getMilliseconds()').evaluate(record)).toBe(123n)
+  })
+
   test('proto2 has groups, declared defaults and required fields', () => {
     const format = formatOf(
       source(
@@ -162,8 +175,8 @@ describe('Sparkplug', () => {
     [32, { bytesValue: hex('0300000020') }, '[false,false,true]'],
     [33, { bytesValue: hex('4100004200') }, '["A","","B"]'],
   ])('type %i: %j', (datatype, value, text) => {
-    const payload = encoded({ timestamp: 1000, metrics: [{ name: 'm', datatype, ...value }] })
-    expect(json(sparkplugFormat, payload)).toContain(`"value":${text},"timestamp":"1970-01-01T00:00:01.000Z"`)
+    const payload = encoded({ timestamp: 1e12, metrics: [{ name: 'm', datatype, ...value }] })
+    expect(json(sparkplugFormat, payload)).toContain(`"value":${text},"timestamp":"2001-09-09T01:46:40.000Z"`)
   })
 
   test.each([
@@ -174,6 +187,15 @@ describe('Sparkplug', () => {
   ])('refusal of %j', (metric, why) =>
     expect(() => json(sparkplugFormat, encoded({ metrics: [{ name: 'm', ...metric }] }))).toThrow(`metric "m": ${why}`),
   )
+
+  test.each([
+    [1_800_000_000, 0, '2027-01-15T08:00:00.000Z'],
+    [0, 1_800_000_000_001, '2027-01-15T08:00:00.001Z'],
+    [86_400_000, 0, undefined],
+  ])('the timestamps %i of a metric and %i of its payload give %s', (own, timestamp, time) => {
+    const text = json(sparkplugFormat, encoded({ timestamp, metrics: [{ name: 'm', timestamp: own }] }))
+    expect(text).toContain(JSON.stringify({ name: 'm', type: 'Unknown', value: null, timestamp: time }))
+  })
 
   function after(first: Buffer, metrics: object[]): string {
     const edges = new EdgeNodes({ resize: () => true })
@@ -263,7 +285,7 @@ test('the output of the guide gives a row for each metric, or a dead letter with
   const { outputs, formats, limits } = configOf([], { 'godwit.yaml': yaml })
   const [output, host] = [outputs![0]!, nodeHost(silentLog)]
   const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
-  const payload = encoded({ timestamp: 86_400_000, metrics: [{ alias: 1, intValue: 255 }] }).toString('base64')
+  const payload = encoded({ timestamp: 1e12, metrics: [{ alias: 1, intValue: 255 }] }).toString('base64')
   const sample = {
     topic: 'spBv1.0/g/DDATA/n/pump',
     payload,
@@ -280,5 +302,5 @@ test('the output of the guide gives a row for each metric, or a dead letter with
     )
   const { messages, preview: rows } = await preview.read()
   expect(messages.map(({ result }) => result)).toEqual(['sent', 'dead-letter'])
-  expect(rows.join()).toMatch(/1970-01-02.*pump.*rpm.*-1/s)
+  expect(rows.join()).toMatch(/2001-09-09.*pump.*rpm.*-1/s)
 })

@@ -36,7 +36,9 @@ export function* decodeSparkplug(
   const { timestamp, metrics, uuid } = payload as SentPayload
   if (uuid === compressedMark) throw new FormatError('compressed payloads are not supported')
   const notes = JSON.parse(birthNote) as MetricNotes | string
-  const time = timestamp === undefined ? undefined : (payload['timestamp'] = dateOf(timestamp))
+  const time = timeOf(timestamp)
+  if (time) payload['timestamp'] = time
+  else delete payload['timestamp']
   const converter = new MetricConverter(
     budget,
     typeof notes === 'string' ? notes : 'its birth does not define it exactly once',
@@ -68,7 +70,7 @@ class MetricConverter {
         )
       try {
         const type = this.#typeOf(sent.type || note?.[1], sent)
-        const timestamp = sent.timestamp === undefined ? time : dateOf(sent.timestamp)
+        const timestamp = timeOf(sent.timestamp) ?? time
         const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, note?.[2], timestamp) }
         if (timestamp) metric['timestamp'] = timestamp
         if (sent.alias !== undefined) metric['alias'] = sent.alias
@@ -138,6 +140,14 @@ class MetricConverter {
       this.#budget.set(properties, keys[at]!, yield* this.#value(this.#typeOf(sent.type, sent), sent))
     return properties
   }
+}
+
+const firstTimeMs = Date.UTC(1978, 0)
+
+/** Some firmware sends seconds. Undefined: it is missing, or from a clock that was not set. */
+function timeOf(timestamp: number | bigint = 0): Date | undefined {
+  if (timestamp >= firstTimeMs) return dateOf(timestamp)
+  return timestamp >= 1e9 && timestamp < 2 ** 32 ? dateOf(Number(timestamp) * 1000) : undefined
 }
 
 /** `Unknown`: there is no value. Undefined: it depends on the type, as the sign of an integer does. */
