@@ -122,6 +122,15 @@ describe('Protobuf', () => {
     expect(compileExpression('payload.t.getMilliseconds()').evaluate(record)).toBe(123n)
   })
 
+  test.each([
+    'message A { enum S { WRONG = 0; } } enum S { RIGHT = 0; }',
+    'import "root.proto"; enum S { RIGHT = 0; }',
+  ])('a type is found from the innermost scope outwards: %s', (head) => {
+    const text = source('message B { enum S { NESTED = 0; } } S s = 1; map<bool, S> m = 2;', head)
+    const format = formatOf(text, { 'root.proto': 'syntax = "proto3"; enum S { ROOT = 0; }' })
+    expect(json(format, hex('1200'))).toBe('{"s":"RIGHT","m":{"false":"RIGHT"}}')
+  })
+
   test('proto2 has groups, declared defaults and required fields', () => {
     const format = formatOf(
       source(
@@ -163,6 +172,9 @@ describe('Sparkplug', () => {
     [3, { intValue: 0x80000000 }, '-2147483648'],
     [3, { longValue: -2 }, '-2'],
     [4, { longValue: '-9223372036854775807' }, '-9223372036854775807'],
+    [5, { intValue: 0xffffffc8 }, '200'],
+    [7, { longValue: -294_967_296 }, '4000000000'],
+    [12, { stringValue: 'on\0\0' }, '"on"'],
     [7, { intValue: 0xffffffff }, '4294967295'],
     [7, { longValue: 0xffffffff }, '4294967295'],
     [8, { longValue: '18446744073709551615' }, '18446744073709551615'],
@@ -181,6 +193,7 @@ describe('Sparkplug', () => {
 
   test.each([
     [{ datatype: 1, intValue: 300 }, '300 is no Int8'],
+    [{ datatype: 5, intValue: 300 }, '300 is no UInt8'],
     [{ datatype: 3, stringValue: '1' }, 'its value is no Int32'],
     [{ intValue: 1 }, 'it has no data type'],
     [{ datatype: 32, bytesValue: hex('ffffffff') }, 'its BooleanArray ends inside'],
@@ -214,6 +227,22 @@ describe('Sparkplug', () => {
     ).toContain(
       '{"name":"motor","type":"Template","value":{"metrics":[{"name":"rpm","type":"Int16","value":-1}],"parameters":[]},"alias":0,"properties":{"__proto__":192}}',
     )
+  })
+
+  test.each([
+    ['B0 D1 D2 D1 D2 D3', '["a",3]'],
+    ['B0 D1 B0 D1 D2', '["a",3]'],
+    ['B0 D1 D2 D1', '["a",3]'],
+    ['B0 D1 D2 L1', 'seq was 1'],
+    ['B0 D1 B2 D1', 'seq was 1'],
+  ])('repetitions of births and data, and later data: %s', (steps, expected) => {
+    const edges = new EdgeNodes({ resize: () => true })
+    const notes = steps.split(' ').map(([kind, seq]) => {
+      const metric = { alias: 1, ...(kind === 'B' && { name: 'a', datatype: 3 }) }
+      const payload = encoded({ timestamp: kind === 'L' ? 2e12 : 1e12, seq: Number(seq), metrics: [metric] })
+      return edges.follow({ edge: 'e', device: 'd', kind: kind === 'B' ? 'BIRTH' : 'DATA' }, payload, '')
+    })
+    expect(notes.at(-1)).toContain(expected)
   })
 
   test('long names cannot multiply a small message', () => {

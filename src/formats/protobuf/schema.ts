@@ -19,6 +19,7 @@ export class ProtobufSchema {
   constructor(path: string, read: (path: string) => string) {
     this.#read = read
     this.#add(path, read(path))
+    qualifyTypes(this.#root)
     this.#root.resolveAll()
   }
 
@@ -103,6 +104,26 @@ export class ProtobufSchema {
     ])
     return { name, type: { name, fields }, isRepeated: true, isMap: true }
   }
+}
+
+/** As protoc, from the innermost scope outwards. The library tries the root first, and also searches inside other messages. */
+function qualifyTypes(root: Protobuf.Root): void {
+  for (const message of messagesIn(root))
+    for (const field of message.fieldsArray) {
+      if (field.type.startsWith('.') || Object.hasOwn(scalarTypes, field.type)) continue
+      let found: Protobuf.ReflectionObject | undefined
+      for (let scope = (field.declaringField ?? field).parent; scope && !found; scope = scope.parent)
+        found = typeIn(scope, field.type)
+      if (!found) throw new Error(`${field.fullName.slice(1)}: there is no type ${field.type} in its scope`)
+      field.type = found.fullName
+    }
+}
+
+function typeIn(scope: Protobuf.Namespace, path: string): Protobuf.ReflectionObject | undefined {
+  const { Enum, Namespace, Type } = library()
+  let found: Protobuf.ReflectionObject | undefined = scope
+  for (const name of path.split('.')) found = found instanceof Namespace ? found.nested?.[name] : undefined
+  return found instanceof Type || found instanceof Enum ? found : undefined
 }
 
 /** `[default = …]` of proto2. */

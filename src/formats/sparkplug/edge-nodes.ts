@@ -8,7 +8,7 @@ import type { SentPayload } from './schema.ts'
 import type { SparkplugTopic } from './topic.ts'
 
 const seqCount = 256
-const bytesPerEdge = 800
+const bytesPerEdge = 1000 + 4 * seqCount
 const noBirth =
   'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
 
@@ -17,6 +17,8 @@ export class EdgeNode {
   /** By device. Its own has the empty name. */
   readonly births = new Map<string, Birth>()
   nextSeq = 0
+  /** By seq, of the messages since the last birth. With QoS 1, a sender repeats those whose acknowledgements were lost. */
+  readonly hashes = new Int32Array(seqCount)
   /** So many numbers may be left out, because their messages were refused and were no births. */
   refused = 0
   bdSeq: number | undefined = undefined
@@ -51,12 +53,20 @@ export class EdgeNodes {
     const outline = readOutline(payload)
     const edge = this.all.get(topic.edge)
     if (outline instanceof FormatError) return void this.miss(topic, `cannot be decoded: ${outline.message}`)
-    if (kind === 'BIRTH') return void this.#born(topic, outline, owner)
+    const [seq, hash] = [seqOf(outline), hashOf(topic, outline, payload)]
+    const isRepeated = hash !== 0 && edge?.hashes[seq] === hash && seq !== edge.nextSeq
+    if (kind === 'BIRTH') {
+      // The messages after a repeated birth are repeated too.
+      if (isRepeated) edge.nextSeq = seq
+      this.#born(topic, outline, owner)
+      return void this.all.get(topic.edge)?.hashes.fill(0).set([hash], seq)
+    }
     if (edge && kind === 'DEATH' && device === '') {
       // The will of an earlier connection can come after the birth of this one.
       const bdSeq = bdSeqOf(outline)
       if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq === edge.bdSeq) this.remove(edge)
-    } else if (edge && kind !== 'CMD') {
+    } else if (edge && kind !== 'CMD' && !isRepeated) {
+      edge.hashes[seq] = hash
       this.#count(edge, outline)
       if (kind === 'DEATH') this.#endBirth(edge, device)
     }
@@ -144,6 +154,16 @@ export class EdgeNodes {
 }
 
 const seqOf = ({ seq = 0 }: SentPayload): number => Number(seq) % seqCount
+
+/** FNV-1a. 0: without the time of a clock that is set, an equal message may belong to a later birth. */
+function hashOf({ kind, device }: SparkplugTopic, { timestamp = 0 }: SentPayload, payload: Uint8Array): number {
+  if (timestamp < 1e9) return 0
+  const name = kind + device
+  let hash = 0x811c9dc5
+  for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 0x01000193)
+  for (const byte of payload) hash = Math.imul(hash ^ byte, 0x01000193)
+  return hash
+}
 
 const sizeOf = (edge: EdgeNode, device: string, birth: Birth): number =>
   birth.bytes + 4 * (edge.name.length + device.length)

@@ -124,7 +124,7 @@ const outlineFields = new Set(['metrics', 'seq', 'uuid', 'name', 'alias', 'type'
 const outlines = new Map([payloadType, metric, template].map((type) => [type, message(type.name)]))
 for (const [{ fields }, outline] of outlines)
   for (const [number, field] of fields)
-    if (outlineFields.has(field.name))
+    if (outlineFields.has(field.name) || (field.name === 'timestamp' && fields === payloadType.fields))
       outline.fields.set(number, { ...field, type: outlines.get(field.type as MessageType) ?? field.type })
 
 /** Only the fields that are needed when a message arrives. */

@@ -9,16 +9,19 @@ export function plainValue(type: string, sent: SentValue): Decoded | undefined {
   const integer = sent.int ?? sent.long
   switch (type) {
     case 'Int8':
-      return integer && signed(integer, 8)
+      return integer && signed(integer, 8, type)
     case 'Int16':
-      return integer && signed(integer, 16)
+      return integer && signed(integer, 16, type)
     case 'Int32':
-      return integer && signed(integer, 32)
+      return integer && signed(integer, 32, type)
     case 'Int64':
       return sent.long === undefined ? (sent.int! < 2 ** 31 ? sent.int : undefined) : signed64(sent.long)
     case 'UInt8':
+      return integer && (signed(integer, 8, type) >>> 0) % 2 ** 8
     case 'UInt16':
+      return integer && (signed(integer, 16, type) >>> 0) % 2 ** 16
     case 'UInt32':
+      return integer && (signed(integer, 32, type) >>> 0) % 2 ** 32
     case 'UInt64':
       return integer
     case 'DateTime':
@@ -31,7 +34,7 @@ export function plainValue(type: string, sent: SentValue): Decoded | undefined {
     case 'String':
     case 'Text':
     case 'UUID':
-      return sent.string
+      return sent.string && withoutPadding(sent.string)
     case 'Bytes':
     case 'File':
       return sent.bytes
@@ -40,12 +43,19 @@ export function plainValue(type: string, sent: SentValue): Decoded | undefined {
   }
 }
 
+/** A PLC sends the whole buffer of a text. */
+function withoutPadding(text: string): string {
+  let end = text.length
+  while (text[end - 1] === '\0') end--
+  return text.slice(0, end)
+}
+
 /** Libraries send a negative number as its two's complement in its own width, or in that of the field. */
-function signed(sent: number | bigint, bits: number): number {
+function signed(sent: number | bigint, bits: number, type: string): number {
   const whole = Number(signed64(sent))
   const value = (whole << (32 - bits)) >> (32 - bits)
   if (whole === value || whole === value >>> 0 || (value < 0 && whole === value + 2 ** bits)) return value
-  throw new FormatError(`${sent} is no Int${bits}`)
+  throw new FormatError(`${sent} is no ${type}`)
 }
 
 const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, at: number) => Decoded]>([
