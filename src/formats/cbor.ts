@@ -68,7 +68,7 @@ class CborReader {
       case 'break':
         throw new FormatError(`byte ${this.#tokens.pos()} ends nothing`)
       default:
-        return isFloat32 ? shortFloat(token.value as number) : (token.value as Decoded)
+        return isFloat32 ? float32(token.value as number) : (token.value as Decoded)
     }
   }
 
@@ -151,4 +151,9 @@ function tagged(tag: number | bigint, value: Decoded): Decoded {
       return { tag, value }
   }
   throw new FormatError(`the value of tag ${tag} is invalid or too large`)
+}
+
+/** Encoders also write a double in 32 bits if that is exact (RFC 8949, 4.1), so a short exact decimal is kept. */
+function float32(value: number): number {
+  return Number(value.toPrecision(12)) === value ? value : shortFloat(value)
 }

@@ -1,3 +1,4 @@
+import { isTombstone } from '../destinations/log/record-form.ts'
 import type { Formats, PayloadFormat } from '../formats/formats.ts'
 import { birthNoteOf } from '../message/sender-note.ts'
 import type { Steps } from '../util/steps.ts'
@@ -15,6 +16,10 @@ export class DecodedPayload {
 
   constructor(format: PayloadFormat) {
     this.#format = format
+  }
+
+  get hasFailed(): boolean {
+    return this.#outcome instanceof RecordError
   }
 
   /** It can pause. @throws RecordError */
@@ -43,6 +48,6 @@ export function decodedPayload(
   formats: Formats | undefined,
   message: OutputRecord['message'],
 ): DecodedPayload | undefined {
-  const format = formats?.ofMessage(message.topic.name, message.retain, message.payloadLength)
+  const format = formats?.ofMessage(message.topic.name, message.retain || isTombstone(message), message.payloadLength)
   return format && new DecodedPayload(format)
 }

@@ -1,6 +1,7 @@
 import type { Log } from '../host.ts'
 import { isLarge } from './each.ts'
 import type { Expression } from './expression.ts'
+import { aboveHeapLimit } from './json-reader.ts'
 import type { RecentOutcomes } from './outcomes.ts'
 import { inTurns, isPause } from './pausable.ts'
 import {
@@ -32,6 +33,11 @@ export function judge(when: Expression | undefined, record: OutputRecord): Judge
     if (isPause(error)) throw error
     return { why: (error as Error).message }
   }
+}
+
+/** The condition has failed because the broker cannot read the payload. The message may meet it, so it becomes a dead letter. */
+export function isUnreadable(record: OutputRecord, why: string): boolean {
+  return record.decoded?.hasFailed === true || why.includes(aboveHeapLimit)
 }
 
 export interface DraftContext {
@@ -122,6 +128,10 @@ export class Draft {
   #judged(record: OutputRecord, verdict: Judgement): void {
     const { outcomes } = this.#context
     if (verdict === 'met') return this.#convert(record, undefined)
+    if (verdict !== 'unmet' && isUnreadable(record, verdict.why)) {
+      this.rejections.push({ offset: record.offset, why: verdict.why })
+      return outcomes?.judged(record, 'rejected', verdict.why)
+    }
     this.skipped++
     if (verdict === 'unmet') return outcomes?.judged(record, 'unmet')
     this.undecided++

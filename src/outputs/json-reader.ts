@@ -211,7 +211,7 @@ export class JsonReader {
   #hold(bytes: number): void {
     this.#heldBytes += bytes
     if (this.#heldBytes > this.#limitBytes)
-      throw new JsonLimitError(`the JSON is not parsed: ${needsMoreHeap(this.#limitBytes)}`)
+      throw new JsonLimitError(`${aboveHeapLimit}: ${needsMoreHeap(this.#limitBytes)}`)
   }
 
   #scalar(code: number): Value {
@@ -304,3 +304,5 @@ export class JsonReader {
     return new JsonSyntaxError(at >= this.#text.length ? 'it ends too early' : `character ${at + 1} is not expected`)
   }
 }
+
+export const aboveHeapLimit = 'the JSON is not parsed'

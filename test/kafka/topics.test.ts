@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Audit, AuditEvent } from '../../src/access/audit.ts'
+import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -176,6 +177,10 @@ test('a full topic that only compacts refuses records, and keeps its oldest keys
   expect(['a', 'b', 'b', 'c'].map(put)).toEqual([none, none, none, ErrorCode.notEnoughReplicas])
   cluster.run(5000)
   expect([put('c'), ...fetched(client).records.map(({ key }) => key)]).toEqual([none, 'a', 'b', 'c'])
+  const changed = { ...streamDefaults, compact: true, maxBytes: 1500 }
+  void new DestinationAdmin('stream', cluster.machine('a').broker, 'a').declare('s', changed)
+  cluster.run(2000)
+  expect(fetched(client).records).toHaveLength(3)
 })
 
 test('changes of topics and their refusals are audited', () => {

@@ -120,3 +120,13 @@ test('a server that closes the first connection gives a hint', async () => {
   kafka.down.add(0).add(1)
   expect(await reopen(await sinkOf({ to: kafka.to }))).toMatchObject({ why: expect.stringContaining('kafkas://') })
 })
+
+test('another cluster at the same address gets a new producer', async () => {
+  const kafka = await new MockKafka().start()
+  const sink = await sinkOf({ to: kafka.to })
+  await sendOne(sink, 1)
+  Object.assign(kafka, { clusterId: 'other', producerId: 9n })
+  await reopen(sink)
+  await sendOne(sink, 2)
+  expect(kafka.numbers.map(([id]) => id)).toEqual([7, 9])
+})

@@ -181,6 +181,9 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     const before = destinations.partitions.definitionOf(address)
     // A topic keeps its id for Kafka's clients.
     if (before && 'incarnation' in before) stored = Object.assign({ incarnation: before.incarnation }, stored)
+    // No setting stands for it. Only a limit of age or count asks for deletions.
+    if (before?.kind === 'stream' && before.keepsKeys && stored.kind === 'stream')
+      stored = { ...stored, keepsKeys: stored.maxAgeSeconds === undefined && stored.maxMessages === before.maxMessages }
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
     if (wanted > count && destinations.partitions.hasEarlierRelease)

@@ -5,7 +5,7 @@ import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../message/topic.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
-import { judge } from '../../outputs/draft.ts'
+import { isUnreadable, judge } from '../../outputs/draft.ts'
 import { whyNoValue } from '../../outputs/expression.ts'
 import { FieldCounts } from '../../outputs/fields.ts'
 import { acrossTurns, isPause, mapList } from '../../outputs/pausable.ts'
@@ -90,7 +90,9 @@ export class Preview {
     const why = filters && whyNoMatch(filters, topic)
     this.#messages.push({
       topic: topic.shown,
-      ...(why === undefined ? await this.add(record) : { result: 'skipped', why }),
+      ...(why === undefined
+        ? await this.add(record)
+        : { result: isUnreadable(record, why) ? 'dead-letter' : 'skipped', why }),
     })
   }
 

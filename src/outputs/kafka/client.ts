@@ -143,6 +143,8 @@ export class KafkaClient {
       try {
         const answer = await this.#metadataFrom(broker)
         known.answering = broker
+        // In another cluster, the id may belong to another producer.
+        if (known.clusterId !== answer.clusterId) delete known.producer
         known.clusterId = answer.clusterId
         known.brokers = answer.brokers
         return answer

@@ -89,7 +89,9 @@ export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape 
   const columns = [...expressions].map(([name, expression]) => {
     const source = expression.source.trim()
     const isArrivalTime = source === 'time'
-    const definition = sqlTypes[expression.type] ?? 'jsonb'
+    // The checker calls `payload.temp / 10` an int, but the field may have a fraction.
+    const isCalculated = expression.type === 'int' && /[-+*/%?]/.test(source)
+    const definition = isCalculated ? 'numeric' : (sqlTypes[expression.type] ?? 'jsonb')
     return { name, expression, definition, isArrivalTime, isPayload: source === 'payload' }
   })
   return {
