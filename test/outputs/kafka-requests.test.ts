@@ -118,7 +118,9 @@ test.each([
 test('a server that closes the first connection gives a hint', async () => {
   const kafka = await new MockKafka().start()
   kafka.down.add(0).add(1)
-  expect(await reopen(await sinkOf({ to: kafka.to }))).toMatchObject({ why: expect.stringContaining('kafkas://') })
+  expect(await reopen(await sinkOf({ to: kafka.to }))).toMatchObject({
+    why: expect.stringContaining('kafkas://') as string,
+  })
 })
 
 test('another cluster at the same address gets a new producer', async () => {
