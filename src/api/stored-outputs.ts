@@ -74,6 +74,7 @@ const nodeState = z.object({
   isInFile: z.boolean(),
   isSettled: z.boolean().describe('The node has stored the revision, and routes messages by it.'),
   unsent: int.optional().describe('If the node has the buffer.'),
+  lineage: z.string().optional().describe('Of its buffer. A new output that takes over the buffer keeps it.'),
   connector: z.string().optional().describe('Equal on nodes whose connector has the same destination.'),
 })
 export type StoredOutputState = z.output<typeof nodeState>

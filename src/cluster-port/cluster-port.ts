@@ -87,6 +87,8 @@ export interface ConfiguredDestination {
   /** Another part takes the new messages. */
   readonly isRetired: boolean
   takes(topic: Topic): boolean
+  /** Its node and this one have different stored definitions for now, so it may lack a filter. */
+  mayDiffer(): boolean
 }
 
 /** Keeps messages for queues and streams that no node has. Each is named by its `destinationKey`. */

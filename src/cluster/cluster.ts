@@ -531,6 +531,7 @@ export class ClusterNode implements Cluster {
     this.#addresses.tick()
     this.#missedMoves.tick()
     this.#endEvictions()
+    this.#restarted.tick()
     this.lostRelays.tick()
     this.handover.tick()
     this.#drain?.tick()

@@ -200,6 +200,7 @@ export class AbsentDestinations implements DestinationBacklog {
         key: destinationKey(address),
         isRetired: directory.isRetiredOn(node, address),
         takes: (topic) => takes(filtersOf(address, definition, partitionIndex(address) === 0), topic),
+        mayDiffer: () => directory.mayDiffer(node, address),
       }))
   }
 

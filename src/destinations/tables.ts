@@ -96,6 +96,8 @@ export interface DestinationState {
   /** Of partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
   readonly takesUnrouted?: true | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
+  /** Of the buffer of a stored output: see `BufferDefinition.lineage`. */
+  readonly lineage?: string | undefined
   /** Of a buffer: see `HostedDestination.beginRun`. */
   readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
   readonly arrival?: ArrivalState | undefined

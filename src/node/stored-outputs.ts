@@ -14,6 +14,7 @@ import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefin
 import type { Outputs } from '../outputs/outputs.ts'
 import { waitingOutput } from '../outputs/waiting.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
+import { hashOf } from '../util/hash.ts'
 
 /** `kind` and `buffer` follow from the definition. With them, a node that cannot use the definition still keeps the messages. */
 interface StoredOutputRow {
@@ -29,6 +30,9 @@ interface LoadedRow {
   readonly problem?: string
 }
 
+/** Each node announces a hash of the revisions that it applies. */
+const appliedKey = 'applied'
+
 const hiddenProblem =
   'the configuration and the store both have this output, and the stored one is not used: remove one'
 
@@ -40,6 +44,8 @@ export class NodeStoredOutputs implements OutputStore {
   #inFile: readonly LoadedOutput[] = []
   #connectors: Connectors | undefined = undefined
   #loaded = new Map<string, LoadedRow>()
+  /** Of the rows from which `#loaded` was made. */
+  #hash = revisionsHash([])
   #outputs: Outputs | undefined = undefined
   #channel = noChannel
   #applied = Promise.resolve()
@@ -61,8 +67,12 @@ export class NodeStoredOutputs implements OutputStore {
   /** Call it after `applied` and before the broker is restored, or the buffers would count as removed. */
   start(outputs: Outputs, open: OpenChannel): void {
     this.#outputs = outputs
-    // It only tells which nodes have this feature.
-    this.#channel = open(ChannelKind.storedOutputs, { frame() {} })
+    const hashes = new Map<string, number>()
+    this.#channel = open(ChannelKind.storedOutputs, {
+      frame() {},
+      announced: (node, key, hash) => void (key === appliedKey && hashes.set(node, hash)),
+    })
+    outputs.compareNodesBy((node) => (hashes.get(node) || this.#hash) !== this.#hash)
     this.#apply()
   }
 
@@ -95,13 +105,12 @@ export class NodeStoredOutputs implements OutputStore {
     const row = this.#rows.get(name)
     if (row === undefined) return undefined
     const { kind, definition } = row
-    const revision = fingerprint(JSON.stringify([this.#rows.incarnationOf(name), kind, definition]))
     const problem = this.isInFile(name) ? hiddenProblem : this.#loaded.get(name)?.problem
     return {
       name,
       kind,
       definition,
-      revision,
+      revision: this.#revisionOf(name, row),
       ...(problem !== undefined && { problem }),
       ...this.warningsOf(definition),
     }
@@ -131,6 +140,11 @@ export class NodeStoredOutputs implements OutputStore {
     })
   }
 
+  lineageOf(name: string): string {
+    const row = this.#rows.get(name)
+    return (row ? row.buffer.lineage : this.#rows.lastDeleted(name)) ?? ''
+  }
+
   async withBuffer(output: OutputDefinition, work: () => Promise<void>): Promise<void> {
     this.#planned.set(output.name, waitingOutput({ ...bufferOf(output), filters: [] }, output.kind))
     try {
@@ -155,14 +169,21 @@ export class NodeStoredOutputs implements OutputStore {
     return this.#applied
   }
 
+  #revisionOf(name: string, { kind, definition }: StoredOutputRow): string {
+    return fingerprint(JSON.stringify([this.#rows.incarnationOf(name), kind, definition]))
+  }
+
   #loadSoon(): void {
     if (this.#isLoadDue) return
     this.#isLoadDue = true
     this.#applied = this.#applied.then(async () => {
       this.#isLoadDue = false
       const loaded = new Map<string, LoadedRow>()
-      for (const [name, row] of [...this.#rows.entries()]) loaded.set(name, await this.#load(name, row))
+      const rows = [...this.#rows.entries()]
+      const hash = revisionsHash(rows.map(([name, row]) => name + this.#revisionOf(name, row)))
+      for (const [name, row] of rows) loaded.set(name, await this.#load(name, row))
       this.#loaded = loaded
+      this.#hash = hash
       this.#apply()
     })
   }
@@ -170,6 +191,7 @@ export class NodeStoredOutputs implements OutputStore {
   /** Never fails, because a stored output must prevent neither a start nor a reload. */
   async #load(name: string, row: StoredOutputRow): Promise<LoadedRow> {
     const { definition, kind, buffer } = row
+    const { lineage = '' } = buffer
     const connector = this.#connectors?.get(definition.connector ?? '')
     const madeFrom = JSON.stringify([row, connector?.fingerprint])
     const known = this.#loaded.get(name)
@@ -177,11 +199,12 @@ export class NodeStoredOutputs implements OutputStore {
     const blocked = (problem: string): LoadedRow => ({
       madeFrom,
       problem,
-      output: waitingOutput(buffer, kind, problem),
+      output: waitingOutput({ ...buffer, lineage }, kind, problem),
     })
     try {
       const output = this.#compileRow(name, row, this.#connectors)
-      return typeof output === 'string' ? blocked(output) : { madeFrom, output: (await loadOutputs([output]))[0]! }
+      if (typeof output === 'string') return blocked(output)
+      return { madeFrom, output: (await loadOutputs([{ ...output, lineage }]))[0]! }
     } catch (error) {
       return blocked(`${(error as Error).message}; a reload tries again`)
     }
@@ -204,7 +227,13 @@ export class NodeStoredOutputs implements OutputStore {
     for (const one of this.#inFile)
       all.set(one.name, this.#loaded.has(one.name) ? { ...one, warning: hiddenProblem } : one)
     this.#outputs?.configure([...all.values()])
+    this.#channel.announce(appliedKey, this.#hash)
   }
+}
+
+/** Never 0, which cannot be announced. */
+function revisionsHash(revisions: readonly string[]): number {
+  return hashOf(revisions.toSorted().join()) || 1
 }
 
 function bufferOf({
@@ -216,6 +245,7 @@ function bufferOf({
   overflow,
   keepSeconds,
   node,
+  lineage,
 }: BufferDefinition): BufferDefinition {
-  return { name, tenant, filters, stream, maxBytes, overflow, keepSeconds, node }
+  return { name, tenant, filters, stream, maxBytes, overflow, keepSeconds, node, lineage }
 }

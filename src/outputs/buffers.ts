@@ -191,10 +191,11 @@ export class OutputBuffers {
   }
 
   #tick(): void {
-    const { cluster } = this.#broker.parts
+    const { cluster, collections } = this.#broker.parts
     if (!cluster.ready) return
     if (!this.#isConverted) this.#convert()
-    const isSafe = this.#checkRisk()
+    // A stored output may have been changed or removed while this node was away.
+    const isSafe = this.#checkRisk() && collections.isCurrent
     for (const name of this.#definitions.keys()) {
       const hosted = this.#hostedOf(name)
       const running = this.#running.get(name)
@@ -244,6 +245,7 @@ export class OutputBuffers {
   #followSources(): void {
     const { cluster } = this.#broker.parts
     if (this.#isFollowing || this.#definitions.size === 0) return
+    if (this.#deleteInherited()) this.#configureBuffers(true)
     if (this.#updateInstances(false)) {
       for (const buffer of this.#running.values()) if (!this.#definitions.has(buffer.name)) this.#stop(buffer)
       this.#configureBuffers(true)
@@ -264,6 +266,29 @@ export class OutputBuffers {
       this.#sources.enter(name, this.addressOf(name))
     }
     for (const buffer of this.#running.values()) this.#limit(buffer)
+  }
+
+  /**
+   * An evicted or restored node may have the buffer of a removed output, whose messages were sent or given up. They are not for a later
+   * output with that name. True: such a buffer was deleted.
+   */
+  #deleteInherited(): boolean {
+    let isDeleted = false
+    for (const { name, lineage } of this.#configured) {
+      const hosted = this.#destinations.hosted.get(bufferAddress(name))
+      const former = hosted?.state.lineage
+      if (hosted === undefined || former === lineage) continue
+      if (former === undefined || lineage === undefined) hosted.update({ lineage })
+      else if (former < lineage) {
+        const running = this.#running.get(name)
+        if (running) this.#stop(running)
+        const { lagMessages: messages } = new OutputBuffer(name, hosted).figures()
+        const why = 'the buffer of a removed output is deleted, because a new output has its name'
+        this.#broker.parts.host.log.warn({ output: name, messages }, why)
+        isDeleted = this.#destinations.delete(bufferAddress(name))
+      }
+    }
+    return isDeleted
   }
 
   #claim(name: string, hosted: HostedDestination | undefined): void {

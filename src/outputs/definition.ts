@@ -18,6 +18,8 @@ export interface BufferDefinition {
   /** How long confirmed messages stay, for a rewind. */
   readonly keepSeconds: number
   readonly node: string | undefined
+  /** Of a stored output. It sorts after that of each removed output of this name, unless it has taken over the buffer of that one. */
+  readonly lineage?: string | undefined
 }
 
 type SinkBufferMembers =

@@ -61,6 +61,11 @@ export class Outputs implements OutputControl {
     for (const [name, output] of this.#outputs) output.configure(this.configured.get(outputOfInstance(name)))
   }
 
+  /** See `Directory.hasOtherOutputs`. */
+  compareNodesBy(hasOtherOutputs: (node: string) => boolean): void {
+    this.#broker.destinations.directory.hasOtherOutputs = hasOtherOutputs
+  }
+
   addressOf(name: string): string {
     return this.#buffers.addressOf(name)
   }

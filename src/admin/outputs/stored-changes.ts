@@ -133,6 +133,7 @@ export class StoredOutputChanges {
     return {
       ...{ revision, isSettled, isInFile: store.isInFile(name) },
       unsent: this.#outputs.hosted.get(name)?.stats().lagMessages,
+      lineage: this.#broker.destinations.hosted.get(bufferAddress(name))?.state.lineage,
       connector: to && fingerprint(comparableDestination(to)),
     }
   }
@@ -167,7 +168,8 @@ export class StoredOutputChanges {
     if (typeof output === 'string') throw malformed(output)
     const refusal = output.tenant && this.#broker.parts.tenants.refusal(output.tenant)
     if (refusal) throw malformed(`definition.tenant: ${refusal}`)
-    return { output, states }
+    const left = this.#store.get(name) ? [] : states.flatMap(({ lineage }) => lineage ?? [])
+    return { output: { ...output, lineage: left.sort()[0] ?? this.#store.lineageOf(name) }, states }
   }
 
   #checkRoom(): void {

@@ -10,7 +10,8 @@ type RestartParts = Pick<ClusterNode, 'links' | 'gossip' | 'forwarding' | 'persi
 /**
  * A node may start again without a configured queue, stream or buffer: with an empty directory, or from a backup. It would discard the
  * messages that wait here for that destination, so they are also kept in its backlog, as at an eviction. `LostRelays` does the
- * like for sessions that have moved away from it.
+ * like for sessions that have moved away from it. A backup may also have a stored output with former filters, so the messages wait until
+ * both nodes apply the same definitions.
  *
  *   first sign of a new start ─▶ its queue is paused ─▶ its table is complete ─▶ copies for what it has lost ─▶ the queue continues
  */
@@ -21,6 +22,8 @@ export class RestartedNodes {
   readonly #compared = new Map<NodeId, number>()
   /** What the nodes with a later start had before it. */
   readonly #before = new Map<NodeId, readonly ConfiguredDestination[]>()
+  /** Those of them that only wait for equal definitions. */
+  readonly #differing = new Set<NodeId>()
 
   /** @param remove applies the removal of a key from the table of a node */
   constructor(parts: RestartParts, remove: (node: NodeId, key: string) => void) {
@@ -39,6 +42,11 @@ export class RestartedNodes {
       forwarding.queueTo(node).isPaused = true
   }
 
+  /** The definitions may also become equal by a change on this node. */
+  tick(): void {
+    for (const node of [...this.#differing]) if (this.#parts.gossip.replica(node)) this.advanced(node)
+  }
+
   /** The table of a node has a new version. */
   advanced(node: NodeId): void {
     const { gossip, forwarding, lostRelays } = this.#parts
@@ -48,6 +56,7 @@ export class RestartedNodes {
     const table = gossip.replica(node)!
     const state = table.get(KeyKind.start)
     if (before === undefined || table.incarnation < this.#startOf(node) || state === StartState.restoring) return
+    if (before.some((one) => one.mayDiffer())) return void this.#differing.add(node)
     const isAnnounced = (kind: ChannelKind, key: string): boolean => table.get(channelKey(kind, clientIdOf(key))) !== 0
     const lost = before.filter(
       ({ key }) => !isAnnounced(ChannelKind.queues, key) && !isAnnounced(ChannelKind.deletions, key),
@@ -65,6 +74,7 @@ export class RestartedNodes {
     const queue = this.#parts.forwarding.findQueue(node)
     if (queue) queue.isPaused = false
     this.#before.delete(node)
+    this.#differing.delete(node)
     this.#compared.delete(node)
   }
 

@@ -28,6 +28,8 @@ export class Directory {
   version = 0
   /** The addresses of the buffers of outputs. */
   readonly buffers = new Set<string>()
+  /** Whether a node applies other stored outputs than this one. That ends when both have merged their changes. */
+  hasOtherOutputs = (_node: string): boolean => false
   readonly #channel: Channel
   readonly #full: FullQueues
   /** Ranks by address and node, including this node. */
@@ -67,12 +69,18 @@ export class Directory {
     return [...(this.#ranks.get(address)?.values() ?? [])].filter((rank) => !isOfMove(rank)).length
   }
 
+  /** Whether the part of a node may have other filters, or belong to an output that was removed. */
+  mayDiffer(node: string, address: string): boolean {
+    return outputOfAddress(address) !== undefined && this.hasOtherOutputs(node)
+  }
+
   /** Whether another node has the destination and comes before this one. */
   isOutranked(address: string, state: DestinationState): boolean {
     const { self } = this.#channel
     const own = this.#rankOf(state.definition.node === self ? { ...state, isRetired: false } : state)
     for (const [node, rank] of this.#ranks.get(address) ?? [])
-      if (node !== self && (rank < own || (rank === own && node < self))) return true
+      if (node !== self && (rank < own || (rank === own && node < self)))
+        if (state.isRetired || !this.mayDiffer(node, address)) return true
     return false
   }
 
