@@ -165,7 +165,7 @@ export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
     ...change,
     summary: 'Removes a stored output; its unsent messages stay until its buffer is deleted',
     parameters,
-    answer: z.object({ unsent: int }),
+    answer: z.object({ unsent: int, warning: z.string().optional().describe('What stays at the destination.') }),
   },
   preview: {
     summary: 'The rows or requests of a definition that is not saved; nothing is sent',

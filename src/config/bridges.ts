@@ -18,7 +18,11 @@ import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
 const bridgeModules = lazyModule(() =>
-  Promise.all([import('../outputs/bridge/bridge.ts'), import('../platform/net/dial.ts')]),
+  Promise.all([
+    import('../outputs/bridge/bridge.ts'),
+    import('../platform/net/dial.ts'),
+    import('../outputs/bridge/end-session.ts'),
+  ]),
 )
 
 const urlRule = 'must be a URL like mqtt://host:1883, mqtts://host, ws://host/mqtt or wss://host/mqtt'
@@ -159,6 +163,10 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
     async loadSink() {
       const [{ Bridge }, { dialBroker }] = await bridgeModules()
       return (context) => new Bridge(settings, context, (url, opened, failed) => dialBroker(url, tls, opened, failed))
+    },
+    async release(kept, clock) {
+      const [, { dialBroker }, { endRemoteSession }] = await bridgeModules()
+      return endRemoteSession(settings, kept, (url, opened, failed) => dialBroker(url, tls, opened, failed), clock)
     },
   }
 }

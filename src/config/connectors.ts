@@ -41,8 +41,8 @@ const outputKeys = [
   'successCodes',
   'concurrency',
 ]
-/** Without `clientId`: two bridges with one id would take the remote session from each other. */
 const brokerKeys = [
+  'clientId',
   'tls',
   'protocol',
   'bridgeFlag',
@@ -149,5 +149,6 @@ function definitionOf(name: string, entry: object, place: EntryPlace): OutputDef
     { source, values: { [section]: data }, written: { [section]: written }, where },
     readFile,
     problems,
+    true,
   )[0]
 }

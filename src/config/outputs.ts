@@ -100,9 +100,14 @@ const outputSchema = object({ ...commonShape, ...keysOfKinds }, 'a map with filt
 export const outputsSchema = sectionSchema('outputs', outputSchema)
 
 /** The outputs and bridges. Reads the files that they name, and adds mistakes to `problems`. */
-export function outputsOf(file: ParsedFile | undefined, readFile: ReadFile, problems: Problem[]): OutputDefinition[] {
+export function outputsOf(
+  file: ParsedFile | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+  isStored = false,
+): OutputDefinition[] {
   if (file === undefined) return []
-  const sources = { file, readFile, problems }
+  const sources = { file, readFile, problems, isStored }
   const { outputs = {}, bridges = {} } = file.values
   for (const name of Object.keys(bridges))
     if (Object.hasOwn(outputs, name))
@@ -121,7 +126,8 @@ export function outputWarnings({
   store,
   listeners,
 }: Config): [string[], string][] {
-  return outputs.flatMap(({ name, kind, stream, tenant, to }) => {
+  const series = outputs.map(seriesOf)
+  return outputs.flatMap(({ name, kind, stream, tenant, to }, at) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
     if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
@@ -131,8 +137,27 @@ export function outputWarnings({
       warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
     if (kind === 'bridge' && leadsToListener(to, listeners))
       warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])
+    const first = series.indexOf(series[at])
+    if (series[at] !== undefined && first < at)
+      warnings.push([
+        path,
+        `it has the measurement and tags of ${outputs[first]!.name}, so points with the same time can replace each other; add a tag`,
+      ])
     return warnings
   })
+}
+
+/** Equal for two outputs to InfluxDB whose settings give the same series. */
+function seriesOf({ kind, name, to, settings }: OutputDefinition): string | undefined {
+  const {
+    measurement = JSON.stringify(name),
+    tags,
+    lines,
+    retentionPolicy,
+  } = { ...settings } as Record<string, unknown>
+  return kind === 'influxdb' && lines === undefined
+    ? JSON.stringify([to, retentionPolicy, measurement, tags])
+    : undefined
 }
 
 function outputOf(

@@ -24,7 +24,7 @@ interface StoredOutputRow {
 }
 
 interface LoadedRow {
-  /** The row and its connector. */
+  /** The row, its connector, and the bridge that has the connector. */
   readonly madeFrom: string
   readonly output: LoadedOutput
   readonly problem?: string
@@ -128,7 +128,23 @@ export class NodeStoredOutputs implements OutputStore {
   compile(name: string, definition: StoredDefinition, connectors = this.#connectors): OutputDefinition | string {
     // A later release may have written the row.
     const [issue] = storedDefinition.safeParse(definition).error?.issues ?? []
-    return issue ? `definition: ${issue.message}` : storedOutputOf(name, definition, connectors)
+    if (issue) return `definition: ${issue.message}`
+    const output = storedOutputOf(name, definition, connectors)
+    const user = typeof output !== 'string' && output.kind === 'bridge' ? this.#bridgeOn(definition.connector) : name
+    return user === undefined || user === name
+      ? output
+      : `definition.connector: the bridge ${user} uses ${definition.connector}, and a connector serves one bridge: add the topics to ${user}`
+  }
+
+  /**
+   * The oldest one. A second bridge would share its session if the client id is fixed or taken from the log-in, and with MQTT 3.1.1
+   * both would return each other's messages without end.
+   */
+  #bridgeOn(connector: string | undefined): string | undefined {
+    const age = (name: string): string => `${this.#rows.incarnationOf(name)} ${name}`
+    return [...this.#rows.entries()]
+      .flatMap(([name, { kind, definition }]) => (kind === 'bridge' && definition.connector === connector ? name : []))
+      .sort((a, b) => (age(a) < age(b) ? -1 : 1))[0]
   }
 
   /** A line for each stored output that does not run with this configuration. */
@@ -193,7 +209,11 @@ export class NodeStoredOutputs implements OutputStore {
     const { definition, kind, buffer } = row
     const { lineage = '' } = buffer
     const connector = this.#connectors?.get(definition.connector ?? '')
-    const madeFrom = JSON.stringify([row, connector?.fingerprint])
+    const madeFrom = JSON.stringify([
+      row,
+      connector?.fingerprint,
+      kind === 'bridge' && this.#bridgeOn(definition.connector),
+    ])
     const known = this.#loaded.get(name)
     if (known?.madeFrom === madeFrom && known.problem === undefined) return known
     const blocked = (problem: string): LoadedRow => ({

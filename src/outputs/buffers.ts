@@ -116,6 +116,11 @@ export class OutputBuffers {
     return this.#running.get(name) ?? (hosted && this.#bufferOf(name, hosted))
   }
 
+  /** The copy of this node. */
+  stateOf(name: string): Pick<OutputState, 'get'> {
+    return { get: <T>(key: string) => this.#states.get<T>(name, key) }
+  }
+
   /** The buffers on this node whose outputs are not in its configuration. */
   removed(): OutputBuffer[] {
     return this.#unconfigured().filter(({ name }) => !this.#definitions.has(name))

@@ -5,6 +5,7 @@ import type { Expression } from './expression.ts'
 import type { MissingField } from './fields.ts'
 import type { Degradation } from './outcomes.ts'
 import type { OutputRecord, Sink } from './sink.ts'
+import type { OutputState } from './states.ts'
 
 // What the admin API, metrics and alarms use of outputs and bridges.
 
@@ -95,6 +96,8 @@ export interface OutputControl {
   readonly hosted: ReadonlyMap<string, HostedOutput>
   /** The address of the stream that a configured or removed output reads, for `Destinations.directory`. */
   addressOf(name: string): string
+  /** Also of an output that is removed, or runs on another node. */
+  stateOf(name: string): Pick<OutputState, 'get'>
   /** A new sink of a configured output, which is never opened: for `Batch.preview`. */
   previewSink(name: string): Promise<Sink>
 }

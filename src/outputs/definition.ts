@@ -1,8 +1,9 @@
 import type { Broker } from '../broker/broker.ts'
-import type { Host } from '../host.ts'
+import type { Clock, Host } from '../host.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { Expression } from './expression.ts'
 import type { Sink } from './sink.ts'
+import type { OutputState } from './states.ts'
 import type { SetUpTable } from './table-setup.ts'
 
 /** Which messages an output gets, and where they wait. */
@@ -64,6 +65,8 @@ export interface OutputDefinition extends BufferDefinition {
   readonly settings?: object
   /** Only for a database. */
   readonly setUpTable?: SetUpTable
+  /** Removes what the destination keeps for an output that is removed for good. @returns a warning if something stays */
+  readonly release?: (state: Pick<OutputState, 'get'>, clock: Clock) => Promise<string | undefined>
   /** Imports the code of the kind. */
   readonly loadSink: () => Promise<CreateSink>
 }

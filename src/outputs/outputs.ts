@@ -9,6 +9,7 @@ import { LocalOutput, type SharedOutput } from './output.ts'
 import { PartitionedOutput } from './partitioned.ts'
 import { SharedDestination } from './shared-destination.ts'
 import type { Sink } from './sink.ts'
+import type { OutputState } from './states.ts'
 
 /** The outputs and bridges of a node. */
 export class Outputs implements OutputControl {
@@ -68,6 +69,10 @@ export class Outputs implements OutputControl {
 
   addressOf(name: string): string {
     return this.#buffers.addressOf(name)
+  }
+
+  stateOf(name: string): Pick<OutputState, 'get'> {
+    return this.#buffers.stateOf(name)
   }
 
   previewSink(name: string): Promise<Sink> {

@@ -97,7 +97,7 @@ test('a definition reaches no other address or file, and no secret is shown or a
 
 test.each([
   [{ to: 'topic' }, 'connectors.c.to'],
-  [{ to: 'mqtt://127.0.0.1', clientId: 'x' }, 'connectors.c.clientId'],
+  [{ to: 'http://127.0.0.1', clientId: 'x' }, 'connectors.c.clientId'],
   [{ to: 'mqtt://127.0.0.1', org: 'x' }, 'connectors.c.org'],
   [{ to: 'postgres://127.0.0.1/d', passwordFile: 'no.txt' }, 'connectors.c.passwordFile'],
 ])('the connector %j is refused at %s', (c, key) => {
@@ -162,11 +162,56 @@ test('the commands warn about doubtful filters and keys, and list conditions', a
   expect((await run(['streams', 'ls'])).out).toContain(filter)
 })
 
-test('two bridges of one connector have their own sessions', async () => {
+test('a connector serves one bridge, also if two were stored', async () => {
   const remote = await outputNode({})
-  const { stored } = await outputNode({ connectors: { far: { to: remote.node.listeners[0]!.url } } })
-  for (const name of ['a', 'b']) await stored.create(name, { connector: 'far', both: `${name}/#` })
-  await eventually(() => remote.node.clients).toBe(2)
+  const far = { to: remote.node.listeners[0]!.url }
+  const { stored, outputs, node } = await outputNode({ connectors: { far, other: far } })
+  const [first, second] = ['far', 'other'].map((connector) => ({ connector, both: 't/#' }))
+  await stored.create('z', first!)
+  await stored.update('z', { ...first, qos: 2 })
+  await expect(stored.create('b', first!)).rejects.toThrow('definition.connector: the bridge z uses far')
+  await stored.create('b', second!)
+  await expect(stored.update('b', first!)).rejects.toThrow('the bridge z uses far')
+  // As if another node had decided at the same time.
+  const rows = node.broker.parts.collections.of('stored-outputs')
+  rows.set('b', { ...rows.get('b'), definition: first })
+  await eventually(() => outputs.get('b')).toMatchObject({ state: 'blocked' })
+  await eventually(() => remote.node.clients).toBe(1)
+  await stored.remove('z')
+  await eventually(() => outputs.get('b')).toMatchObject({ state: 'running' })
+})
+
+test.each([
+  [{ protocol: '5', clientId: 'plant-7' }, 'plant-7'],
+  [{ protocol: '3.1.1' }, expect.stringContaining('godwit-b-') as string],
+])('a removal ends the remote session of a bridge with %j, or names it', async (settings, clientId) => {
+  const remote = await outputNode({})
+  const { stored, outputs } = await outputNode({
+    connectors: { far: { to: remote.node.listeners[0]!.url, ...settings } },
+  })
+  const connect = async (): Promise<void> => {
+    await stored.create('b', { connector: 'far', in: 't/#' })
+    await eventually(() => outputs.get('b')).toMatchObject({ state: 'running' })
+  }
+  await connect()
+  expect(await stored.remove('b')).toEqual({ unsent: 0 })
+  await eventually(() => remote.node.broker.sessions.size).toBe(0)
+  await connect()
+  await remote.node.close()
+  expect(/the session "(.*?)" stays/.exec((await stored.remove('b')).warning!)?.[1]).toEqual(clientId)
+})
+
+test('stored outputs with one measurement write to different series', async () => {
+  const { stored } = await outputNode({ connectors: { db: { to: 'influxdb://127.0.0.1/d' } } })
+  const seriesOf = async (name: string, settings: object, payload = '1'): Promise<string> => {
+    const definition = { connector: 'db', filter: 't', tags: {}, ...settings }
+    const { messages } = await stored.preview(name, definition, { messages: [{ topic: 't', payload }] })
+    return messages[0]!.preview[0]!.split('\n\n')[1]!.split(' ')[0]!
+  }
+  expect(await seriesOf('a', {})).toBe('a')
+  expect(await seriesOf('b', { measurement: 'a' })).toBe('a,godwit_output=b')
+  expect(await seriesOf('c', { lines: 'text' }, 'a v=1')).toBe('a,godwit_output=c')
+  expect(await seriesOf('c', { lines: 'text' }, 'a v=1 1700000000000000000')).toBe('a')
 })
 
 test('the commands and defs create, change and remove outputs', async () => {

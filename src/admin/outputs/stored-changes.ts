@@ -101,14 +101,19 @@ export class StoredOutputChanges {
     })
   }
 
-  remove(name: string, call: ApiCall): Promise<{ unsent: number }> {
+  remove(name: string, call: ApiCall): Promise<{ unsent: number; warning?: string }> {
     return this.#inTurn(async () => {
       await this.#begin(name, undefined, call)
-      this.show(name)
+      const { definition } = this.show(name)
       await call(api.storedOutputs.nodes, { name, after: 'forwarded' })
       this.#store.delete(name)
       const states = await this.#confirmed(name, call)
-      return { unsent: states.some(({ isInFile }) => isInFile) ? 0 : unsentIn(states) }
+      if (states.some(({ isInFile }) => isInFile)) return { unsent: 0 }
+      // It is not valid if another bridge has the connector, and may have the same session.
+      const output = this.#store.compile(name, definition)
+      const release = typeof output === 'string' ? undefined : output.release
+      const warning = await release?.(this.#outputs.stateOf(name), this.#broker.parts.clock)
+      return { unsent: unsentIn(states), ...(warning !== undefined && { warning }) }
     })
   }
 

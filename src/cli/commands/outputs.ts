@@ -151,8 +151,9 @@ async function isStored(client: AdminClient, name: string): Promise<boolean> {
 
 async function removeStored(client: AdminClient, name: string, flags: AdminFlags, io: Io): Promise<void> {
   await confirm(io, `Remove the stored output ${name}?`, flags.yes)
-  const { unsent } = await client.call(api.storedOutputs.remove, { name }, changeLimitMs)
+  const { unsent, warning } = await client.call(api.storedOutputs.remove, { name }, changeLimitMs)
   note(io, `output ${name} was removed`)
+  if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
   if (unsent > 0)
     note(io, `it keeps ${plural(unsent, 'unsent message')}: run this again to delete, or add --resume to send`)
 }

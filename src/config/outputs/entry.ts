@@ -57,12 +57,14 @@ export interface EntrySources {
   readonly file: ParsedFile
   readonly readFile: ReadFile
   readonly problems: Problem[]
+  readonly isStored: boolean
 }
 
 /** One entry of `outputs` or `bridges`, while it is checked. */
 export class Entry implements EntryContext {
   readonly name: string
   readonly tenant: string | undefined
+  readonly isStored: boolean
   readonly each: Splitter | undefined
   readonly #path: readonly string[]
   readonly #values: BufferValues & { readonly [Key in 'stream' | 'timezone' | 'each']?: string | undefined }
@@ -72,6 +74,7 @@ export class Entry implements EntryContext {
   constructor(section: 'outputs' | 'bridges', name: string, values: BufferValues, sources: EntrySources) {
     this.name = name
     this.tenant = values.tenant
+    this.isStored = sources.isStored
     this.#path = [section, name]
     this.#values = values
     this.#sources = sources

@@ -38,7 +38,7 @@ export const influxdbKind = outputKind({
     integers: z
       .array(nonEmptyText, 'must be a list of fields')
       .optional()
-      .describe('Fields that are integers. Other numbers are floats.'),
+      .describe('Fields that are integers. Other numbers are floats; an integer beyond 2^53 goes to `NAME_text`.'),
     lines: expression
       .optional()
       .describe(
@@ -70,6 +70,7 @@ export const influxdbKind = outputKind({
       measurement: entry.expression('measurement', isPlainName ? JSON.stringify(measurement) : measurement),
       tags: values.tags && compiled('tags', values.tags, entry),
       fields: values.fields && compiled('fields', values.fields, entry),
+      output: entry.isStored && (values.measurement ?? lines) !== undefined ? entry.name : undefined,
       integers: new Set(values.integers),
       timestamp: values.timestamp === undefined ? undefined : entry.expression('timestamp', values.timestamp),
     }

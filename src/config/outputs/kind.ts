@@ -7,6 +7,8 @@ import type { Expression } from '../../outputs/expression.ts'
 export interface EntryContext {
   readonly name: string
   readonly tenant: string | undefined
+  /** It is made from a connector and a stored output. */
+  readonly isStored: boolean
   /** From the key `each`. */
   readonly each: Splitter | undefined
   /** Reports a mistake at a key of the entry, such as `to` or `['columns', 'time']`. The message must not quote a secret. */

@@ -167,8 +167,9 @@ function RemoveStored({ name }: { name: string }): VNode {
   const remove = async (): Promise<string> => {
     // This page would ask for an output that is gone.
     await goTo(linkTo('outputs'))
-    const { unsent } = await call(api.storedOutputs.remove, { name })
-    return `${name} was removed.${unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''}`
+    const { unsent, warning } = await call(api.storedOutputs.remove, { name })
+    const kept = unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''
+    return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
   }
   const question = `Remove ${name}? It gets no more messages. What it has sent stays at the destination.`
   return <Action label="Remove" scope="admin" danger question={question} run={remove} />

@@ -27,6 +27,8 @@ export interface PointSettings {
   /** Undefined: those of the payload or element. */
   readonly fields: ReadonlyMap<string, Expression> | undefined
   readonly integers: ReadonlySet<string>
+  /** Its name, if that is a tag because other outputs may write to its measurement. */
+  readonly output?: string | undefined
   /** Undefined: the arrival time. */
   readonly timestamp: Expression | undefined
   /** Defined if the elements are lines of line protocol. */
@@ -68,17 +70,24 @@ export function pointOf(record: OutputRecord, settings: PointSettings): Point {
 
 function valuePoint(record: OutputRecord, settings: PointSettings): Point {
   const tags = settings.tags ? tagsOf(record, settings.tags) : defaultTags(record)
+  const values = valuesOf(record, settings.fields, tags)
   const fields = new Map(
-    mapList([...valuesOf(record, settings.fields, tags)], ([name, value]) => [
-      name,
-      fieldOf(name, value, settings.integers.has(name)),
-    ]),
+    mapList([...values], ([name, value]): [string, Field] => {
+      const isInteger = settings.integers.has(name)
+      if (isInteger || typeof value !== 'bigint' || Number.isSafeInteger(Number(value)))
+        return [name, fieldOf(name, value, isInteger)]
+      // A float would round it.
+      const exact = `${name}_text`
+      if (values.has(exact)) throw new RecordError(`the message gives the field ${JSON.stringify(exact)} twice`)
+      return [exact, fieldOf(exact, String(value), false)]
+    }),
   )
   const measurement = labelOf(settings.measurement.evaluate(record), 'the measurement')
   return assemble(measurement, tags, fields, (series) => {
     const ms = timeOf(record, settings.timestamp)
     const repeats = record.element ? count(record, `${series} ${Math.floor(ms)}`, 1) - 1 : 0
-    return { time: timestampOf(ms, record.firstOffset ?? record.offset, repeats), repeats, partition: record.partition }
+    const time = timestampOf(ms, record.firstOffset ?? record.offset, repeats)
+    return { time, repeats, partition: record.partition, output: settings.output }
   })
 }
 
@@ -99,6 +108,7 @@ function linePoint(record: OutputRecord, settings: PointSettings, precision: Pre
       time: timestampOf(record.atMs, record.firstOffset ?? record.offset, repeats),
       repeats,
       partition: record.partition,
+      output: settings.output,
     }
   })
 }
@@ -118,6 +128,7 @@ function assemble(
     readonly time: string
     readonly repeats: number
     readonly partition?: number | undefined
+    readonly output?: string | undefined
   },
 ): Point {
   if (values.size === 0) throw new NothingToSend('it gives no field: its values are null')
@@ -127,8 +138,9 @@ function assemble(
     const what = `the tag ${JSON.stringify(name.slice(0, 100))}`
     series += `,${nameOf(name, what)}=${nameOf(text, what)}`
   }
-  const { time, repeats, partition = 0 } = placeOf(series)
-  // Another partition has the same offsets, and so the same nanoseconds.
+  const { time, repeats, partition = 0, output } = placeOf(series)
+  // Another output or partition has the same offsets, and so the same nanoseconds.
+  if (output !== undefined) series += `,godwit_output=${nameOf(output, 'the name of the output')}`
   if (partition > 0) series += `,godwit_partition=${partition}`
   // Each nanosecond belongs to some offset, so in the same series this point could replace that of another message.
   if (repeats > 0) series += `,godwit_repeat=${repeats}`

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
+import { outputWarnings } from '../../../src/config/outputs.ts'
 import { NothingToSend } from '../../../src/outputs/sink.ts'
+import { load } from '../../config/given.ts'
 import { batchOf, receiver, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 
 async function lineOf(settings: object, record: ReturnType<typeof recordOf>): Promise<string> {
@@ -25,6 +27,12 @@ test.each<[string | Buffer, object, string]>([
   [Buffer.of(0xff), { tags: {} }, 'out text="/w=="'],
   ['{"id":"a b","v":1}', { tags: { z: 'payload.none', id: 'payload.id', b: 'client' } }, 'out,b=c7,id=a\\ b v=1'],
   ['{"n":9007199254740993,"m":2}', { tags: {}, integers: ['n', 'm'] }, 'out n=9007199254740993i,m=2i'],
+  [
+    '{"n":9007199254740993,"m":-18446744073709551615,"k":9007199254740991}',
+    { tags: {} },
+    'out n_text="9007199254740993",m_text="-18446744073709551615",k=9007199254740991',
+  ],
+  ['9007199254740993', { tags: {} }, 'out value_text="9007199254740993"'],
   ['{}', { measurement: 'air', tags: {}, fields: { n: 'size(levels)', m: 'payload.none' } }, 'air n=2'],
   ['1', { measurement: 'levels[0] + " a,b=c"', tags: {} }, 'plant\\ a\\,b=c value=1'],
 ])('%s with %j', async (payload, settings, line) => {
@@ -51,6 +59,7 @@ test.each<[string, object, string]>([
   ['{"":1}', {}, 'the name of a field is empty'],
   ['{"a\\nb":1}', {}, 'the name of a field has a control character'],
   ['{"a":{"b":1},"a_b":2}', {}, 'the field "a_b" twice'],
+  ['{"a":9007199254740993,"a_text":"x"}', {}, 'the field "a_text" twice'],
   ['{"a":1.5}', { integers: ['a'] }, 'no integer'],
   ['{"a":9223372036854775808}', { integers: ['a'] }, 'no integer'],
   [JSON.stringify(Array(1001).fill(0)), {}, 'more than 1000 fields'],
@@ -200,4 +209,11 @@ test.each([
   const settings = { to: `influxdb://127.0.0.1:${port}/proxy/a&b`, org: 'o', tokenFile: 's' }
   expect(await send(await sinkOf(settings, { s: 'token' }), recordOf('{"v":1}'))).toMatchObject({ type })
   expect(requests[1]).toMatchObject({ url: '/proxy/write?db=a%26b', headers: { authorization: 'Token token' } })
+})
+
+test('two outputs of the configuration with the same series get a warning', () => {
+  const a = { filter: '#', to: 'influxdb://127.0.0.1/iot' }
+  const outputs = { a, b: a, c: { ...a, measurement: 'a' }, d: { ...a, measurement: 'a', tags: { from: '"d"' } } }
+  const warnings = outputWarnings(load({ file: JSON.stringify({ data: 'data', outputs }) }))
+  expect(warnings).toEqual([[['outputs', 'c'], expect.stringContaining('the measurement and tags of a')]])
 })

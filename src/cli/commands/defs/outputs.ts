@@ -28,7 +28,8 @@ export async function changeOutputs(
       const { warnings = [] } = await (action === 'add' ? call(create, change) : call(update, change))
       if (dryRun) for (const warning of warnings) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
     } else if (!dryRun) {
-      const { unsent } = await call(remove, { name })
+      const { unsent, warning } = await call(remove, { name })
+      if (warning !== undefined) note(io, `warning: output ${name}: ${escapeControls(warning)}`)
       if (unsent > 0)
         note(io, `the removed output ${name} keeps ${plural(unsent, 'unsent message')} until godwit outputs rm`)
     }
