@@ -97,7 +97,9 @@ describe('Produce', () => {
     ['transactionalIdAuthorizationFailed', encodeBatch(values(1), { attributes: 16 })],
     ['invalidTimestamp', encodeBatch([{ value: '' }, { value: '', timestamp: -2 }])],
     ['messageTooLarge', encodeBatch([{ value: '', key: 'k'.repeat(9000) }])],
-    ['messageTooLarge', encodeBatch([{ value: '' }, { value: 'v'.repeat(11) }])],
+    ['messageTooLarge', encodeBatch([{ value: 'v'.repeat(11) }])],
+    ['invalidRecord', encodeBatch([{ value: '' }, { value: '', key: 'k'.repeat(9000) }])],
+    ['invalidRecord', encodeBatch([{ value: '' }, { value: 'v'.repeat(11) }])],
     ['notEnoughReplicas', numbered(2)],
   ] as const)('refuses a whole batch with %s', (error, batch) => {
     const { client, server } = start({}, { limits: { payloadBytes: 10 } })

@@ -203,7 +203,7 @@ export class Producers implements KafkaService {
     const hosted = peer.session!.mayPublish(topic) ? find() : undefined
     if (typeof hosted === 'number') return refuse(hosted)
     const batch = this.#read(peer, topic, records, budget)
-    if (batch instanceof RefusedBatch) return refuse(errorCodes[batch.refusal], batch.message)
+    if (batch instanceof RefusedBatch) return refuse(errorCodeOf(batch.refusal, records), batch.message)
     if (hosted?.destination.definition.compact && !batch.messages.every(hasCompactableKey))
       return refuse(ErrorCode.invalidRecord, `a compacted stream needs keys of up to ${maxKeyLength} characters`)
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
@@ -213,7 +213,7 @@ export class Producers implements KafkaService {
       peer,
       { ...batch, sequence, target: () => (find() === hosted ? hosted : undefined) },
       (result) => {
-        if ('refusal' in result) return refuse(errorCodes[result.refusal], result.why)
+        if ('refusal' in result) return refuse(errorCodeOf(result.refusal, records), result.why)
         this.#refusals.end(peer, result.stream.address)
         if (place) this.#resumed.accepted(place.key)
         answer.baseOffset = result.offset
@@ -243,6 +243,12 @@ export class Producers implements KafkaService {
       memory.countGarbage(2 * (leftBytes - Math.max(0, budget.leftBytes)))
     }
   }
+}
+
+/** After MESSAGE_TOO_LARGE, the Java producer splits a batch only down to its `batch.size`, and sends that for ever. */
+function errorCodeOf(refusal: keyof typeof errorCodes, records: Uint8Array): ErrorCode {
+  const couldSplit = refusal === 'too-large' && asBuffer(records).readInt32BE(BatchField.count) > 1
+  return errorCodes[couldSplit ? 'invalid' : refusal]
 }
 
 /** Reads only the header, because a batch can be refused before it is decoded. Undefined: it is not idempotent. */
