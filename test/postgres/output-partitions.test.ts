@@ -6,12 +6,16 @@ import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { startPostgres } from './server.ts'
 
-async function start(settings: object) {
+async function start(settings: object, connectionLimit?: number) {
   const { url, query } = await startPostgres()
   await query('create table o (k int primary key, v int check (v >= 0), time timestamptz)')
+  if (connectionLimit !== undefined)
+    await query(`create user few password 'password' connection limit ${connectionLimit};
+      grant create on schema public to few; grant insert on o to few`)
+  const to = connectionLimit === undefined ? url : url.replace('godwit@', 'few:password@')
   const file = JSON.stringify({
     streams: { s: { filter: 't/#', partitions: 12 } },
-    outputs: { o: { stream: 's', to: url, ...settings } },
+    outputs: { o: { stream: 's', to, ...settings } },
   })
   const { outputs, destinations, deadLetters } = loadConfig({
     flags: { config: 'godwit.yaml' },
@@ -43,6 +47,13 @@ test('partitions share four connections, and insert once past a bad row and lost
   expect(await query('select from o')).toHaveLength(101)
   await admin.outputs.pause('o')
   await expect.poll(() => query(`select from ${others}`)).toHaveLength(0)
+})
+
+test('partitions share fewer connections if the database allows no more', async () => {
+  const { query, shows, publish } = await start({ columns }, 1)
+  for (let k = 0; k < 50; k++) await publish(k, k)
+  await shows({ lagMessages: 0 })
+  expect(await query('select from o')).toHaveLength(50)
 })
 
 test('an update keeps a row that has arrived later, and replaces one of the same time', async () => {

@@ -59,3 +59,41 @@ test('the example of the guide stores a row', async () => {
   node.broker.inject({ topic: 'plant/1', payload: Buffer.from('{"temp":2.5}'), qos: 1, retain: false })
   await eventually(() => query('select temp from readings')).toEqual([{ temp: 2.5 }])
 })
+
+test('the check of a table finds missing rights and unsuitable columns', async () => {
+  const { url, query } = await startPostgres()
+  await query(`create user writer password 'password'; grant create on schema public to writer`)
+  const { stored } = await outputNode({ connectors: { db: { to: url.replace('godwit@', 'writer:password@') } } })
+  const columns = { k: 'payload.k', v: 'payload.v' }
+  const update = { onConflict: 'update' }
+  const keyed = 'k int primary key, v int, w int'
+  const cases: [parts: string, setup: string, settings: object, problem: string | undefined][] = [
+    ['id serial, k int, v int', '', {}, 'may not use the sequence'],
+    ['id serial, k int, v int', 'grant usage on sequence T_id_seq to writer', {}, undefined],
+    ['k serial, v int, id int generated always as identity', '', {}, undefined],
+    [keyed, 'grant update on T to writer', update, 'may not read'],
+    [keyed, 'grant select, update (w) on T to writer', update, 'may not update'],
+    [keyed, 'grant select (k, v), update (v) on T to writer', update, undefined],
+    [keyed, 'alter table T enable row level security', {}, 'no policy'],
+    [keyed, 'alter table T enable row level security; create policy p on T using (true)', {}, undefined],
+    ['k int, v int generated always as (k) stored', '', {}, 'is generated'],
+    ['k int, v int generated always as identity', '', { onConflict: 'skip' }, 'is generated'],
+    ['k int', '', { columns: { k: 'time' } }, 'has the type integer'],
+    ['k float8', '', { columns: { k: 'topic' } }, 'has the type double precision'],
+    ['k date', '', { columns: { k: 'size(topic) > 1' } }, 'has the type date'],
+    ['k uuid', '', { columns: { k: 'size(topic)' } }, 'has the type uuid'],
+    ['k int, v text', '', { columns: { k: 'levels[1]', v: 'time' } }, undefined],
+    [
+      'time timestamptz, topic text, payload int, payload_bytes bytea',
+      '',
+      { columns: undefined },
+      'has the type integer',
+    ],
+  ]
+  for (const [at, [parts, setup, settings, expected]] of cases.entries()) {
+    const table = `t${at}`
+    await query(`create table T (${parts}); grant insert on T to writer; ${setup}`.replaceAll('T', table))
+    const { problem } = await stored.checkTable('out', { connector: 'db', filter: 't', table, columns, ...settings })
+    expect.soft(problem, `${parts}; ${setup}`).toEqual(expected && expect.stringContaining(expected))
+  }
+})

@@ -54,6 +54,13 @@ export function summaryOf(error: Error): string | undefined {
   return `the database has refused a row (SQLSTATE ${error.code})`
 }
 
+/** The server, the database or the user has no room for another connection. */
+export function isOverConnectionLimit(error: unknown): boolean {
+  if (error instanceof pg.DatabaseError) return error.code === '53300'
+  if (error instanceof AggregateError) return error.errors.some(isOverConnectionLimit)
+  return error instanceof Error && isOverConnectionLimit(error.cause)
+}
+
 /** PgBouncer has one code for all its errors. */
 const poolerRefusal =
   /^08P01 (\S+ authentication failed|no such (user|database)|unsupported startup|(SSL|TLS).* required|.*login rejected|.*not allowed)/

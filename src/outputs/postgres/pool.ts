@@ -4,6 +4,10 @@
 import type { Clock } from '../../host.ts'
 import { type PostgresAccess, PostgresPrimary, type PrimaryConnection } from '../../platform/postgres/primary.ts'
 import type { PostgresUrl } from '../../platform/postgres/url.ts'
+import { isOverConnectionLimit } from './failures.ts'
+
+/** After the database has refused a connection, sinks share the remaining ones. It is longer than their delay before an attempt. */
+const limitedMs = 300_000
 
 /** One sink's use of a connection. A call must leave no transaction open, unless it fails. */
 export interface PooledConnection extends Pick<PrimaryConnection, 'run'> {
@@ -17,6 +21,7 @@ export class PostgresPool {
   readonly #clock: Clock
   readonly #size: number
   #connections: SharedConnection[] = []
+  #limitedUntilMs = -Infinity
 
   constructor(access: PostgresAccess, clock: Clock, size: number) {
     this.#access = access
@@ -27,8 +32,15 @@ export class PostgresPool {
   /** @param ended called when the connection ends, unless the call of another sink has caused that @throws PostgresUrlError */
   acquire(ended: () => void): PooledConnection {
     const open = (this.#connections = this.#connections.filter(({ users }) => users.size > 0))
-    if (open.length < this.#size) open.push(new SharedConnection(this.#access, this.#clock))
+    const size = this.#clock.now() < this.#limitedUntilMs ? 1 : this.#size
+    if (open.length < size) open.push(new SharedConnection(this.#access, this.#clock, this.#refused))
     return open.reduce((a, b) => (b.users.size < a.users.size ? b : a)).join({ ended })
+  }
+
+  /** Its users fail, and then acquire another one. */
+  readonly #refused = (connection: SharedConnection): void => {
+    this.#connections = this.#connections.filter((one) => one !== connection)
+    this.#limitedUntilMs = this.#clock.now() + limitedMs
   }
 }
 
@@ -41,11 +53,13 @@ class SharedConnection {
   readonly users = new Set<PoolUser>()
   readonly #primary: PostgresPrimary
   readonly #connection: PrimaryConnection
+  readonly #refused: (connection: SharedConnection) => void
   #last: Promise<unknown> = Promise.resolve()
   /** Of the latest socket. After a failed call, the other users connect again with their next one. */
   #socket: { closedBy?: PoolUser } = {}
 
-  constructor(access: PostgresAccess, clock: Clock) {
+  constructor(access: PostgresAccess, clock: Clock, refused: (connection: SharedConnection) => void) {
+    this.#refused = refused
     this.#primary = new PostgresPrimary(access, clock, ({ client }) => {
       this.#socket = {}
       const socket = this.#socket
@@ -74,6 +88,7 @@ class SharedConnection {
       if (!this.users.has(user)) throw new Error('the connection to the database is closed')
       return call().catch((error: unknown) => {
         this.#socket.closedBy ??= user
+        if (isOverConnectionLimit(error)) this.#refused(this)
         throw error
       })
     })

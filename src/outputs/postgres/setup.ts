@@ -7,6 +7,7 @@ import { type TableReport, type TableRequest, TableRequestError } from '../table
 import { defaultKey } from './default-table.ts'
 import { reasonOf, TableSetupError } from './failures.ts'
 import { type PostgresSinkSettings, rowShapeOf } from './sink.ts'
+import { accessProblem, typeProblem } from './table-check.ts'
 import { existingTable } from './table.ts'
 import { findKey } from './upsert.ts'
 import type { RowShape } from './values.ts'
@@ -17,11 +18,6 @@ const begin = `begin; set local lock_timeout = '2s'; set local statement_timeout
   set local idle_in_transaction_session_timeout = '10s'`
 const selectColumns = `select attname as name, format_type(atttypid, atttypmod) as type from pg_attribute
   where attrelid = coalesce(to_regclass($1), to_regclass(lower($1))) and attnum > 0 and not attisdropped order by attnum`
-const selectRights = `select (select bool_and(has_column_privilege(c.oid, (parse_ident(name))[1], 'insert')) from unnest($3::text[]) name)
-    and (not $4 or has_any_column_privilege(c.oid, 'update')) as "mayWrite",
-  coalesce((select bool_and(has_table_privilege(to_regclass($2), one)) from unnest(array['select', 'insert', 'update']) one),
-    has_schema_privilege(relnamespace, 'create')) as "mayNote"
-  from pg_class c where c.oid = $1::regclass`
 
 /** See `SetUpTable`. */
 export async function setUpTable(
@@ -38,7 +34,8 @@ export async function setUpTable(
     const isMissing = (await read()).length === 0
     if (isMissing && !request.creates) return { exists: false, columns: [], statement }
     if (isMissing) await client.query(statement)
-    const report = { exists: true, columns: await read(), problem: await problemOf(client, name, settings, shape) }
+    const columns = await read()
+    const report = { exists: true, columns, problem: await problemOf(client, name, settings, shape, columns) }
     // A table that the output cannot use would stand in the way of the next attempt.
     if (isMissing && report.problem !== undefined) throw new Error(`nothing was created: ${report.problem}`)
     await client.query('commit')
@@ -76,16 +73,14 @@ function partsOf(settings: PostgresSinkSettings, shape: RowShape, { types = {}, 
 async function problemOf(
   client: pg.Client,
   name: string,
-  { updatesConflicts = false }: PostgresSinkSettings,
+  { updatesConflicts = false, skipsConflicts }: PostgresSinkSettings,
   shape: RowShape,
+  columns: TableReport['columns'],
 ): Promise<string | undefined> {
   try {
     const table = await existingTable(client, name, shape)
-    if (updatesConflicts) await findKey(client, table, shape)
-    const values = [table.name, table.positions, table.columns, updatesConflicts]
-    const { mayWrite, mayNote } = (await client.query<Record<string, boolean>>(selectRights, values)).rows[0]!
-    if (!mayWrite) return `the user of the connector may not write to ${table.name}`
-    return mayNote ? undefined : `the user of the connector may not create or change ${table.positions}`
+    const keyed = updatesConflicts ? { ...table, key: await findKey(client, table, shape) } : table
+    return (await accessProblem(client, keyed, skipsConflicts)) ?? typeProblem(shape, columns)
   } catch (error) {
     if (error instanceof TableSetupError) return error.message
     throw error
