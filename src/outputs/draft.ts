@@ -1,7 +1,7 @@
 import type { Log } from '../host.ts'
 import { isLarge } from './each.ts'
 import type { Expression } from './expression.ts'
-import { aboveHeapLimit } from './json-reader.ts'
+import { notParsed } from './json-reader.ts'
 import type { RecentOutcomes } from './outcomes.ts'
 import { inTurns, isPause } from './pausable.ts'
 import {
@@ -37,7 +37,7 @@ export function judge(when: Expression | undefined, record: OutputRecord): Judge
 
 /** The condition has failed because the broker cannot read the payload. The message may meet it, so it becomes a dead letter. */
 export function isUnreadable(record: OutputRecord, why: string): boolean {
-  return record.decoded?.hasFailed === true || why.includes(aboveHeapLimit)
+  return record.decoded?.hasFailed === true || why.includes(notParsed)
 }
 
 export interface DraftContext {

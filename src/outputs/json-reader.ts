@@ -165,7 +165,7 @@ export class JsonReader {
           ? unbuiltMap
           : unbuiltList,
     )
-    if (depth > this.#maxDepth) throw new JsonLimitError(`JSON with more than ${this.#maxDepth} levels is not parsed`)
+    if (depth > this.#maxDepth) throw new JsonLimitError(`JSON with more than ${this.#maxDepth} levels ${notParsed}`)
     if (depth > this.depth) this.depth = depth
     if (depth > jsonbLimit) this.fitsJsonb = false
     this.#at++
@@ -211,7 +211,7 @@ export class JsonReader {
   #hold(bytes: number): void {
     this.#heldBytes += bytes
     if (this.#heldBytes > this.#limitBytes)
-      throw new JsonLimitError(`${aboveHeapLimit}: ${needsMoreHeap(this.#limitBytes)}`)
+      throw new JsonLimitError(`the JSON ${notParsed}: ${needsMoreHeap(this.#limitBytes)}`)
   }
 
   #scalar(code: number): Value {
@@ -305,4 +305,5 @@ export class JsonReader {
   }
 }
 
-export const aboveHeapLimit = 'the JSON is not parsed'
+/** In each error for JSON that is above a limit. */
+export const notParsed = 'is not parsed'

@@ -1,6 +1,6 @@
 import { asBuffer } from '../message/bytes.ts'
 import type { Value } from './expression.ts'
-import { type JsonGoal, JsonLimitError, JsonReader, JsonSyntaxError } from './json-reader.ts'
+import { type JsonGoal, JsonLimitError, JsonReader, JsonSyntaxError, notParsed } from './json-reader.ts'
 import { largeSize, pauseIfDue } from './pausable.ts'
 import { decodeAtOnce, decodeInSteps, type PayloadText } from './payload-text.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
@@ -65,7 +65,7 @@ export class Payload {
    * @throws RecordError if it is broken, too large or too deep
    */
   value(): Value | undefined {
-    if (this.#isTooLarge && this.#mayBeJson()) throw new RecordError('JSON of more than 4 MiB is not parsed')
+    if (this.#isTooLarge && this.#mayBeJson()) throw new RecordError(`JSON of more than 4 MiB ${notParsed}`)
     const quick = (this.#isExact ??= this.#isShortWithout(longNumber)) && this.#parseQuickly()
     return quick ? quick.value : this.#read('value')?.value
   }

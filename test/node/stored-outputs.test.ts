@@ -123,6 +123,9 @@ test('a preview decodes a payload by its format', async () => {
   ] as const
   const answer = await stored.preview('out', { to: 'topic', filter: 't', topic: "'to/' + payload.a" }, { messages })
   expect(answer.messages[0]!.preview[0]).toContain('to/b')
+  const conditional = { to: 'topic', filter: 't', topic: "'to'", when: 'payload.a == 1' } as const
+  const broken = await stored.preview('out', conditional, { messages: [{ ...messages[0], payload: 'oQ==' }] })
+  expect(broken.messages).toMatchObject([{ result: 'dead-letter' }])
 })
 
 test('a loop of outputs ends, and their number is limited', async () => {

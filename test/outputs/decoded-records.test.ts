@@ -1,9 +1,11 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { cborFormat } from '../../src/formats/formats.ts'
 import type { Log } from '../../src/host.ts'
 import { DecodedPayload } from '../../src/outputs/decoded-payload.ts'
 import { Draft } from '../../src/outputs/draft.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
+import { JsonReader } from '../../src/outputs/json-reader.ts'
+import { payloadOf } from '../../src/outputs/payload.ts'
 import { shapeOf } from '../../src/outputs/postgres/values.ts'
 import type { Batch } from '../../src/outputs/sink.ts'
 import { receiver, recordOf, send, sinkOf } from '../support/http-outputs.ts'
@@ -36,4 +38,25 @@ test('the elements of a message keep its partition', async () => {
   })
   await send(sink, { ...recordOf('[{"a":1}]'), partition: 2 })
   expect(lines).toContain('godwit_partition=2')
+})
+
+test.each([
+  ['4 MiB', `{"a":1,"b":"${'x'.repeat(4 * 2 ** 20)}"}`],
+  ['100 levels', `{"a":1,"b":${'['.repeat(101)}${']'.repeat(101)}}`],
+  ['memory', '{"a":1}'],
+])('JSON above the limit of %s becomes a dead letter in `when`, and broken JSON is skipped', (limit, json) => {
+  const context = { when: compileExpression('payload.a > 0'), log: {} as Log, outcomes: undefined }
+  const draft = new Draft({} as Batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
+  const record = recordOf(json)
+  // No payload of 4 MiB needs a third of this heap.
+  if (limit === 'memory')
+    vi.spyOn(payloadOf(record), 'value').mockImplementation(() => void new JsonReader(json, 'value', 100, 1).read())
+  for (const one of [record, recordOf('{"a":', { offset: 2 })]) {
+    draft.add(one, false, 0)
+    while (draft.continue());
+  }
+  expect(draft).toMatchObject({
+    skipped: 1,
+    rejections: [{ offset: 1, why: expect.stringContaining(limit) as string }],
+  })
 })

@@ -90,9 +90,7 @@ export class Preview {
     const why = filters && whyNoMatch(filters, topic)
     this.#messages.push({
       topic: topic.shown,
-      ...(why === undefined
-        ? await this.add(record)
-        : { result: isUnreadable(record, why) ? 'dead-letter' : 'skipped', why }),
+      ...(why === undefined ? await this.add(record) : { result: 'skipped', why }),
     })
   }
 
@@ -114,7 +112,7 @@ export class Preview {
 
   async #convert(record: OutputRecord): Promise<PreviewOutcome> {
     const why = await acrossTurns(this.#clock, () => whyUnmet(this.#output, record))
-    if (why !== undefined) return { result: 'skipped', why }
+    if (why !== undefined) return { result: isUnreadable(record, why) ? 'dead-letter' : 'skipped', why }
     const last = this.#batches.at(-1)
     const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch
     const batch = isNew ? this.#sink.batch() : last
