@@ -106,7 +106,7 @@ function commonShape(defaults: ClientDefinition) {
       .regex(/^(topic|level:[1-9][0-9]{0,3}|property:.{1,256})$/, keyRule)
       .default(defaults.key)
       .describe(
-        'Key of a message: `topic`, `level:N` of the topic, or `property:NAME` for a user property. If that is missing, the topic.',
+        'Key of a message: `topic`, `level:N` of the topic, or `property:NAME` for a user property. A message without it is ordered by its topic, and replaces no other.',
       ),
     maxMessages: wholeNumber(1, 1e12).optional().describe('Most messages. Default: no limit.'),
     maxBytes: size.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),

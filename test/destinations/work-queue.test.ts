@@ -161,6 +161,15 @@ test('only the last value of each key waits', () => {
   expect(hand.consumer('a').drain()).toEqual(['a2', 'c1', 'b2'])
 })
 
+test.each(['property:id', 'level:3'])('a message without the key %s replaces no other', (key) => {
+  const stream = DestinationBroker.stream({ compact: true, compactAfterSeconds: 0, key })
+  for (const hand of [DestinationBroker.queue({ lastValue: true, key }), stream]) {
+    for (const text of ['1', '2']) hand.publish(text)
+    for (const text of ['3', '4']) hand.publish(text, 't/a/x', { userProperties: { id: 'x' } })
+    expect(hand.consumer('a', { with: { 'stream-offset': 'earliest' } }).drain()).toEqual(['1', '2', '4'])
+  }
+})
+
 test('keys that have no room in memory keep all their values, and the room is freed with the messages', () => {
   const hand = DestinationBroker.queue({ lastValue: true })
   const { memory, sessions } = hand.broker.parts

@@ -1,10 +1,10 @@
 import type { Message } from '../../message/message.ts'
-import type { KeyOf } from '../message-key.ts'
+import { ownKeyFunction, type OwnKeyOf } from '../message-key.ts'
 import type { Quota } from '../../store/quotas.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import type { ArrivalTimes } from './arrival-times.ts'
 import { type MessageLog, sizeOf } from './message-log.ts'
-import { isRecord, isTombstone, recordKeyOf } from './record-form.ts'
+import { isTombstone } from './record-form.ts'
 import type { LogSegment } from './segment.ts'
 import type { LogEntry } from './tail.ts'
 import { shortKey } from '../../platform/fingerprint.ts'
@@ -19,14 +19,14 @@ const tombstoneMs = 86_400_000
 
 interface CompactedDestination {
   readonly address: string
-  readonly keyOf: KeyOf
+  readonly definition: { readonly key: string }
   readonly arrivals: ArrivalTimes | undefined
   readonly context: { readonly compactionKeys: Quota }
 }
 
 /** Undefined: the message is not compacted. */
-export function compactionKeyOf(message: Message, keyOf: KeyOf): string | undefined {
-  const text = isRecord(message) ? recordKeyOf(message) : keyOf(message)
+export function compactionKeyOf(message: Message, keyOf: OwnKeyOf): string | undefined {
+  const text = keyOf(message)
   return text === undefined || text.length > maxKeyLength ? undefined : shortKey(text)
 }
 
@@ -38,6 +38,7 @@ export class KeyCompaction {
   dueMs = Infinity
   readonly #log: MessageLog
   readonly #destination: CompactedDestination
+  readonly #keyOf: OwnKeyOf
   readonly #delayMs: number
   readonly #arrivals: ArrivalTimes | undefined
   readonly #latest = new Map<string, { readonly offset: number; readonly bytes: number }>()
@@ -57,6 +58,7 @@ export class KeyCompaction {
   constructor(log: MessageLog, destination: CompactedDestination, delayMs: number) {
     this.#log = log
     this.#destination = destination
+    this.#keyOf = ownKeyFunction(destination.definition.key)
     this.#delayMs = delayMs
     this.#arrivals = delayMs > 0 ? destination.arrivals : undefined
   }
@@ -101,8 +103,8 @@ export class KeyCompaction {
   }
 
   #replace({ offset, atMs, message }: LogEntry): void {
-    const { address, context, keyOf, arrivals } = this.#destination
-    const key = compactionKeyOf(message, keyOf)
+    const { address, context, arrivals } = this.#destination
+    const key = compactionKeyOf(message, this.#keyOf)
     if (key === undefined) return
     const earlier = this.#latest.get(key)
     if (earlier === undefined) {

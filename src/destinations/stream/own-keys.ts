@@ -1,6 +1,7 @@
 import type { Message } from '../../message/message.ts'
 import { copyNote } from '../../message/sender-note.ts'
 import { compactionKeyOf, keyEntryBytes } from '../log/key-compaction.ts'
+import { ownKeyFunction, type OwnKeyOf } from '../message-key.ts'
 import type { MessageStream } from './stream.ts'
 
 /** Of the messages that are read in one turn. */
@@ -9,12 +10,14 @@ const runBytes = 1024 * 1024
 /** The keys that a compacted stream has received itself. A copy from an earlier part would replace their newer values. */
 export class OwnKeys {
   readonly #stream: MessageStream
+  readonly #keyOf: OwnKeyOf
   readonly #keys = new Set<string>()
   #bytes = 0
   #next = 0
 
   constructor(stream: MessageStream) {
     this.#stream = stream
+    this.#keyOf = ownKeyFunction(stream.definition.key)
   }
 
   /** They need more memory than compaction may use. */
@@ -24,13 +27,13 @@ export class OwnKeys {
 
   /** Reads further messages. May wait for the disk. True: it has read all. */
   catchUp(): boolean {
-    const { log, keyOf } = this.#stream
+    const { log } = this.#stream
     for (let bytes = 0; (this.#next = log.seek(this.#next)) < log.end; this.#next++) {
       if (bytes >= runBytes) return false
       const message = log.read(this.#next, true)?.message
       if (message === undefined) continue
       bytes += message.bytes
-      const key = message.sender === copyNote ? undefined : compactionKeyOf(message, keyOf)
+      const key = message.sender === copyNote ? undefined : compactionKeyOf(message, this.#keyOf)
       if (key === undefined || this.#keys.has(key)) continue
       this.#keys.add(key)
       this.#bytes += keyEntryBytes + key.length
@@ -39,7 +42,7 @@ export class OwnKeys {
   }
 
   replaces(copy: Message): boolean {
-    const key = compactionKeyOf(copy, this.#stream.keyOf)
+    const key = compactionKeyOf(copy, this.#keyOf)
     return key !== undefined && this.#keys.has(key)
   }
 }
