@@ -165,6 +165,7 @@ export class Broker implements BrokerSide {
 
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
+    this.destinations.restored.mark = recovered.restoreMark
     restoreState(this.parts, recovered)
   }
 

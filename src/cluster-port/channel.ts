@@ -69,6 +69,8 @@ export interface Channel {
 export interface ChannelListener {
   /** The reader is valid during the call, and its bytes never change. @throws CorruptRecordError: the link is closed */
   frame(from: string, reader: RecordReader): void
+  /** Frames that it sends arrive before the messages that have waited for the node. */
+  beforeLinked?(node: string): void
   linked?(node: string): void
   unlinked?(node: string): void
   /** Another node has announced a value. May be repeated. */

@@ -69,6 +69,10 @@ export class Channels implements ClusterModule {
     if (type === FrameType.channel) this.#open.get(reader.u8())?.listener.frame(from, reader)
   }
 
+  beforeLinked(node: NodeId): void {
+    for (const { listener } of this.#open.values()) listener.beforeLinked?.(node)
+  }
+
   linked(node: NodeId): void {
     for (const { listener } of this.#open.values()) listener.linked?.(node)
   }

@@ -141,7 +141,10 @@ export class ClusterNode implements Cluster {
       incarnation,
       whenStored,
       superseded,
-      beforeLinked: (other) => this.#restarted.notice(other),
+      beforeLinked: (other) => {
+        this.#restarted.notice(other)
+        this.#channels.beforeLinked(other)
+      },
       wire: wireVersions,
       releaseCheck: oldestRelease,
       modules: this.#modules,

@@ -107,6 +107,11 @@ export class AbsentDestinations implements DestinationBacklog {
     return this.#broker.destinations.partitions.isForDeleted(address, copy)
   }
 
+  /** See `DeletedPartitions.redirect`. */
+  redirect(address: string, copy: Message, enters: () => void): Lsn | undefined {
+    return this.#broker.destinations.partitions.deleted.redirect(address, copy, enters)
+  }
+
   /** Why a message cannot be stored for a destination. @param isPublished false: only to explain, without a log line */
   refusal(message: Message, isPublished: boolean): string | undefined {
     const { topic, qos } = message

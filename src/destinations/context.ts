@@ -9,6 +9,7 @@ import type { BrokerServices } from '../broker-services.ts'
 import type { Quota } from '../store/quotas.ts'
 import { Tasks } from '../util/tasks.ts'
 import type { HostedDestinationParts } from './hosted-destination.ts'
+import type { DeletionParts } from './partitions/deleted-partitions.ts'
 import type { StreamContext } from './stream/stream.ts'
 import { openDestinationTables } from './tables.ts'
 import type { Formats } from '../formats/formats.ts'
@@ -20,7 +21,7 @@ export interface DestinationParts
   readonly formats: Formats
   readonly deadLetters: DeadLetters
   readonly senders: Senders
-  readonly absentDestinations: { has(address: string): boolean }
+  readonly absentDestinations: { has(address: string): boolean } & DeletionParts['absentDestinations']
 }
 
 /** An open message takes up to an eighth of this. */

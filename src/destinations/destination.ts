@@ -7,6 +7,7 @@ import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import type { DispatchContext, Dispatcher } from './dispatch/dispatcher.ts'
 import type { ArrivalTimes } from './log/arrival-times.ts'
+import { usedOffsets } from './log/gaps.ts'
 import { type LogOwner, MessageLog } from './log/message-log.ts'
 import type { ProducerSequences } from './log/producer-sequences.ts'
 import { OutputPositions } from './output/positions.ts'
@@ -57,7 +58,7 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
 
   /** Messages since it was created. */
   get received(): number {
-    return this.logs.reduce((sum, log) => sum + log.end, 0)
+    return this.logs.reduce((sum, log) => sum + usedOffsets(log.gaps, 0, log.end), 0)
   }
 
   /** One for a queue, and one for each reader or group of a stream. */

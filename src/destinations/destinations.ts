@@ -48,6 +48,7 @@ import { type Attach, type Attached, Frame } from './remote/frames.ts'
 import { type HostContext, HostedDestination } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteDestinations } from './remote/remote-destinations.ts'
+import { RestoredDestinations } from './restored-destinations.ts'
 
 /** Time in which all nodes learn of a new destination. */
 const announceMs = 2000
@@ -72,6 +73,7 @@ export class Destinations {
   readonly tasks: Tasks
   readonly outputNodes: OutputNodes
   readonly partitions: Partitions
+  readonly restored: RestoredDestinations
   /** With the buffers of outputs, and all partitions. */
   configured: Definitions
   onTick = (): void => {}
@@ -121,6 +123,7 @@ export class Destinations {
     this.directory = new Directory(channel, parts.fullQueues)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
     this.formerHosts = votes.formerHosts
+    this.restored = new RestoredDestinations(parts, channel, this.directory, votes.ranges)
     const { cluster, store } = parts
     this.formerFilters = new FormerFilters(channel, parts)
     const isKept = (address: string): boolean => parts.absentDestinations.has(address)
@@ -284,6 +287,7 @@ export class Destinations {
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
       else if (this.#parts.cluster.ready && !this.moves.has(hosted.destination.address)) {
+        this.restored.confirm(hosted, nowMs)
         this.moves.follow(hosted)
         this.partitions.returned.follow(hosted)
         this.#resolveRank(hosted)
@@ -362,7 +366,7 @@ export class Destinations {
   /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
   #attachReader(
     stream: MessageStream,
-    { id = '', first = 0 }: DestinationState,
+    state: DestinationState,
     consumer: Consumer,
     asked: AttachRequest,
   ): readonly [Attachment, number] {
@@ -370,15 +374,16 @@ export class Destinations {
     const isWhole = this.directory.partsOf(address) <= 1
     const key = stream.offsetKeyOf(asked)
     const known = stream.storedReader(key)
-    const hasLostOffset = isWhole && key !== undefined && !known && this.#context.knownReaders.hasReadOther(key, id)
-    const { request, isNew } = placeReader(asked, id, first, hasLostOffset)
+    const hasLostOffset =
+      isWhole && key !== undefined && !known && this.#context.knownReaders.hasReadOther(key, state.id ?? '')
+    const { request, isNew } = placeReader(asked, state, hasLostOffset, this.clock.wall())
     const isRestarted = isNew && isWhole
     const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)
     const attached = stream.attach(isRestarted || isUntold ? withRestartNotice(consumer) : consumer, request)
     if (!isRestarted) return attached
     const created = known ? undefined : stream.storedReader(key)
     if (created) created.restartOffset = created.offset
-    const why = 'the stream was deleted or lost, and created again: reading begins with its oldest message'
+    const why = 'the stream was created again or restored: reading begins with its oldest new message'
     this.#parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
     this.#parts.events.subscriptionWarning(client, address, why)
     return attached
@@ -570,6 +575,7 @@ export class Destinations {
     ProducerSequences.restore(tables.producers, tables.producers, (at) => restored.get(at)?.destination.producers)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
+    this.restored.begin(restored.values())
     this.#votes.restore()
     this.pending.restore()
     this.#isRestored = true

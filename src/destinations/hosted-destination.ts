@@ -5,6 +5,7 @@ import type { FormerFilters } from './former-filters.ts'
 import { filterOfUser, type FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
+import { isTombstone } from './log/record-form.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
 import { filterOfRoom } from './output/buffer-rooms.ts'
@@ -91,6 +92,8 @@ export class HostedDestination extends InternalSubscriber {
           ? new MessageStream(address, definition, destinations, sessions)
           : new BufferStream(address, definition, destinations, sessions)
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? state.first ?? 0)
+    // A move copies the messages before the gaps first.
+    if (state.gaps && state.arrival?.phase !== 'copying') this.destination.logs[0]!.skipTo(state.gaps.at(-1)![1])
     if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
       this.destination.sizeChanged = () => this.checkFull()
     if (this.destination instanceof BufferStream) this.#connectBuffer(this.destination)
@@ -101,6 +104,13 @@ export class HostedDestination extends InternalSubscriber {
   /** For a message that is for it alone. */
   get delivery(): Delivery<LocalSubscriber> {
     return { ...grant, subscriber: this, subscriptionIds: undefined, own: undefined, group: undefined }
+  }
+
+  /** A compacted stream takes tombstones above its own limit, because nothing else makes room in it. */
+  refuses(batch: readonly Message[]): boolean {
+    const { definition } = this.state
+    const makesRoom = (): boolean => definition.kind === 'stream' && definition.compact && batch.every(isTombstone)
+    return this.#isFull && (this.#share?.isFull !== false || !makesRoom())
   }
 
   /** It refuses messages. */
@@ -183,6 +193,7 @@ export class HostedDestination extends InternalSubscriber {
       this.state = { ...this.state, layoutRevision: partitions.revisionOf(destination.address) }
     formerFilters.changed(this)
     if (destination instanceof MessageStream) destination.copies = this.state.copies
+    destination.logs[0]!.gaps = this.state.gaps ?? []
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))

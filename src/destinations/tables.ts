@@ -83,6 +83,12 @@ export interface DestinationState {
   /** Of a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
   readonly generation?: number | undefined
   readonly first?: number | undefined
+  /** Of a stream: see `gaps.ts`. */
+  readonly gaps?: readonly OffsetRange[] | undefined
+  /** It is from a backup, and may have moved to another node since. See `RestoredDestinations`. */
+  readonly isRestored?: true | undefined
+  /** Of a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
+  readonly passedOn?: readonly number[] | undefined
   /** See `MessageStream.trimmedTo`. */
   readonly trimmedTo?: number | undefined
   /** The stream was created again while its node was evicted, so the other one takes the new messages. */

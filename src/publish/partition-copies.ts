@@ -70,6 +70,8 @@ export class PartitionCopies {
     const { message, durability, plain, awaited } = forwarded
     const { absentDestinations, store, topics } = this.#parts
     if (absentDestinations.isForDeleted(address, message)) return 0
+    const redirected = absentDestinations.redirect(address, message, forwarded.enters)
+    if (redirected !== undefined) return redirected
     const key = destinationKey(address)
     message.persistent = store.hasDisk && durability !== 'memory'
     // After a crash, partition 0 may not know of its layout yet.

@@ -1,4 +1,5 @@
 import type { Disk } from '../host.ts'
+import { restoreMarkName } from '../platform/files/restore-mark.ts'
 import { format } from '../store/index/format.ts'
 import { type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
 import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
@@ -83,6 +84,10 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
         'the replica is converted to a new format, which older releases cannot open',
       )
     if (restores) {
+      // Except in a failover, a copy that counts as current may be from an old dump, or have missed an outage of the database.
+      const isFailover = found!.isCurrent && (standIn ?? found!.standIn) !== undefined
+      if (!isFailover && !folder.disk.list('').includes(restoreMarkName))
+        folder.disk.open(restoreMarkName, true).close()
       const restored = {
         copy: yield* restore(options, copy),
         offsetMs,

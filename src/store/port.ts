@@ -117,6 +117,8 @@ export interface Recovered {
   readonly retained: Iterable<PackedRetained>
   /** Monotonic time of the last record. */
   readonly stoppedMs?: number
+  /** The store comes from a backup or a replica. Each start finds this mark until it is removed. */
+  readonly restoreMark?: { remove(): void } | undefined
 }
 
 /** The state of the broker, which checkpoints write to the index. */

@@ -86,6 +86,7 @@ test.each([1, 2, 3, 4, 5])('a stopped store of format %i is restored byte for by
   expect(statSync(backup).mode & 0o077).toBe(0)
   expect(JSON.parse((await godwit(['backup', 'verify', backup, '--json'])).out)).toMatchObject({ sound: true })
   expect((await godwit(['restore', backup, '--data', data])).code).toBe(0)
+  rmSync(join(data, 'restored'))
   expect(contentOf(data)).toEqual(contentOf(source))
 })
 
@@ -154,6 +155,7 @@ test('restore replaces a store only after confirmation, and keeps it', async () 
   )
   expect(contentOf(replaced)).toEqual(before)
   rmSync(replaced, { recursive: true })
+  rmSync(join(data, 'restored'))
   expect(contentOf(data)).toEqual(contentOf(golden()))
 })
 

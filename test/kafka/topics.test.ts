@@ -183,6 +183,19 @@ test('a full topic that only compacts refuses records, and keeps its oldest keys
   expect(fetched(client).records).toHaveLength(3)
 })
 
+test('a full topic that only compacts takes tombstones, and so gets room again', () => {
+  const { cluster, connect } = start(['a'])
+  const { client } = connect('a')
+  const settings = { 'cleanup.policy': 'compact', 'retention.bytes': '1500', 'min.compaction.lag.ms': '2000' }
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))
+  client.call(createTopics, { topics: [{ name: 's', configs }] })
+  const put = (key: string): number => produced(client, encodeBatch([{ key, value: 'v'.repeat(1000) }])).errorCode
+  expect(['a', 'b', 'c'].map(put)).toEqual([none, none, ErrorCode.notEnoughReplicas])
+  expect(produced(client, encodeBatch([{ key: 'a', value: null }])).errorCode).toBe(none)
+  cluster.run(5000)
+  expect([put('c'), ...fetched(client).records.map(({ key }) => key)]).toEqual([none, 'b', 'a', 'c'])
+})
+
 test('changes of topics and their refusals are audited', () => {
   const { cluster, connect } = start(['a'])
   const ann = connect('a')

@@ -1,4 +1,5 @@
 import { baseAddress, partitionIndex } from '../../destinations/address.ts'
+import { usedOffsets } from '../../destinations/log/gaps.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import { filterSettingOf, settingsOf } from '../../api/destination-settings.ts'
 import { type GroupSummary, maxConsumers, type SourceDetails, type SourceSummary } from '../../api/destinations.ts'
@@ -70,7 +71,7 @@ export function groupsOf({ readers }: MessageStream): StreamReader[] {
 
 export function groupSummaryOf({ log }: MessageStream, { group = '', offset, dispatcher }: StreamReader): GroupSummary {
   const { members, inFlight, acknowledged, redelivered } = dispatcher
-  const lag = Math.min(log.end - offset, log.messages)
+  const lag = Math.min(usedOffsets(log.gaps, offset, log.end), log.messages)
   return { group, offset, lag, consumers: members.all.length, inFlight, acknowledged, redelivered }
 }
 

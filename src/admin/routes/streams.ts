@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import { offsetBefore } from '../../destinations/log/gaps.ts'
 import { type GroupSummary, type rewind, streamContract } from '../../api/destinations.ts'
 import type { ReplayResult } from '../../destinations/consumers/replay.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
@@ -111,7 +112,7 @@ function seek(stream: MessageStream, name: string, start: StreamStart): GroupSum
 function earlier(stream: MessageStream, { group, messages = 0, seconds }: z.output<typeof rewind>): StreamStart {
   const { log, context } = stream
   const offset = log.seek(findGroup(stream, group).offset)
-  if (seconds === undefined) return { offset: Math.max(0, offset - messages) }
+  if (seconds === undefined) return { offset: offsetBefore(log.gaps, offset, messages) }
   const next = offset < log.end && log.read(offset, true)
   return { atMs: (next ? stream.arrivals.correctedMs(offset, next.atMs) : context.clock.wall()) - seconds * 1000 }
 }

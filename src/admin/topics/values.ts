@@ -1,6 +1,7 @@
 import { inSlices, Slices, type Steps } from '../../util/steps.ts'
 import type { RecentValues, StoredValues, StoredValuesQuery, TopicValue } from '../../api/topics.ts'
 import type { Broker } from '../../broker/broker.ts'
+import { offsetBefore } from '../../destinations/log/gaps.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
 import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
@@ -52,7 +53,7 @@ export async function storedValues(
   const decoder = new AnswerDecoder(formats)
   const isFull = (): boolean => values.length >= maxStoredValues || bytes >= maxStoredBytes || decoder.isFull
   while (log.seek(0) < end && visited < maxVisited && !isFull()) {
-    const start = Math.max(0, end - blockOffsets)
+    const start = offsetBefore(log.gaps, end, blockOffsets)
     const found: number[] = []
     for (let offset = log.seek(start); offset < end; offset = log.seek(offset + 1), visited++) {
       if (log.read(offset, true)?.message.topic.name === topic) found.push(offset)

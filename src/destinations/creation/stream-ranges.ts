@@ -1,4 +1,5 @@
 import type { Table } from '../../store/tables/table.ts'
+import type { DestinationState } from '../tables.ts'
 
 /** The offsets that the streams with one address may have used. */
 export interface StreamRange {
@@ -17,6 +18,8 @@ const reservedOffsets = 1e9
 /** Further deleted streams share one row, which applies to all addresses without a row of their own. */
 const maxDeleted = 10_000
 const sharedRow = ''
+/** Stays on this node. */
+const floorRow = 'floor'
 
 /**
  * Lets an offset name one message for ever: a stream that is created again begins after the offsets of the old one. Each node has all
@@ -33,7 +36,16 @@ export class StreamRanges {
   }
 
   get rows(): RangeRow[] {
-    return [...this.#rows]
+    return [...this.#rows].filter(([address]) => address !== floorRow)
+  }
+
+  /** After a restore, streams that the backup lacks may have used the offsets before this one. */
+  get floor(): number {
+    return this.#rows.get(floorRow)?.end ?? 0
+  }
+
+  set floor(end: number) {
+    this.#rows.set(floorRow, { generation: 0, end, isDeleted: false })
   }
 
   of(address: string): StreamRange | undefined {
@@ -41,9 +53,10 @@ export class StreamRanges {
   }
 
   /** The generation and the first offset of a new stream. */
-  next(address: string): { readonly generation: number; readonly first: number } {
+  next(address: string): Pick<DestinationState, 'generation' | 'first' | 'gaps'> {
     const last = this.#rows.get(address) ?? this.#rows.get(sharedRow)
-    return last ? { generation: last.generation + 1, first: last.end } : { generation: 0, first: 0 }
+    const [generation, first] = last ? [last.generation + 1, last.end] : [0, 0]
+    return { generation, first, ...(first < this.floor && { gaps: [[first, this.floor]] }) }
   }
 
   /** Call it regularly. @param end the next offset of the stream */

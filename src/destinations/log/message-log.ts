@@ -8,7 +8,7 @@ import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import { partitionPoint } from '../../util/search.ts'
 import type { Tasks } from '../../util/tasks.ts'
 import { dropSeconds } from '../../store/store-time.ts'
-import { keyOfSession, destinationPrefix, type DestinationTables } from '../tables.ts'
+import { keyOfSession, destinationPrefix, type DestinationTables, type OffsetRange } from '../tables.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -60,6 +60,8 @@ export class MessageLog {
   durable = 0
   /** The end at the start, or after a move. Until `durable` has reached it, that is lower than readers have seen it. */
   inheritedEnd = 0
+  /** See `gaps.ts`. */
+  gaps: readonly OffsetRange[] = []
   readonly tail: Tail
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
   segments: LogSegment[] = []
@@ -177,6 +179,15 @@ export class MessageLog {
     this.inheritedEnd = offset
     this.#lastLsn = this.#store.sync()
     this.#wake()
+  }
+
+  /** Empties the tail for `skipTo`. It gets a new session, because a replay allocates an entry for each offset in one. May wait for the disk. */
+  closeTail(): void {
+    const { tail } = this
+    while (tail.size > 0) this.#pack(true).next()
+    tail.delete()
+    tail.number = 0
+    tail.save()
   }
 
   /** Calls `then` when `durable` includes all messages so far. */
@@ -443,7 +454,7 @@ export class MessageLog {
   }
 
   /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk. */
-  *#pack(): Generator<void, void> {
+  *#pack(blocks = false): Generator<void, void> {
     const { tail } = this
     const first = tail.head
     const end = Math.min(this.end, first + segmentOffsets)
@@ -451,7 +462,7 @@ export class MessageLog {
     let offset = first
     let lastMs = 0
     for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
-      const entry = this.read(offset)
+      const entry = this.read(offset, blocks)
       if (entry === undefined) yield
       else {
         this.#encode(encoder, first, entry)

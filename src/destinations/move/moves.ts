@@ -276,10 +276,11 @@ export class Moves {
   }
 }
 
-/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. It would also deliver copies. */
+/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. It would also deliver copies, and take the offsets after a gap for times. */
 function needsThisRelease(destination: HostedDestination['destination']): boolean {
   const { definition, producers } = destination
-  if (destination instanceof MessageStream && destination.copied.messages > 0) return true
+  if (destination instanceof MessageStream && (destination.copied.messages > 0 || destination.log.gaps.length > 0))
+    return true
   return definition.partitions !== undefined || (producers?.size ?? 0) > 0
 }
 

@@ -1,5 +1,6 @@
 import type { BrokerServices } from '../../broker-services.ts'
-import { type Channel, ChannelKind, type ChannelListener } from '../../cluster-port/channel.ts'
+import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClientDefinition } from '../definition.ts'
@@ -40,25 +41,39 @@ export class Layouts {
   /** The revisions of the layouts that other nodes announce, by address and node. */
   readonly #elsewhere = new Map<string, Map<string, number>>()
 
-  /** @param adopted called after another node has changed a layout */
+  /**
+   * @param adopted called after another node has changed a layout
+   * @param frame gets the other frames of the channel, each of which begins with JSON
+   */
   constructor(
     parts: Pick<BrokerServices, 'clock' | 'cluster' | 'store'>,
     adopted: () => void,
-    frame: ChannelListener['frame'] = () => {},
+    frame: (node: string, head: unknown, rest: RecordReader) => void = () => {},
   ) {
     this.#parts = parts
     this.#rows = parts.store.table('partition-layouts', jsonCodec<LayoutRow>())
+    const adopt = (base: string, row: LayoutRow): void => {
+      const own = this.#rows.get(base)
+      if (own ? !replaces(row, own) : row.layout === undefined && this.size >= keptRows) return
+      this.#store(base, row)
+      if (row.layout ?? own?.layout) adopted()
+    }
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
-      frame,
+      frame: (node, reader) => {
+        const head: unknown = JSON.parse(reader.text())
+        if (Array.isArray(head)) adopt(...(head as [string, LayoutRow]))
+        else frame(node, head, reader)
+      },
+      // The table may arrive after the messages that have waited for the node, which would take them for later ones than the deletion.
+      beforeLinked: (node) => {
+        for (const entry of this.#rows)
+          if (this.isOutdatedOn(node, entry[0])) this.channel.send(node, (writer) => writer.text(JSON.stringify(entry)))
+      },
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
           noteAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
-        if (value === 0) return
-        const own = this.#rows.get(base)
-        if (own ? !replaces(row, own) : row.layout === undefined && this.size >= keptRows) return
-        this.#store(base, row)
-        if (row.layout ?? own?.layout) adopted()
+        if (value !== 0) adopt(base, row)
       },
     })
     for (const entry of this.#rows) this.channel.announce(JSON.stringify(entry), 1)

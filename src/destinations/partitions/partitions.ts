@@ -8,13 +8,12 @@ import type { HostedDestination } from '../hosted-destination.ts'
 import { ReturnedParts } from '../stream/returned-parts.ts'
 import type { DestinationState } from '../tables.ts'
 import { balancingMoves, type PartitionMove } from './balance.ts'
+import { DeletedPartitions, type DeletionParts } from './deleted-partitions.ts'
 import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
-import { PartitionRoute, type PartitionRoutes } from './routes.ts'
+import { PartitionRoute } from './routes.ts'
 
-type PartitionParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'topics' | 'host'> & {
-  readonly partitionRoutes: PartitionRoutes
-}
+type PartitionParts = DeletionParts & Pick<BrokerServices, 'host'>
 
 /** Also the time in which all nodes learn of new partitions, before these get keys. */
 const reviewMs = 500
@@ -33,6 +32,7 @@ export class Partitions {
   isChanged = false
   /** Also of streams without partitions. */
   readonly returned: ReturnedParts
+  readonly deleted: DeletedPartitions
   readonly #parts: PartitionParts
   readonly #destinations: Destinations
   readonly #layouts: Layouts
@@ -46,7 +46,8 @@ export class Partitions {
     this.#parts = parts
     this.#destinations = destinations
     this.#apply = apply
-    this.#layouts = new Layouts(parts, apply, (node, reader) => this.returned.frame(node, reader))
+    this.#layouts = new Layouts(parts, apply, (...frame) => this.returned.frame(...frame))
+    this.deleted = new DeletedPartitions(parts, destinations, this.#layouts)
     this.returned = new ReturnedParts(parts, destinations, this.#layouts.channel)
   }
 
@@ -159,8 +160,8 @@ export class Partitions {
 
   /** All that must exist: the destinations of the file, and each partition. */
   expanded(): Definitions {
-    this.#deleteRemains()
     this.#updateRoutes()
+    this.deleted.remove()
     this.isChanged = false
     if (!this.#parts.partitionRoutes.any) return this.inFile
     const all = new Map(this.inFile)
@@ -207,7 +208,7 @@ export class Partitions {
   tick(nowMs: number): void {
     if (this.#layouts.size > 0 && nowMs >= this.#reviewAtMs && this.#parts.cluster.ready) {
       this.#reviewAtMs = nowMs + reviewMs
-      this.#deleteRemains()
+      this.deleted.remove()
       this.#layouts.forgetDeletions()
       for (const [base, layout] of this.#layouts.all()) this.#review(base, layout)
       // The first node of a new cluster creates all partitions.
@@ -232,15 +233,6 @@ export class Partitions {
     if (!this.#layouts.set(base, layout)) return
     this.#updateRoutes()
     this.isChanged = true
-  }
-
-  #deleteRemains(): void {
-    for (const [address, { state }] of this.#destinations.hosted)
-      if (
-        state.definition.partitions !== undefined &&
-        this.#layouts.hasEnded(baseAddress(address), state.layoutRevision)
-      )
-        this.#destinations.delete(address)
   }
 
   /** Their messages are refused until they exist. */

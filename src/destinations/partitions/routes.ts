@@ -26,7 +26,8 @@ export class PartitionRoute {
   }[]
   /** False while a node still has the destination without partitions. */
   applies = (): boolean => true
-  readonly #targets: readonly PartitionTarget[]
+  /** By index. */
+  readonly targets: readonly PartitionTarget[]
   readonly #keyOf: KeyOf
 
   constructor(base: string, definition: ClientDefinition, count: number, topics: TopicTable, stamp = (): string => '') {
@@ -36,7 +37,7 @@ export class PartitionRoute {
       accepts: conditionTest(conditions),
     }))
     this.#keyOf = keyFunction(definition.key)
-    this.#targets = Array.from({ length: count }, (_, index) => {
+    this.targets = Array.from({ length: count }, (_, index) => {
       const address = partitionAddress(base, index)
       return { base, address, stamp, topic: topics.named(partitionTopic(address)) }
     })
@@ -56,7 +57,7 @@ export class PartitionRoute {
   targetOf(message: Message): PartitionTarget {
     const { topic } = message
     const key = this.#keyOf(message)
-    return this.#targets[partitionOfKey(key === topic.name ? topic.wire : bytesOfKey(key), this.#targets.length)]!
+    return this.targets[partitionOfKey(key === topic.name ? topic.wire : bytesOfKey(key), this.targets.length)]!
   }
 }
 

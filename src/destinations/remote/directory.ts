@@ -13,7 +13,8 @@ import type { DestinationState } from '../tables.ts'
 const Rank = {
   named: 1,
   firstCreated: 2,
-  undated: 0xffff_fffb,
+  undated: 0xffff_fffa,
+  restored: 0xffff_fffb,
   superseded: 0xffff_fffc,
   arriving: 0xffff_fffd,
   departed: 0xffff_fffe,
@@ -113,11 +114,13 @@ export class Directory {
     this.announced(this.#channel.self, key, value)
   }
 
-  #rankOf({ definition, createdSeconds, isRetired, isSuperseded, arrival, departure }: DestinationState): number {
+  #rankOf(state: DestinationState): number {
+    const { definition, createdSeconds, isRetired, isSuperseded, isRestored, arrival, departure } = state
     if (arrival !== undefined) return arrival.phase === 'copying' ? 0 : Rank.arriving
     if (departure !== undefined) return Rank.departed
     if (isRetired) return Rank.retired
     if (isSuperseded) return Rank.superseded
+    if (isRestored) return Rank.restored
     if (definition.node === this.#channel.self) return Rank.named
     return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated
   }

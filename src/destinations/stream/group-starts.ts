@@ -7,7 +7,7 @@ import type { Channel } from '../../cluster-port/channel.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { Frame } from '../remote/frames.ts'
 import { KnownReaders } from './known-readers.ts'
-import { resolvedStart } from './start.ts'
+import { startInLog } from './start.ts'
 import type { MessageStream } from './stream.ts'
 
 const maxRows = 100_000
@@ -44,7 +44,7 @@ export class GroupStarts {
   begin(stream: MessageStream, group: string, given: StreamStart): void {
     const { countKey, timeKey } = keysOf(stream, group)
     if (stream.partition === undefined || this.rows.get(countKey) !== undefined) return
-    const start = resolvedStart(given, stream.log.end)
+    const start = startInLog(given, stream.log, this.#clock.wall())
     const atMs = typeof start === 'object' && 'atMs' in start ? start.atMs : stream.context.clock.wall() + 1
     this.rows.set(timeKey, start === 'earliest' ? undefined : Math.max(1, Math.floor(atMs)))
     this.rows.set(countKey, stream.definition.partitions ?? 1)

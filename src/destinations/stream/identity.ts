@@ -1,6 +1,8 @@
 import { Message } from '../../message/message.ts'
 import { propertyName } from '../added-properties.ts'
 import type { AttachRequest, Consumer } from '../consumer.ts'
+import type { DestinationState } from '../tables.ts'
+import { isLostInRestore } from './start.ts'
 
 // An offset is valid only in the stream that gave it. A connected reader knows the identity of that stream
 // (`AttachRequest.positions`). For the others, `KnownReaders` has it.
@@ -8,22 +10,22 @@ import type { AttachRequest, Consumer } from '../consumer.ts'
 const restartProperty = Uint8Array.of(...propertyName('stream-restarted'), 0, 1, 0x31)
 
 /**
- * Where a consumer continues in the stream with this identity.
- * @param first its first offset. Lower ones are those of earlier streams with this address
+ * Where a consumer continues in a stream. Offsets before its first one, and those in its gaps, are of messages that it never had.
  * @param hasLostOffset its offset was stored in another stream with this address, and is not in this one
  * @returns `isNew`: it has read another stream with this address, so it begins with the oldest message
  */
 export function placeReader(
   request: AttachRequest,
-  id: string,
-  first: number,
+  { id = '', first = 0, gaps = [] }: DestinationState,
   hasLostOffset: boolean,
+  wallMs: number,
 ): { readonly request: AttachRequest; readonly isNew: boolean } {
   const { group, positions = {}, resets, start } = request
   const offset = positions[id]
   if (offset !== undefined) return { request: { ...request, start: { offset }, resets: false }, isNew: false }
   if (resets === true && group === undefined && typeof start === 'object' && 'offset' in start)
-    if (start.offset > 0 && start.offset < first) return { request, isNew: true }
+    if (start.offset > 0 && (start.offset < first || isLostInRestore(gaps, start.offset, wallMs)))
+      return { request, isNew: true }
   const isNew = Object.keys(positions).length > 0 || (hasLostOffset && (group !== undefined || resets !== true))
   return { request: isNew ? { ...request, start: 'earliest', resets: false } : request, isNew }
 }

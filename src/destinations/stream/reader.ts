@@ -4,6 +4,7 @@ import type { Redelivery, Strategy } from '../definition.ts'
 import { type DiscardReason, Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
 import { FailureCounts } from '../dispatch/failure-counts.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
+import { usedOffsets } from '../log/gaps.ts'
 import type { MessageLog } from '../log/message-log.ts'
 import type { MessageStream } from './stream.ts'
 import type { LogEntry } from '../log/tail.ts'
@@ -103,7 +104,7 @@ export class StreamReader implements DispatchPolicy {
     const lane = this.#lane
     for (let open = lane.first; open !== undefined && open.offset < end; open = open.next)
       if (open.member === undefined && open.offset >= this.#removedTo) this.missed++
-    this.missed += Math.max(0, Math.min(end, this.end) - Math.max(lane.cursor, this.#removedTo))
+    this.missed += usedOffsets(lane.log.gaps, Math.max(lane.cursor, this.#removedTo), Math.min(end, this.end))
     this.#removedTo = end
   }
 

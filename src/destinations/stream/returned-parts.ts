@@ -9,12 +9,15 @@ import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { sizeOf } from '../log/message-log.ts'
 import { batchBytes } from '../move/protocol.ts'
+import type { OffsetRange } from '../tables.ts'
 import { OwnKeys } from './own-keys.ts'
 import { MessageStream } from './stream.ts'
 
 /** A frame begins with this as JSON. */
 type CopyFrame = { readonly address: string } & (
   | { readonly type: 'request'; readonly next: Readonly<Record<string, number>> }
+  /** The sender got the stream with this identity by a move, with the messages before `end`, except for those of its gaps. */
+  | { readonly type: 'moved'; readonly id: string; readonly end: number; readonly gaps: readonly OffsetRange[] }
   /** Followed by messages: offset varint · body as in the store, with the expiry as the time left */
   | { readonly type: 'batch'; readonly id: string; readonly from: number }
 )
@@ -55,7 +58,7 @@ export class ReturnedParts {
 
   /** Call it regularly. It also asks after the end, because a former filter can add messages to a retired part. */
   follow(hosted: HostedDestination): void {
-    if (!this.areCopied || !this.#takesCopies(hosted)) return
+    if (!this.#takesCopies(hosted)) return
     const nodes = this.#holdersOf(hosted)
     if (nodes.length === 0) return void this.#copying.delete(hosted)
     const copying = this.#copying.get(hosted) ?? { requestAtMs: 0, complete: new Set() }
@@ -63,11 +66,12 @@ export class ReturnedParts {
     if (this.#parts.clock.now() >= copying.requestAtMs) for (const node of nodes) this.#request(node, hosted, copying)
   }
 
-  frame(node: string, reader: RecordReader): void {
-    const frame = JSON.parse(reader.text()) as CopyFrame
+  frame(node: string, head: unknown, reader: RecordReader): void {
+    const frame = head as CopyFrame
     const hosted = this.#destinations.hosted.get(frame.address)
     if (hosted === undefined || this.#destinations.partitions.isDeletedOn(node, frame.address)) return
     if (frame.type === 'request') this.#answer(node, hosted, frame.next[hosted.state.id!] ?? 0)
+    else if (frame.type === 'moved') this.#removeMoved(hosted, frame)
     else if (this.#takesCopies(hosted) && frame.from === (hosted.state.copies?.next[frame.id] ?? 0))
       this.#receive(node, hosted, frame.id, reader)
   }
@@ -88,7 +92,20 @@ export class ReturnedParts {
 
   #request(node: string, { destination: { address }, state }: HostedDestination, copying: Copying): void {
     copying.requestAtMs = this.#parts.clock.now() + repeatMs
-    this.#send(node, { type: 'request', address, next: state.copies?.next ?? {} })
+    const { id = '', firstOffsets: [end] = [], gaps = [] } = state
+    if (end !== undefined) this.#send(node, { type: 'moved', address, id, end, gaps })
+    if (this.areCopied) this.#send(node, { type: 'request', address, next: state.copies?.next ?? {} })
+  }
+
+  /** A backup from before a move has messages that the current part has too, or has removed by compaction. What is left is another part. */
+  #removeMoved(hosted: HostedDestination, { id, end, gaps }: Extract<CopyFrame, { type: 'moved' }>): void {
+    const { destination, state } = hosted
+    if (!(destination instanceof MessageStream) || !state.isRetired || state.id !== id) return
+    const { log } = destination
+    const [lostFrom = end] = gaps.find(([, to]) => !log.gaps.some((own) => own[1] === to)) ?? []
+    destination.trim(Math.min(end, lostFrom))
+    destination.flush()
+    if (log.messages > 0) hosted.update({ id: `${id}/${this.#destinations.self}/${log.end}` })
   }
 
   #answer(node: string, { destination, state }: HostedDestination, from: number): void {

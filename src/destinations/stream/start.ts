@@ -1,5 +1,7 @@
 import type { StartTime, StreamStart } from '../consumer.ts'
 import type { ArrivalTimes } from '../log/arrival-times.ts'
+import { isInGap, restoredOffsets } from '../log/gaps.ts'
+import type { OffsetRange } from '../tables.ts'
 import type { LogContext, MessageLog } from '../log/message-log.ts'
 import { isInYearRange, parseTime } from '../../platform/parse-time.ts'
 import { utc } from '../../platform/time-zone.ts'
@@ -9,6 +11,8 @@ export const startRule = 'earliest, latest, an offset, a Unix time, or a time li
 /** Numbers from here on are times after the year 2001. */
 const firstMilliseconds = 1e12
 const firstSeconds = 1e9
+/** How far the clock of a client may be ahead. */
+const aheadMs = 86_400_000
 
 /**
  * The value of the user property `stream-offset`.
@@ -18,7 +22,8 @@ const firstSeconds = 1e9
 export function parseStart(given: string, zone = utc): StreamStart | undefined {
   const text = given.trim().toLowerCase()
   if (text === 'earliest' || text === 'latest') return text
-  if (/^\d+$/.test(text) && Number(text) < firstMilliseconds) return { offset: Number(text) }
+  const offset = /^\d+$/.test(text) ? Number(text) : Infinity
+  if (offset < firstMilliseconds || (offset >= restoredOffsets.from && offset < restoredOffsets.to)) return { offset }
   // A small number with a sign or a fraction is more likely a mistake than a time in 1970.
   const time = Number(text) < firstSeconds ? undefined : parseTime(text, zone)
   return time && isInYearRange(time.ms) ? { atMs: time.ms + Math.sign(time.nanos) } : undefined
@@ -30,12 +35,23 @@ export function resolvedStart(start: StreamStart, end: number): StreamStart {
   return isTime ? { atMs: parseTime(start.offset)?.ms ?? start.offset * 1000 } : start
 }
 
+/** Whether a number is an offset in a gap. Unix seconds in the past are also in one, but mean a time. */
+export function isLostInRestore(gaps: readonly OffsetRange[], offset: number, wallMs: number): boolean {
+  return isInGap(gaps, offset) && (offset < firstSeconds || offset * 1000 > wallMs + aheadMs)
+}
+
+/** As `resolvedStart`, for a log that may have gaps. */
+export function startInLog(start: StreamStart, { gaps, end }: MessageLog, wallMs: number): StreamStart {
+  const offset = typeof start === 'object' && 'offset' in start ? start.offset : -1
+  return resolvedStart(start, isInGap(gaps, offset) && !isLostInRestore(gaps, offset, wallMs) ? 0 : end)
+}
+
 /** The offset of a place in a stream. May wait for the disk. */
 export function offsetOf(
   { log, arrivals, context }: { log: MessageLog; arrivals: ArrivalTimes; context: LogContext },
   given: StreamStart,
 ): number {
-  const start = resolvedStart(given, log.end)
+  const start = startInLog(given, log, context.clock.wall())
   if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
   return 'offset' in start ? log.seek(start.offset) : arrivals.offsetAt(timeOf(start, context.clock.wall()))
 }

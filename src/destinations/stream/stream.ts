@@ -357,7 +357,18 @@ export class MessageStream extends Destination<StreamDefinition> {
     }
     this.#trimmed(removedTo)
     if (removedTo > 0) for (const reader of this.readers) reader.removedBefore(removedTo)
-    if (removedTo > 0) this.outputs.removedBefore(removedTo)
+    if (removedTo > 0) this.#moveOutputs(removedTo)
     return steps === stepsPerRun || copied !== this.copied
+  }
+
+  /** They count the offsets that they pass as dropped messages, so they are first moved over the gaps. */
+  #moveOutputs(end: number): void {
+    const { outputs } = this
+    for (const [from, to] of this.log.gaps) {
+      if (to > end) break
+      outputs.removedBefore(from)
+      for (const name of outputs.names) if (outputs.of(name).offset < to) outputs.update(name, { offset: to })
+    }
+    outputs.removedBefore(end)
   }
 }

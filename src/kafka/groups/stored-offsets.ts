@@ -78,8 +78,9 @@ export class StoredOffsets {
 
   #served(address: string): MessageStream | undefined {
     const { hosted, directory, self } = this.#destinations
-    const { destination, isMoving } = hosted.get(address) ?? {}
-    const isServed = !isMoving && !directory.isCopied(address) && directory.nodesOf(address)[0] === self
+    const { destination, isMoving, state } = hosted.get(address) ?? {}
+    const isServed =
+      !isMoving && !state?.isRestored && !directory.isCopied(address) && directory.nodesOf(address)[0] === self
     return isServed && destination instanceof MessageStream ? destination : undefined
   }
 

@@ -1,5 +1,6 @@
 import { checkClient, type Peer } from '../../clients/peer.ts'
 import type { ReadEnd } from '../../destinations/consumers/offset-reader.ts'
+import { usedOffsets } from '../../destinations/log/gaps.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { Quota } from '../../store/quotas.ts'
@@ -193,10 +194,11 @@ class OpenFetch implements PositionHolder {
     hosted.markUsed()
     stream.isFetched = true
     // What compaction has removed at the start is a gap like any other, and must not reset a consumer.
-    // So are the offsets of a lost partition, while the new one has all its records.
+    // So are the offsets of a lost partition, and those that a restore has skipped.
     const start = logStartOf(stream)
     const lowest = definition.compact ? Math.min(stream.trimmedTo, start) : start
-    if (offset > log.end || (offset < lowest && start !== hosted.state.first)) return ErrorCode.offsetOutOfRange
+    const isRemoved = usedOffsets(log.gaps, Math.max(offset, hosted.state.first ?? 0), lowest) > 0
+    if (offset < 0 || offset > log.end || isRemoved) return ErrorCode.offsetOutOfRange
     const gap = this.#history.gaps.get(stream)
     const next = gap?.from === offset && gap.rulesVersion === this.#rulesVersion ? gap.to : offset
     const first = Math.max(offset, Math.min(log.seek(next), log.durable - 1))

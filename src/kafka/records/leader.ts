@@ -19,7 +19,8 @@ export function ledPartition(
   const address = topics.addressOf(peer, name, index)
   if (address === undefined) return ErrorCode.unknownTopicOrPartition
   const found = hosted.get(address) as HostedStream | undefined
-  if (found === undefined || found.isMoving || found.state.isRetired) return ErrorCode.notLeaderOrFollower
+  if (found === undefined || found.isMoving || found.state.isRetired || found.state.isRestored)
+    return ErrorCode.notLeaderOrFollower
   // Until the old node of a move has deleted its copy, that may still become the stream.
   if (directory.isCopied(address) || directory.isOutranked(address, found.state)) return ErrorCode.notLeaderOrFollower
   const { durable, inheritedEnd } = found.destination.log

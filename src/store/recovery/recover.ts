@@ -1,3 +1,4 @@
+import { restoreMarkName } from '../../platform/files/restore-mark.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
 import { keyOf } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
@@ -49,8 +50,22 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   dirtySessions.dirtyTopics = replay.dirtyTopics
   replay.losses.report()
   const sessions = takeSessions(replay.sessions, stoppedMs, offsetMs)
-  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs }
+  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs, restoreMark: markOf(options) }
   return { log, indexEnd, replay, dirtySessions, time, recovered }
+}
+
+function markOf({ disk, log }: DiskStoreOptions): Recovered['restoreMark'] {
+  const remove = (): void => {
+    try {
+      disk.remove(restoreMarkName)
+    } catch (error) {
+      log.warn(
+        { file: restoreMarkName, why: (error as Error).message },
+        'a file of the data directory cannot be removed',
+      )
+    }
+  }
+  return disk.list('').includes(restoreMarkName) ? { remove } : undefined
 }
 
 /** Counts the recipients that need each segment, and removes messages whose segment is missing from the queues. */

@@ -156,6 +156,7 @@ export class Machine {
     return () => {
       this.testCluster.crash(this.name)
       this.#disk = before.kill(this.testCluster.random, this.later())
+      this.#disk.put('restored', new Uint8Array())
     }
   }
 

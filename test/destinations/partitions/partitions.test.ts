@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
 import { definitionSchemas, settingsOf } from '../../../src/api/destination-settings.ts'
 import { partitionIndex, partitionTopic } from '../../../src/destinations/address.ts'
-import { streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
+import { queueDefaults, streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
 import { partitionOfKey } from '../../../src/destinations/partitions/murmur2.ts'
 import { Message } from '../../../src/message/message.ts'
 import { allOutputs, senderNote } from '../../../src/message/sender-note.ts'
@@ -255,6 +255,47 @@ test.for([3, undefined])('a new stream with %s partitions applies its filter to 
   cluster.heal()
   cluster.run(20_000)
   expect(stored(cluster)).toMatchObject([{ text: texts[0] }])
+})
+
+test.for([
+  [stream, 3],
+  [stream, 1],
+  [stream, undefined],
+  [queue, 3],
+] as const)('%s, created again with %s partitions, gets what a cut-off node has accepted', ([address, partitions]) => {
+  const cluster = new DestinationCluster('abc')
+  const declare = (node: string, settings: object): void => {
+    const { process, broker } = cluster.machine(node)
+    const defaults = address === queue ? queueDefaults : streamDefaults
+    process.enter(() => broker.destinations.declare(address, { ...defaults, key, ...settings }, 'api'))
+    cluster.run(8000)
+  }
+  cluster.run(3000)
+  declare('a', { filter: '+/+', partitions: 3 })
+  const host = cluster.hostsOf(address)[0]!
+  const [away, other] = ['a', 'b', 'c'].filter((node) => node !== host) as [string, string]
+  cluster.partition([away], [host, other])
+  cluster.run(10_000)
+  send(cluster, away, numbers(0, 10))
+  cluster.machine(host).process.enter(() => cluster.machine(host).broker.destinations.partitions.delete(address))
+  cluster.run(3000)
+  declare(host, { filter: 't/#', partitions })
+  expect(new Set(send(cluster, away, numbers(10, 30), 2))).toEqual(new Set([0]))
+  for (const text of numbers(0, 10)) cluster.send(away, [text], undefined, `other/${text}`)
+  cluster.heal()
+  cluster.run(20_000)
+  cluster.powerCycle(away)
+  expect(stored(cluster)).toMatchObject(numbers(10, 30).map((text) => ({ text, topic: `t/${text}` })))
+  if (partitions === 3) expect(stored(cluster)).toMatchObject(placed(numbers(10, 30), 3))
+})
+
+test('what a cut-off node has accepted is deleted if the stream is not created again', () => {
+  const { cluster, away } = withCutOffPartition()
+  define(cluster)
+  send(cluster, away, numbers(0, 10))
+  cluster.heal()
+  cluster.run(20_000)
+  expect([sizes(cluster), cluster.machine(away).broker.parts.absentDestinations.pending]).toEqual([[0, 0, 0], 0])
 })
 
 test.for([undefined, 2])('with %s partitions, a new filter is refused while the node is down', (partitions) => {

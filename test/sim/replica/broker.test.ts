@@ -1,6 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { Collections } from '../../../src/collections/collections.ts'
+import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
 import { DurabilityRules } from '../../../src/durability/durability.ts'
 import { copiedFolders } from '../../../src/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
@@ -43,6 +44,25 @@ function backUp(site: Deployment): () => void {
     for (const file of files) a.disk.put(...file)
   }
 }
+
+test('a stream reuses no offset after a restore from a copy that was behind', () => {
+  const destinations = new Map<string, Definition>([
+    ['$queue/q', queueDefaults],
+    ['$stream/s', { ...streamDefaults, filter: 't/#' }],
+  ])
+  const { site, a, database } = loaded(continues, new Deployment(['a'], { destinations }))
+  const end = () => a.broker.destinations.hosted.get('$stream/s')!.destination.logs[0]!.end
+  const copied = end()
+  database.cut.add('a')
+  site.run(3000)
+  site.load(10)
+  site.run(5000)
+  const used = end()
+  site.destroy('a')
+  database.cut.clear()
+  site.boot('a')
+  expect([copied < used, used <= end()]).toEqual([true, true])
+})
 
 test('a lack of file descriptors only delays the copy', () => {
   const { site, a } = loaded()

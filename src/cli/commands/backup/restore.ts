@@ -1,10 +1,11 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync, lchownSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { existsSync, lchownSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join, resolve, sep } from 'node:path'
 import { identityOf } from '../../../platform/files/data-folder.ts'
 import { stateEntries } from '../../../platform/files/data-snapshot.ts'
 import { createFolder, namesIn, rename, sync } from '../../../platform/files/file-system.ts'
 import { FolderLock, LockedError } from '../../../platform/files/folder-lock.ts'
+import { restoreMarkName } from '../../../platform/files/restore-mark.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
@@ -80,6 +81,7 @@ async function install(backup: string, manifest: Manifest, data: string, replace
   try {
     adoptOwner(data, join(data, 'lock'))
     await readBackup(backup, manifest, partial, io)
+    writeFileSync(join(partial, restoreMarkName), '', { mode: 0o600, flush: true })
     adoptOwner(data, partial)
   } catch (error) {
     removePartial()
@@ -95,7 +97,7 @@ async function install(backup: string, manifest: Manifest, data: string, replace
     move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
-  move(stateEntries, partial, data)
+  move([restoreMarkName, ...stateEntries], partial, data)
   removePartial()
 }
 

@@ -1,0 +1,69 @@
+import type { BrokerServices } from '../broker-services.ts'
+import type { Channel } from '../cluster-port/channel.ts'
+import type { Recovered } from '../store/port.ts'
+import type { StreamRanges } from './creation/stream-ranges.ts'
+import type { HostedDestination } from './hosted-destination.ts'
+import { offsetAfterRestore } from './log/gaps.ts'
+import type { Directory } from './remote/directory.ts'
+import { MessageStream } from './stream/stream.ts'
+
+type RestoreParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'host'>
+
+/** Time in which this node learns what the reachable nodes have. */
+const learnMs = 2000
+
+/**
+ * A store from a backup or a replica may be older than what clients and other nodes have seen. So its streams continue after a gap, and
+ * its queues and streams rank below those of other nodes until it is known that they have not moved since.
+ */
+export class RestoredDestinations {
+  /** Set before the start. */
+  mark: Recovered['restoreMark'] = undefined
+  readonly #parts: RestoreParts
+  readonly #channel: Channel
+  readonly #directory: Directory
+  readonly #ranges: StreamRanges
+  /** Since when each one has come first, with all nodes reachable. */
+  readonly #firstSinceMs = new WeakMap<HostedDestination, number>()
+
+  constructor(parts: RestoreParts, channel: Channel, directory: Directory, ranges: StreamRanges) {
+    this.#parts = parts
+    this.#channel = channel
+    this.#directory = directory
+    this.#ranges = ranges
+  }
+
+  /** Call it at each start, before a message is added. May wait for the disk. */
+  begin(all: Iterable<HostedDestination | undefined>): void {
+    const { mark } = this
+    if (mark === undefined) return
+    const { clock, cluster, store, host } = this.#parts
+    const wallMs = clock.wall()
+    const offset = offsetAfterRestore(wallMs, this.#ranges.floor)
+    this.#ranges.floor = offset
+    for (const hosted of all) {
+      if (hosted === undefined || hosted.state.definition.kind === 'buffer') continue
+      if (!cluster.alone) hosted.update({ isRestored: true })
+      if (!(hosted.destination instanceof MessageStream)) continue
+      const { log } = hosted.destination
+      const gap = [log.end, offsetAfterRestore(wallMs, log.end)] as const
+      log.closeTail()
+      log.skipTo(gap[1])
+      hosted.update({ gaps: [...log.gaps, gap] })
+    }
+    const waits = cluster.alone ? '' : ', and serve Kafka clients once all nodes are reachable'
+    host.log.info({ offset }, `the store was restored: its streams continue at higher offsets${waits}`)
+    store.whenDurable(store.sync(), () => mark.remove())
+  }
+
+  /** Call it regularly while the cluster is ready. */
+  confirm(hosted: HostedDestination, nowMs: number): void {
+    const { destination, state } = hosted
+    if (!state.isRestored) return
+    if (!this.#channel.reachesAll() || this.#directory.isOutranked(destination.address, state))
+      return void this.#firstSinceMs.delete(hosted)
+    const sinceMs = this.#firstSinceMs.get(hosted) ?? nowMs
+    this.#firstSinceMs.set(hosted, sinceMs)
+    if (nowMs - sinceMs >= learnMs || this.#parts.cluster.alone) hosted.update({ isRestored: undefined })
+  }
+}
