@@ -3,7 +3,11 @@ import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { ClusterNode } from '../../src/cluster/cluster.ts'
+import { noChannel } from '../../src/cluster-port/channel.ts'
 import { bufferAddress } from '../../src/destinations/address.ts'
+import { Directory } from '../../src/destinations/remote/directory.ts'
+import type { FullQueues } from '../../src/destinations/full-queues.ts'
+import type { DestinationState } from '../../src/destinations/tables.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { rankedNodes } from '../../src/util/hash.ts'
 import { AuthFiles } from '../support/auth.ts'
@@ -88,4 +92,15 @@ test.each([
   await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', lagMessages: 0 })
   await eventually(bodies).toContain('new')
   expect([...new Set(bodies())].sort()).toEqual(expected)
+})
+
+test('a buffer gives way to that of another node only when both apply the same outputs', () => {
+  const directory = new Directory(noChannel, {} as FullQueues)
+  const addresses = [bufferAddress('out'), '$queue/q']
+  const own = { definition: {}, createdSeconds: 1_800_000_000, isRetired: false } as DestinationState
+  const outranked = () => addresses.filter((address) => directory.isOutranked(address, own))
+  for (const address of addresses) directory.announced('returned', address, 1)
+  expect(outranked()).toEqual(addresses)
+  directory.hasOtherOutputs = () => true
+  expect(outranked()).toEqual(['$queue/q'])
 })

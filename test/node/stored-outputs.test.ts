@@ -204,6 +204,17 @@ test.each([
   expect(/the session "(.*?)" stays/.exec((await stored.remove('b')).warning!)?.[1]).toEqual(clientId)
 })
 
+test('a bridge that changes to another broker warns about its former session', async () => {
+  const [a, b] = [{ to: 'mqtt://127.0.0.1:1' }, { to: 'mqtt://127.0.0.1:2' }]
+  const { stored } = await outputNode({ connectors: { a, same: a, b } })
+  await stored.create('o', { connector: 'a', in: 't' })
+  expect((await stored.update('o', { connector: 'same', in: 't' })).warnings).toBeUndefined()
+  for (const dryRun of [true, false])
+    expect((await stored.update('o', { connector: 'b', in: 't' }, { dryRun })).warnings).toEqual([
+      expect.stringContaining('its session stays at mqtt://127.0.0.1:1'),
+    ])
+})
+
 test('stored outputs with one measurement write to different series', async () => {
   const { stored } = await outputNode({ connectors: { db: { to: 'influxdb://127.0.0.1/d' } } })
   const seriesOf = async (name: string, settings: object, payload = '1'): Promise<string> => {

@@ -91,14 +91,25 @@ export class StoredOutputChanges {
     const { name, definition } = change
     return this.#inTurn(async () => {
       const { output } = await this.#check(change, call)
-      const { revision } = this.show(name)
+      const { revision, definition: former } = this.show(name)
       if ((change.revision ?? revision) !== revision)
         throw new AdminProblem(409, 'changed', `the output ${name} has changed since it was read`)
-      if (change.dryRun) return { name, kind: output.kind, definition, revision, ...this.#store.warningsOf(definition) }
+      const warnings = [...(this.#store.warningsOf(definition).warnings ?? []), ...this.#leftSession(former, output)]
+      const notes = warnings.length === 0 ? {} : { warnings }
+      if (change.dryRun) return { name, kind: output.kind, definition, revision, ...notes }
       this.#store.set(output, definition)
       await this.#confirmed(name, call)
-      return this.show(name)
+      return { ...this.show(name), ...notes }
     })
+  }
+
+  /** The session is not ended, because both addresses may lead to one broker. */
+  #leftSession({ connector }: StoredDefinition, { to }: OutputDefinition): string[] {
+    const former = this.#store.connectors.find(({ name }) => name === connector)
+    if (former?.kind !== 'bridge' || former.to === to) return []
+    return [
+      `definition.connector: its session stays at ${former.to}; if that is another broker, remove the session there`,
+    ]
   }
 
   remove(name: string, call: ApiCall): Promise<{ unsent: number; warning?: string }> {
