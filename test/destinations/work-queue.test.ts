@@ -153,6 +153,17 @@ test('higher priorities come first', () => {
   expect(hand.consumer('a', { prefetch: 1 }).drain()).toEqual(['9', '77', '4', '3', 'x', '-1'])
 })
 
+test.each(['t/0', 't/other'])('a high priority on %s overtakes the messages that wait for their keys', (topic) => {
+  const hand = DestinationBroker.queue({ priorities: true, strategy: 'key', prefetch: 2 })
+  const consumer = hand.consumer('a')
+  hand.fill(12_000, (n) => (n < 50 ? 't/0' : `t/${n % 3}`))
+  expect(consumer.take()).toEqual(['0', '50'])
+  for (const priority of ['5', '9']) hand.publish(`high ${priority}`, topic, { userProperties: { priority } })
+  const texts = numbers(0, 2).flatMap(() => (consumer.ack(), consumer.take()))
+  expect(texts.filter((text) => text.startsWith('high'))).toEqual(['high 9', 'high 5'])
+  expect(texts.length + consumer.drain().length).toBe(12_000)
+})
+
 test('only the last value of each key waits', () => {
   const hand = DestinationBroker.queue({ lastValue: true, key: 'property:id' })
   for (const text of ['a1', 'b1', 'a2', 'c1', 'b2'])

@@ -202,8 +202,7 @@ export class Dispatcher {
     this.#nowMs = Math.floor(this.#clock.now())
     this.#steps = stepsPerRun
     // Each part returns false when it must wait for the disk or has no steps left.
-    if (this.#discardExhausted() && this.#deliverDue() && this.#deliverKeyQueues())
-      this.lanes.every((lane) => this.#deliverNew(lane))
+    if (this.#discardExhausted() && this.#deliverDue()) this.#deliverByPriority()
     if (this.#steps <= 0) this.wake()
     this.#policy.dispatched()
   }
@@ -236,9 +235,22 @@ export class Dispatcher {
     return true
   }
 
-  #deliverKeyQueues(): boolean {
-    for (const keyQueue of this.#keyQueues.take())
+  /** The messages that wait for their keys go on even if a higher lane cannot, because they may take up its room. */
+  #deliverByPriority(): void {
+    let takesNew = true
+    for (const lane of this.lanes) {
+      if (!this.#deliverKeyQueues(lane)) return
+      takesNew &&= this.#deliverNew(lane)
+    }
+  }
+
+  #deliverKeyQueues({ priority }: Lane): boolean {
+    for (const keyQueue of this.#keyQueues.take(priority))
       for (let open = keyQueue.first; open !== undefined; open = keyQueue.first) {
+        if (open.lane.priority < priority && !open.isSuspect) {
+          this.#keyQueues.activate(keyQueue)
+          break
+        }
         const member = this.#memberFor(keyQueue, open)
         if (member === undefined) break
         const entry = this.#read(open)
@@ -259,7 +271,9 @@ export class Dispatcher {
     const end = this.#policy.endOf(log)
     const maxOpen = lane.cursor < end ? this.#maxOpen() : 0
     while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
-      if (this.#steps-- <= 0 || this.#open - this.inFlight >= maxHeld || this.#open >= maxOpen) return false
+      // Waiting messages of other priorities leave it some room.
+      const isFull = this.#open - this.inFlight >= maxHeld && lane.size >= maxHeld / this.lanes.length
+      if (this.#steps-- <= 0 || isFull || this.#open >= maxOpen) return false
       const member = this.#pick(undefined)
       const mayBeCopy = lane.cursor < copiesEnd
       if (member?.consumer.takesRuns === true && !mayBeCopy && this.#sendRun(lane, end, member)) continue
@@ -313,9 +327,11 @@ export class Dispatcher {
 
   #addToKeyQueue(open: OpenMessage, entry: LogEntry, key: string): void {
     const keyQueue = (open.keyQueue = this.#keyQueues.open(key))
-    const member = keyQueue.first === undefined ? this.#memberFor(keyQueue, open) : undefined
-    if (member === undefined) keyQueue.push(open)
-    else this.#send(open, entry, member)
+    keyQueue.push(open)
+    const member = keyQueue.first === open ? this.#memberFor(keyQueue, open) : undefined
+    if (member === undefined) return
+    keyQueue.shift()
+    this.#send(open, entry, member)
   }
 
   /** @param open undefined for a new message */
@@ -348,7 +364,7 @@ export class Dispatcher {
     )
       return undefined
     if (member.accepts(open)) return member
-    this.#keyQueues.park(keyQueue, member, open.isSuspect)
+    this.#keyQueues.park(keyQueue, member, open)
     return undefined
   }
 

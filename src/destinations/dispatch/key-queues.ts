@@ -26,8 +26,14 @@ export class KeyQueue {
     return waiting[0]
   }
 
+  /** It overtakes the messages of lower priorities, except those that are to be repeated. */
   push(message: OpenMessage): void {
-    this.#waiting.push(message)
+    const waiting = this.#waiting
+    const { priority } = message.lane
+    if ((waiting.at(-1)?.lane.priority ?? priority) >= priority) return void waiting.push(message)
+    const isBefore = (at: number): boolean =>
+      waiting[at]!.lastFailedMember !== undefined || waiting[at]!.lane.priority >= priority
+    waiting.splice(partitionPoint(waiting.length, isBefore), 0, message)
   }
 
   shift(): void {
@@ -48,12 +54,18 @@ export class KeyQueue {
   }
 }
 
+/** The key queues whose first message has, or had, one priority. */
+interface Level {
+  /** Their first message can perhaps be delivered. */
+  readonly active: Set<KeyQueue>
+  /** They wait until their member is ready. */
+  readonly parked: Map<Member, Set<KeyQueue>>
+}
+
 /** The key queues of all keys that have open messages. */
 export class KeyQueues {
-  /** Key queues whose first message can perhaps be delivered. */
-  readonly #active = new Set<KeyQueue>()
-  /** Key queues that wait until their member is ready. */
-  readonly #parked = new Map<Member, Set<KeyQueue>>()
+  /** By priority. */
+  readonly #levels: (Level | undefined)[] = []
   /** Key queues that begin with a suspect, and are the next ones of their member. */
   readonly #reserved = new Map<Member, KeyQueue>()
   readonly #keyQueues = new Map<string, KeyQueue>()
@@ -71,45 +83,53 @@ export class KeyQueues {
     assert(keyQueue.open > keyQueue.inFlight, 'a key has no more messages in flight than are open')
     if (--keyQueue.open > 0) return this.activate(keyQueue)
     this.#keyQueues.delete(keyQueue.key)
-    this.#active.delete(keyQueue)
+    for (const level of this.#levels) level?.active.delete(keyQueue)
   }
 
   activate(keyQueue: KeyQueue): void {
-    if (keyQueue.first !== undefined) this.#active.add(keyQueue)
+    const { first } = keyQueue
+    if (first !== undefined) this.#levelOf(first).active.add(keyQueue)
   }
 
   /** The members have changed. */
   activateAll(): void {
-    this.#parked.clear()
+    for (const level of this.#levels) level?.parked.clear()
     for (const member of this.#reserved.keys()) this.#endReservation(member)
     for (const keyQueue of this.#keyQueues.values()) this.activate(keyQueue)
   }
 
   /** The key queue waits for its member. A busy member would never be empty for a suspect, so it gets nothing else. */
-  park(keyQueue: KeyQueue, member: Member, isSuspect: boolean): void {
-    if (isSuspect && member.inFlight > 0 && !member.isReserved) {
+  park(keyQueue: KeyQueue, member: Member, first: OpenMessage): void {
+    const { parked } = this.#levelOf(first)
+    if (first.isSuspect && member.inFlight > 0 && !member.isReserved) {
       member.isReserved = true
       this.#reserved.set(member, keyQueue)
-    } else this.#parked.set(member, (this.#parked.get(member) ?? new Set<KeyQueue>()).add(keyQueue))
+    } else parked.set(member, (parked.get(member) ?? new Set<KeyQueue>()).add(keyQueue))
   }
 
-  /** Removes and yields the key queues that may continue. */
-  *take(): Generator<KeyQueue, void> {
+  /** Removes and yields the key queues of a priority that may continue. */
+  *take(priority: number): Generator<KeyQueue, void> {
     for (const [member, keyQueue] of this.#reserved) {
       if (member.inFlight > 0) continue
       this.#endReservation(member)
       yield keyQueue
     }
-    for (const [member, keyQueues] of this.#parked)
+    const level = this.#levels[priority]
+    if (level === undefined) return
+    for (const [member, keyQueues] of level.parked)
       for (const keyQueue of keyQueues) {
         if (!member.ready) break
         keyQueues.delete(keyQueue)
         yield keyQueue
       }
-    for (const keyQueue of this.#active) {
-      this.#active.delete(keyQueue)
+    for (const keyQueue of level.active) {
+      level.active.delete(keyQueue)
       yield keyQueue
     }
+  }
+
+  #levelOf({ lane }: OpenMessage): Level {
+    return (this.#levels[lane.priority] ??= { active: new Set(), parked: new Map() })
   }
 
   #endReservation(member: Member): void {

@@ -41,6 +41,8 @@ export class OpenMessage implements Ticket {
  */
 export class Lane {
   first: OpenMessage | undefined = undefined
+  /** The number of open messages. */
+  size = 0
   #last: OpenMessage | undefined = undefined
 
   /** @param counts undefined: messages are not repeated */
@@ -48,6 +50,7 @@ export class Lane {
     readonly log: MessageLog,
     public cursor: number,
     readonly counts: FailureCounts | undefined,
+    readonly priority = 0,
   ) {}
 
   /** All messages before it are completed. */
@@ -65,6 +68,7 @@ export class Lane {
     const message = new OpenMessage(this, this.cursor++, bytes)
     message.failures = this.counts?.of(message.offset) ?? 0
     message.previous = this.#last
+    this.size++
     if (this.#last) this.#last.next = message
     else this.first = message
     return (this.#last = message)
@@ -79,6 +83,7 @@ export class Lane {
     else this.#last = previous
     if (message.failures > 0) this.counts?.set(message.offset, 0)
     message.isOpen = false
+    this.size--
     message.previous = message.next = undefined
   }
 

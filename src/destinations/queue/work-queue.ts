@@ -230,7 +230,8 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     while (this.logs.length < count) {
       const key = `${this.address}/log/${this.logs.length}`
       const log = this.addLog(sessions)
-      this.dispatcher.lanes.unshift(new Lane(log, 0, new FailureCounts(this.context.tables.failures, key, log)))
+      const counts = new FailureCounts(this.context.tables.failures, key, log)
+      this.dispatcher.lanes.unshift(new Lane(log, 0, counts, this.logs.length - 1))
     }
   }
 }
