@@ -110,6 +110,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   publish(from: Client, message: Message, packetId: number): void {
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId)) return
+    if (from.isRepeated) this.parts.births.markDuplicate(message)
     this.#publishing.publish(from, message, packetId)
   }
 

@@ -148,7 +148,7 @@ export function createParts(
   const formats = new Formats(options.formats)
   const senders = new Senders()
   const births = new SparkplugBirths({
-    ...{ store, sessions, memory, formats, cluster, retained, topics, hooks, senders },
+    ...{ store, sessions, memory, formats, cluster, retained, topics, hooks, senders, clock, gate },
     publish: (message) => later.publishing.submit('certificate', message),
     hasEarlierRelease: () => later.destinations.partitions.hasEarlierRelease,
   })

@@ -34,6 +34,11 @@ export class ValueBudget {
     this.#limitBytes = limitBytes
   }
 
+  /** For the content of a compressed payload. */
+  renewed(payloadBytes: number): ValueBudget {
+    return new ValueBudget(payloadBytes, this.#limitBytes)
+  }
+
   /** Counts memory of the result. */
   hold(bytes: number): void {
     this.#heldBytes += bytes

@@ -107,7 +107,7 @@ export class Connection<S> implements StreamEvents {
   #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
   #state: ConnectionState = 'opened'
-  /** The DUP flag of the last PUBLISH with QoS 2. */
+  /** The DUP flag of the last PUBLISH. */
   isRepeated = false
   #unacked = 0
   #holds = 0
@@ -353,7 +353,7 @@ export class Connection<S> implements StreamEvents {
       topic = undefined
       if (topicEnd > body + 2 || this.version !== 5) topic = this.#findTopic(chunk, body + 2, topicEnd)
     }
-    if (qos === 2) this.isRepeated = (first & 8) !== 0
+    this.isRepeated = (first & 8) !== 0
     const retain = (first & 1) === 1
     const unsupported = qos > 0 || retain ? unsupportedBy(this.listener, qos, retain) : undefined
     if (unsupported) throw unsupported

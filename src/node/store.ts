@@ -83,6 +83,7 @@ export async function openStore(
       clock,
       log,
       storeId,
+      filesId: () => folder.filesId(),
       topics,
       entryPages,
       // Other nodes wait for the sync of a node's own records, also when its clients do not.

@@ -1,4 +1,4 @@
-import { deflateRawSync, gunzipSync, inflateRawSync } from 'node:zlib'
+import { deflateRawSync, gunzipSync, inflateRawSync, unzipSync } from 'node:zlib'
 
 /** Results up to this size need no second copy. */
 const chunkSize = 272 * 1024
@@ -12,9 +12,20 @@ export function decompress(bytes: Uint8Array): Buffer {
   return inflateRawSync(bytes, { chunkSize })
 }
 
-export function gunzip(bytes: Uint8Array, maxOutputLength: number): Buffer | 'too-large' | 'malformed' {
+type Expanded = Buffer | 'too-large' | 'malformed'
+
+export function gunzip(bytes: Uint8Array, maxOutputLength: number): Expanded {
+  return expanded(() => gunzipSync(bytes, { maxOutputLength }))
+}
+
+/** For the formats gzip and zlib. */
+export function unzip(bytes: Uint8Array, maxOutputLength: number): Expanded {
+  return expanded(() => unzipSync(bytes, { maxOutputLength }))
+}
+
+function expanded(expand: () => Buffer): Expanded {
   try {
-    return gunzipSync(bytes, { maxOutputLength })
+    return expand()
   } catch (error) {
     return error instanceof RangeError ? 'too-large' : 'malformed'
   }

@@ -92,6 +92,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
         copy: yield* restore(options, copy),
         offsetMs,
         isIdentical: true,
+        isRestored: true,
         wasInUse: found!.leaseLeftMs > 0,
         aheadMs: copy.history?.at(-1)?.aheadMs,
       }

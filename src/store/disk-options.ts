@@ -15,6 +15,8 @@ export interface DiskStoreOptions {
   readonly log: Log
   /** 32 random bits that distinguish the files of this store from others. */
   readonly storeId: number
+  /** For `Store.filesId`. */
+  readonly filesId?: () => string
   readonly topics: TopicTable
   /** Memory for the queues that are read. The broker passes its own, so that it can take them over. */
   readonly entryPages?: QueueEntryPages

@@ -55,6 +55,7 @@ export class DiskStore implements Store {
   readonly offsetMs: number
   readonly replica: StoreReplica | undefined
   readonly highestDurability: Store['highestDurability']
+  readonly filesId: string | undefined
   /** Damage that was found when the store was opened. */
   readonly losses: readonly LogLoss[]
   /** The last message that is acknowledged without the replica. */
@@ -96,6 +97,7 @@ export class DiskStore implements Store {
     this.#tables.record = (table, key) => this.#recordRow(table, key)
     this.offsetMs = time.offsetMs
     this.replica = options.replica
+    this.filesId = options.filesId?.()
     this.highestDurability = this.replica === undefined ? 'fsync' : 'replicated'
     const { durability = this.highestDurability } = options
     this.#syncs = durability === 'fsync' || this.replica !== undefined
@@ -145,6 +147,10 @@ export class DiskStore implements Store {
 
   get written(): Lsn {
     return this.log.written
+  }
+
+  continues(filesId: string | undefined): boolean {
+    return this.losses.length === 0 && (this.replica?.restoredAll ?? filesId === this.filesId)
   }
 
   reached(durability: Durability): Lsn {

@@ -152,6 +152,8 @@ export interface StoreReplica {
   readonly branch: string
   /** After a restore: `Store.offsetMs` if the downtime is measured with the clock of the database. */
   readonly restoredOffsetMs: number | undefined
+  /** After a restore: whether the copy had all that was acknowledged. */
+  readonly restoredAll?: boolean | undefined
   /** Records before it need not wait for the copy. */
   readonly copied: Lsn
   /** The copy is not reachable, and new messages must be refused. */
@@ -227,6 +229,10 @@ export interface Store {
   readonly stalled: boolean
   /** Too many records wait to be written. Slow down the publishers. */
   readonly behind: boolean
+  /** Changes when the files are copied, as for a backup. */
+  readonly filesId?: string | undefined
+  /** Whether the store has all that was acknowledged since it had this `filesId`. */
+  continues?(filesId: string | undefined): boolean
   /** Records before the result have this durability. */
   reached(durability: Durability): Lsn
   /** Calls `listener` after each change of `reached`, `full`, `stalled` or `behind`. */

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { deflateSync, gzipSync } from 'node:zlib'
 import { posix } from 'node:path'
 import protobuf from 'protobufjs'
 import { describe, expect, test } from 'vitest'
@@ -245,6 +246,19 @@ describe('Sparkplug', () => {
     })
     expect(notes.at(-1)).toContain(expected)
   })
+
+  const envelope = (body: Buffer): Buffer => encoded({ uuid: 'SPBV1.0_COMPRESSED', body })
+
+  test.each([gzipSync, deflateSync])('a compressed payload has the value of its body: %#', (compress) => {
+    const plain = birth(0, ...Array.from({ length: 5000 }, (_, at) => `m${at}`))
+    expect(json(sparkplugFormat, envelope(compress(plain)))).toBe(json(sparkplugFormat, plain))
+  })
+
+  test.each([
+    ['neither GZIP nor DEFLATE', hex('0102')],
+    ['expands to more than', gzipSync(Buffer.alloc(1_000_000))],
+    ['compressed twice', gzipSync(envelope(gzipSync(birth(0, 'a'))))],
+  ])('refusal: %s', (why, body) => expect(() => json(sparkplugFormat, envelope(body))).toThrow(why))
 
   test('long names cannot multiply a small message', () => {
     expect(() => after(birth(0, 'n'.repeat(4000)), Array<object>(100).fill({ alias: 1 }))).toThrow(

@@ -4,8 +4,9 @@ import { FormatError, ValueBudget } from '../decoded.ts'
 import { maxValueBytes } from '../heap-cost.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
+import { uncompressed } from './compression.ts'
 import type { MetricNotes } from './decode.ts'
-import { compressedMark, outlineType, type SentMetric, type SentPayload } from './schema.ts'
+import { outlineType, type SentMetric, type SentPayload } from './schema.ts'
 
 /** An outline is read without a pause. This is enough for about 40,000 metrics. */
 const maxOutlineFields = 250_000
@@ -19,13 +20,18 @@ const charactersPerNote = 8
 /** The sequence number of a message, and the names, aliases and types of its metrics. */
 export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
   try {
-    const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
-    const outline: SentPayload = finish(readFields(new ProtobufReader(asBuffer(bytes)), outlineType, budget))
-    return outline.uuid === compressedMark ? new FormatError('compressed payloads are not supported') : outline
+    const outline = outlineOf(asBuffer(bytes))
+    const inner = uncompressed(outline)
+    return inner ? outlineOf(inner) : outline
   } catch (error) {
     if (error instanceof FormatError) return error
     throw error
   }
+}
+
+function outlineOf(bytes: Buffer): SentPayload {
+  const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
+  return finish(readFields(new ProtobufReader(bytes), outlineType, budget))
 }
 
 /** The number that the NBIRTH and the NDEATH of one session have in common. */

@@ -10,8 +10,8 @@ import {
 } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
+import { uncompressed } from './compression.ts'
 import {
-  compressedMark,
   dataTypes,
   payloadType,
   type SentDataSet,
@@ -32,9 +32,14 @@ export function* decodeSparkplug(
   budget: ValueBudget,
   birthNote = '"no birth is known for this message"',
 ): Steps<Decoded> {
-  const payload = yield* readFields(new ProtobufReader(bytes), payloadType, budget)
-  const { timestamp, metrics, uuid } = payload as SentPayload
-  if (uuid === compressedMark) throw new FormatError('compressed payloads are not supported')
+  let payload = yield* readFields(new ProtobufReader(bytes), payloadType, budget)
+  const inner = uncompressed(payload)
+  if (inner) {
+    budget = budget.renewed(inner.length)
+    payload = yield* readFields(new ProtobufReader(inner), payloadType, budget)
+    if (uncompressed(payload)) throw new FormatError('it is compressed twice')
+  }
+  const { timestamp, metrics } = payload as SentPayload
   const notes = JSON.parse(birthNote) as MetricNotes | string
   const time = timeOf(timestamp)
   if (time) payload['timestamp'] = time

@@ -1,26 +1,38 @@
 // Follows the messages of each edge node in their order, and tells what its births say about each. No clock takes part.
 //
-//   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births end
+//   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births are in doubt
 
 import { FormatError } from '../decoded.ts'
 import { bdSeqOf, Birth, needsBirth, readOutline } from './birth.ts'
 import type { SentPayload } from './schema.ts'
+import {
+  type EarlierPlace,
+  EdgeSequence,
+  type EndBirths,
+  maxTime,
+  type MessageMark,
+  seqCount,
+  type Transport,
+} from './sequence.ts'
 import type { SparkplugTopic } from './topic.ts'
 
-const seqCount = 256
-const bytesPerEdge = 1000 + 4 * seqCount
+const bytesPerEdge = 1500 + 8 * seqCount
 const noBirth =
   'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
+
+const unreliable: Transport = { qos: 0, isDuplicate: false, retain: false }
+
+interface CurrentBirth extends MessageMark {
+  readonly metrics: Birth
+  /** In the `EdgeSequence`. */
+  readonly number: number
+  readonly qos: number
+}
 
 /** The current session of an edge node. */
 export class EdgeNode {
   /** By device. Its own has the empty name. */
-  readonly births = new Map<string, Birth>()
-  nextSeq = 0
-  /** By seq, of the messages since the last birth. With QoS 1, a sender repeats those whose acknowledgements were lost. */
-  readonly hashes = new Int32Array(seqCount)
-  /** So many numbers may be left out, because their messages were refused and were no births. */
-  refused = 0
+  readonly births = new Map<string, CurrentBirth>()
   bdSeq: number | undefined = undefined
   /** Why a birth is missing. */
   doubt = noBirth
@@ -29,6 +41,7 @@ export class EdgeNode {
   constructor(
     readonly name: string,
     readonly owner: string,
+    readonly sequence: EdgeSequence,
   ) {}
 }
 
@@ -48,30 +61,37 @@ export class EdgeNodes {
   }
 
   /** Takes the next message. @returns its birth note; undefined: it needs none */
-  follow(topic: SparkplugTopic, payload: Uint8Array, owner: string): string | undefined {
+  follow(topic: SparkplugTopic, payload: Uint8Array, owner: string, transport = unreliable): string | undefined {
     const { kind, device } = topic
     const outline = readOutline(payload)
-    const edge = this.all.get(topic.edge)
     if (outline instanceof FormatError) return void this.miss(topic, `cannot be decoded: ${outline.message}`)
-    const [seq, hash] = [seqOf(outline), hashOf(topic, outline, payload)]
-    const isRepeated = hash !== 0 && edge?.hashes[seq] === hash && seq !== edge.nextSeq
-    if (kind === 'BIRTH') {
-      // The messages after a repeated birth are repeated too.
-      if (isRepeated) edge.nextSeq = seq
-      this.#born(topic, outline, owner)
-      return void this.all.get(topic.edge)?.hashes.fill(0).set([hash], seq)
-    }
-    if (edge && kind === 'DEATH' && device === '') {
+    const mark = markOf(topic, outline, payload)
+    if (kind === 'BIRTH') return void this.#born(topic, outline, mark, owner, transport)
+    const edge = this.all.get(topic.edge)
+    // Nothing tells a new message from the stored copy of an old one.
+    const isUndated = transport.retain && kind !== 'DEATH' && (mark.time === 0 || kind === 'CMD')
+    let place: EarlierPlace = Infinity
+    if (isUndated) this.miss(topic, 'was retained')
+    else if (edge && kind === 'DEATH' && device === '') {
       // The will of an earlier connection can come after the birth of this one.
       const bdSeq = bdSeqOf(outline)
       if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq === edge.bdSeq) this.remove(edge)
-    } else if (edge && kind !== 'CMD' && !isRepeated) {
-      edge.hashes[seq] = hash
-      this.#count(edge, outline)
-      if (kind === 'DEATH') this.#endBirth(edge, device)
+    } else if (edge && kind !== 'CMD') {
+      const { sequence } = edge
+      place = sequence.fill(mark) ?? sequence.repeat(mark, transport) ?? this.#add(edge, outline, mark)
+      const born = edge.births.get(device)?.number ?? Infinity
+      if (kind === 'DEATH' && typeof place === 'number' && born < place) this.#endBirth(edge, device)
     }
     if (!needsBirth(outline.metrics)) return undefined
-    return edge?.births.get(device)?.noteFor(outline.metrics!, payload.length) ?? JSON.stringify(edge?.doubt ?? noBirth)
+    if (isUndated) return JSON.stringify('the message was retained, so it may belong to an earlier birth')
+    const birth = edge?.births.get(device)
+    if (edge === undefined || birth === undefined) return JSON.stringify(edge?.doubt ?? noBirth)
+    if (place === 'by-time') place = birth.time > 0 && birth.time < mark.time ? Infinity : 'unknown'
+    if (place === 'unknown' || place < birth.number)
+      return JSON.stringify(`seq was ${mark.seq} in a repeated or older message, which may belong to an earlier birth`)
+    return edge.sequence.connects(birth.number, place)
+      ? birth.metrics.noteFor(outline.metrics!, payload.length)
+      : JSON.stringify(edge.doubt)
   }
 
   /** In place of `follow`, for a message that cannot be used. @param fate continues "a newer birth" */
@@ -81,13 +101,16 @@ export class EdgeNodes {
     if (kind === 'BIRTH') edge.doubt = `a newer birth ${fate}`
     if (kind !== 'DATA' && device === '') return this.doubt(edge, edge.doubt)
     if (kind !== 'DATA') this.#endBirth(edge, device)
-    edge.refused++
+    edge.sequence.refused++
   }
 
-  /** Ends all births of an edge node. */
-  doubt(edge: EdgeNode, why: string): void {
-    if (edge.births.size > 0) edge.doubt = why
-    for (const device of edge.births.keys()) this.#endBirth(edge, device)
+  /** Ends all births of an edge node, or some. */
+  doubt(edge: EdgeNode, why: string, isEnded = (_birth: CurrentBirth): boolean => true): void {
+    for (const [device, birth] of edge.births) {
+      if (!isEnded(birth)) continue
+      edge.doubt = why
+      this.#endBirth(edge, device)
+    }
   }
 
   remove(edge: EdgeNode): void {
@@ -96,46 +119,68 @@ export class EdgeNodes {
     this.all.delete(edge.name)
   }
 
-  /** Adds a birth without a check of its sequence number. */
-  define(
-    { edge: name, device }: Omit<SparkplugTopic, 'kind'>,
-    outline: SentPayload,
-    owner: string,
-  ): EdgeNode | undefined {
-    const edge = this.all.get(name) ?? new EdgeNode(name, owner)
-    if (edge.bytes === 0 && !this.#resize(edge, bytesPerEdge + 4 * name.length)) return undefined
+  /** Adds a birth that has arrived with QoS 1 or 2 in another process. @param position of the `EdgeSequence` there */
+  restore(topic: SparkplugTopic, payload: Uint8Array, owner: string, position: number): void {
+    const outline = readOutline(payload)
+    if (outline instanceof FormatError) return
+    const edge = this.all.get(topic.edge) ?? this.#create(topic, owner, EdgeSequence.at(position))
+    if (edge) this.#define(edge, topic, outline, { ...markOf(topic, outline, payload), number: 0, qos: 1 })
+  }
+
+  #born(topic: SparkplugTopic, outline: SentPayload, mark: MessageMark, owner: string, transport: Transport): void {
+    const { device } = topic
+    const { qos, isDuplicate } = transport
+    const known = this.all.get(topic.edge)
+    const current = known?.births.get(device)
+    const isEqual = current?.hash === mark.hash && (mark.time > 0 || isDuplicate) && known!.owner === owner
+    if (isEqual && known!.sequence.position !== undefined) return known!.sequence.repeatBirth(mark, current.number)
+    if (known && device !== '') {
+      const { sequence } = known
+      let number = sequence.fill(mark)
+      if (number === undefined) sequence.rewindTo(mark, transport, this.#ending(known, 'an earlier birth was repeated'))
+      number ??= this.#add(known, outline, mark)
+      if (current && current.number > number && known.births.has(device))
+        return this.doubt(known, 'two births of a device have arrived in the wrong order')
+      if (known.owner === owner) return this.#define(known, topic, outline, { ...mark, number, qos })
+      // To keep it would take from the share of the edge node's owner.
+      if (known.births.has('')) {
+        known.doubt = 'a DBIRTH came from another user than the NBIRTH'
+        return this.#endBirth(known, device)
+      }
+    }
+    if (known) this.remove(known)
+    const edge = this.#create(topic, owner, EdgeSequence.startingWith(mark, known?.sequence))
+    if (edge) this.#define(edge, topic, outline, { ...mark, number: this.#add(edge, outline, mark), qos })
+  }
+
+  #create({ edge: name }: SparkplugTopic, owner: string, sequence: EdgeSequence): EdgeNode | undefined {
+    const edge = new EdgeNode(name, owner, sequence)
+    if (!this.#resize(edge, bytesPerEdge + 4 * name.length)) return undefined
     this.all.set(name, edge)
-    this.#endBirth(edge, device)
-    edge.nextSeq = (seqOf(outline) + 1) % seqCount
-    if (device === '') edge.bdSeq = bdSeqOf(outline)
-    const birth = new Birth(outline.metrics)
-    if (this.#resize(edge, sizeOf(edge, device, birth))) edge.births.set(device, birth)
-    else edge.doubt = 'there was no room for its birth'
     return edge
   }
 
-  #born(topic: SparkplugTopic, outline: SentPayload, owner: string): void {
-    const edge = this.all.get(topic.edge)
-    if (edge && topic.device !== '') this.#count(edge, outline)
-    if (edge?.births.has('') && topic.device !== '' && edge.owner !== owner) {
-      // To keep it would take from the share of the edge node's owner.
-      edge.doubt = 'a DBIRTH came from another user than the NBIRTH'
-      return this.#endBirth(edge, topic.device)
-    }
-    if (edge && (topic.device === '' || edge.owner !== owner)) this.remove(edge)
-    this.define(topic, outline, owner)
+  #define(edge: EdgeNode, { device }: SparkplugTopic, outline: SentPayload, mark: Omit<CurrentBirth, 'metrics'>): void {
+    this.#endBirth(edge, device)
+    if (device === '') edge.bdSeq = bdSeqOf(outline)
+    const birth = { ...mark, metrics: new Birth(outline.metrics) }
+    if (this.#resize(edge, sizeOf(edge, device, birth))) edge.births.set(device, birth)
+    else edge.doubt = 'there was no room for its birth'
   }
 
-  #count(edge: EdgeNode, outline: SentPayload): void {
-    const seq = seqOf(outline)
-    const skipped = (seq - edge.nextSeq + seqCount) % seqCount
-    if (skipped > edge.refused)
-      this.doubt(
-        edge,
-        `seq was ${outline.seq ?? 'missing'} instead of ${edge.nextSeq}, so a birth may be lost; the edge node must send it again`,
-      )
-    edge.refused = 0
-    edge.nextSeq = (seq + 1) % seqCount
+  /** @returns the number of a new message */
+  #add(edge: EdgeNode, outline: SentPayload, mark: MessageMark): number {
+    const { sequence } = edge
+    if (mark.seq === sequence.nextSeq || edge.births.size === 0)
+      return sequence.add(mark, this.#ending(edge, edge.doubt))
+    const gap = `seq was ${outline.seq ?? 'missing'} instead of ${sequence.nextSeq}, so a birth may be lost; the edge node must send it again`
+    const number = sequence.add(mark, this.#ending(edge, gap))
+    if (sequence.position === undefined) edge.doubt = gap
+    return number
+  }
+
+  #ending(edge: EdgeNode, why: string): EndBirths {
+    return (isEnded) => this.doubt(edge, why, isEnded)
   }
 
   #endBirth(edge: EdgeNode, device: string): void {
@@ -153,11 +198,13 @@ export class EdgeNodes {
   }
 }
 
-const seqOf = ({ seq = 0 }: SentPayload): number => Number(seq) % seqCount
+function markOf(topic: SparkplugTopic, { seq = 0, timestamp = 0 }: SentPayload, payload: Uint8Array): MessageMark {
+  const time = timestamp >= 1e9 && timestamp < maxTime ? Number(timestamp) : 0
+  return { seq: Number(seq) % seqCount, time, hash: hashOf(topic, payload) }
+}
 
-/** FNV-1a. 0: without the time of a clock that is set, an equal message may belong to a later birth. */
-function hashOf({ kind, device }: SparkplugTopic, { timestamp = 0 }: SentPayload, payload: Uint8Array): number {
-  if (timestamp < 1e9) return 0
+/** FNV-1a. */
+export function hashOf({ kind, device }: SparkplugTopic, payload: Uint8Array): number {
   const name = kind + device
   let hash = 0x811c9dc5
   for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 0x01000193)
@@ -165,5 +212,5 @@ function hashOf({ kind, device }: SparkplugTopic, { timestamp = 0 }: SentPayload
   return hash
 }
 
-const sizeOf = (edge: EdgeNode, device: string, birth: Birth): number =>
-  birth.bytes + 4 * (edge.name.length + device.length)
+const sizeOf = (edge: EdgeNode, device: string, birth: CurrentBirth): number =>
+  birth.metrics.bytes + 4 * (edge.name.length + device.length)

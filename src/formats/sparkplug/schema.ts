@@ -120,7 +120,7 @@ export const payloadType = message('Payload', {
   body: bytes,
 })
 
-const outlineFields = new Set(['metrics', 'seq', 'uuid', 'name', 'alias', 'type', 'int', 'long', 'template'])
+const outlineFields = new Set(['metrics', 'seq', 'uuid', 'body', 'name', 'alias', 'type', 'int', 'long', 'template'])
 const outlines = new Map([payloadType, metric, template].map((type) => [type, message(type.name)]))
 for (const [{ fields }, outline] of outlines)
   for (const [number, field] of fields)
@@ -129,9 +129,6 @@ for (const [{ fields }, outline] of outlines)
 
 /** Only the fields that are needed when a message arrives. */
 export const outlineType = outlines.get(payloadType)!
-
-/** The `uuid` with which the libraries of Eclipse Tahu mark a compressed payload. */
-export const compressedMark = 'SPBV1.0_COMPRESSED'
 
 const numberTypes = ['Int8', 'Int16', 'Int32', 'Int64', 'UInt8', 'UInt16', 'UInt32', 'UInt64', 'Float', 'Double']
 const elementTypes = [...numberTypes, 'Boolean', 'String', 'DateTime']

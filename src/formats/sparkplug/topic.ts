@@ -39,6 +39,10 @@ export function matchesEdge(filter: string, edge: string): boolean {
   return topicMatches(filter, levels.join('/'))
 }
 
+export function birthTopic({ edge, device }: SparkplugTopic): string {
+  return device === '' ? edge : `${edge.replace(/NBIRTH(?=\/[^/]+$)/, 'DBIRTH')}/${device}`
+}
+
 export function certificateTopic(birth: string): string {
   const tenantEnd = hiddenPrefixLength(birth)
   return birth.slice(0, tenantEnd) + certificatePrefix + birth.slice(tenantEnd)

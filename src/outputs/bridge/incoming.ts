@@ -98,7 +98,7 @@ export class BridgeIncoming {
   #refused = 0
   #isClosed = false
 
-  constructor({ link, isGodwit }: AcceptedLink, parts: IncomingParts) {
+  constructor({ link, isGodwit, connack }: AcceptedLink, parts: IncomingParts) {
     const { settings, context, lull, imported } = parts
     const { host } = context
     const broker = context.broker!
@@ -116,6 +116,12 @@ export class BridgeIncoming {
     this.#formerRules = stored.filter(({ source }) => !sources.has(source)).slice(0, maxFormerRules)
     const rules = [...settings.in, ...this.#formerRules]
     if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
+    broker.parts.births.bridgeConnected(
+      bridgeClientId(settings.name),
+      connack.sessionPresent,
+      this.#state.get(BridgeKey.births),
+    )
+    this.#state.set(BridgeKey.births, undefined)
     imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
     lull.isBlocked = () => this.#waiting.length > 0
     lull.heldAcks = () => this.#remote.heldAcks
@@ -163,6 +169,7 @@ export class BridgeIncoming {
   /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
   close(done: () => void): void {
     this.#isClosed = true
+    this.#state.set(BridgeKey.births, this.#broker.parts.births.bridgeClosed(bridgeClientId(this.#settings.name)))
     this.#broker.parts.gate.sendWhenDurable(this.#remote, 0, done)
   }
 
@@ -288,6 +295,7 @@ export class BridgeIncoming {
     if (fault !== undefined)
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
     const form = imported.formOf(message, kind)
+    if (isRepeated) this.#broker.parts.births.markDuplicate(form)
     return kind === 'repeated' && !imported.hasRoomFor(form) ? undefined : form
   }
 

@@ -41,6 +41,8 @@ export const BridgeKey = {
   replaying: 'replaying',
   /** `RemoteSession` */
   session: 'session',
+  /** `LeftBirths` of Sparkplug, while there is no connection. */
+  births: 'births',
 } as const
 
 /** The filters whose retained messages were added to a buffer. */

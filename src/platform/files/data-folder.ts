@@ -1,6 +1,6 @@
 import { parseJson } from '../attempt.ts'
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { DamagedIndexError, type Disk } from '../../host.ts'
 import { createFolder, namesIn, rename, sync, writeAtomically } from './file-system.ts'
@@ -31,6 +31,8 @@ export interface DataFolder {
   readonly lmdb: LmdbEntries | undefined
   /** Random 32 bits that identify the store, so that files copied from another one are detected. */
   readonly storeId: number
+  /** Identifies the folder of the log in its file system. A copy has another one. */
+  filesId(): string
   /** The format that it had when it was opened, if that is an older one. */
   readonly olderFormat: number | undefined
   /** Converts an error of opening the store: a damaged index becomes a DataFolderError, others stay as they are. */
@@ -99,6 +101,11 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
       disk: new NodeDisk(root),
       lmdb,
       storeId,
+      filesId() {
+        createFolder(join(root, 'log'))
+        const { ino, birthtimeNs } = statSync(join(root, 'log'), { bigint: true })
+        return `${ino} ${birthtimeNs}`
+      },
       olderFormat: found && found.format < dataFormat ? found.format : undefined,
       refusal: (fault) => (fault instanceof DamagedIndexError ? damaged(root, fault) : fault),
       close: () => Promise.resolve(lock.release()),

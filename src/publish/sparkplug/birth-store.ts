@@ -1,8 +1,7 @@
 import type { BrokerServices } from '../../broker-services.ts'
-import { FormatError } from '../../formats/decoded.ts'
-import { readOutline } from '../../formats/sparkplug/birth.ts'
 import { type EdgeKeeper, type EdgeNode, EdgeNodes } from '../../formats/sparkplug/edge-nodes.ts'
 import type { Quota } from '../../store/quotas.ts'
+import type { Lsn, Store } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 
@@ -10,60 +9,76 @@ interface BirthRow {
   readonly owner: string
   /** In Base64. */
   readonly payload: string
+  readonly client?: string | undefined
+  /** `Store.filesId` */
+  readonly files?: string | undefined
 }
 
+/** In place of a position, while a message is missing. */
+const inDoubt = -1
 /** Edge nodes that one birth examines to make room. */
 const maxExamined = 32
 
 /** Keeps the births within the shares of their owners, and some of them on disk. */
 export class BirthStore implements EdgeKeeper {
   readonly edges = new EdgeNodes(this)
+  /** Of the last change of a birth, and of a position. The reader resets them. */
+  readonly changed = { birth: 0 as Lsn, position: 0 as Lsn }
+  readonly #store: Store
   readonly #quota: Quota
   /** The one that has been silent for longest comes first. */
   readonly #byOwner = new Map<string, Set<EdgeNode>>()
   /** By `rowKey`. */
   readonly #rows: Table<BirthRow>
-  readonly #nextSeqs: Table<number>
+  readonly #positions: Table<number>
   readonly #isConnected: (edge: EdgeNode) => boolean
 
   constructor(
     { store, sessions, memory }: Pick<BrokerServices, 'store' | 'sessions' | 'memory'>,
     isConnected: (edge: EdgeNode) => boolean,
   ) {
+    this.#store = store
     this.#isConnected = isConnected
     this.#quota = sessions.quotas.unlisted('Sparkplug births', () => memory.tableBytes)
     this.#rows = store.table('sparkplug-births', jsonCodec<BirthRow>())
-    this.#nextSeqs = store.table('sparkplug-seqs', numberCodec)
+    this.#positions = store.table('sparkplug-seqs', numberCodec)
   }
 
-  /** Call it once, at the start. */
-  restore(): void {
-    for (const [key, { owner, payload }] of this.#rows) {
+  /** Call it once, at the start. @param onEdge gets the client of each restored birth */
+  restore(onEdge: (edge: EdgeNode, client: string | undefined) => void): void {
+    const store = this.#store
+    for (const [key, row] of [...this.#rows]) {
       const [name, device] = key.split('\0') as [string, string]
-      const nextSeq = this.#nextSeqs.get(name)
-      const outline = readOutline(Buffer.from(payload, 'base64'))
-      const isUsable = nextSeq !== undefined && !(outline instanceof FormatError)
-      const edge = isUsable ? this.edges.define({ edge: name, device }, outline, owner) : undefined
-      if (edge) edge.nextSeq = nextSeq!
-      if (edge?.births.has(device)) this.#quota.take(owner, payload.length)
-      else this.#rows.delete(key)
+      const { owner, payload } = row
+      const position = this.#positions.get(name) ?? inDoubt
+      // A backup lacks the births that have followed it, and the sequence alone does not always show that.
+      if (position !== inDoubt && store.continues?.(row.files) !== false)
+        this.edges.restore({ edge: name, device, kind: 'BIRTH' }, Buffer.from(payload, 'base64'), owner, position)
+      const edge = this.edges.all.get(name)
+      if (edge) onEdge(edge, row.client)
+      if (edge?.births.has(device)) {
+        this.#quota.take(owner, payload.length)
+        if (row.files !== store.filesId) this.#rows.set(key, { ...row, files: store.filesId })
+      } else this.#rows.delete(key)
     }
-    for (const name of this.#nextSeqs.keys()) if (!this.edges.all.has(name)) this.#nextSeqs.delete(name)
+    for (const name of this.#positions.keys()) if (!this.edges.all.has(name)) this.#positions.delete(name)
   }
 
   /** Stores the birth that `edges` has just taken. */
-  save(edge: EdgeNode, device: string, bytes: Uint8Array): void {
-    if (!edge.births.has(device)) return
+  save(edge: EdgeNode, device: string, bytes: Uint8Array, client: string | undefined): void {
+    const key = rowKey(edge, device)
+    if (!edge.births.has(device) || this.#rows.has(key)) return
     const payload = Buffer.from(bytes).toString('base64')
     if (this.#quota.refusal(edge.owner, payload.length) !== undefined) return
     this.#quota.take(edge.owner, payload.length)
-    this.#nextSeqs.set(edge.name, edge.nextSeq)
-    this.#rows.set(rowKey(edge, device), { owner: edge.owner, payload })
+    this.#positions.set(edge.name, edge.sequence.position ?? inDoubt)
+    this.changed.birth = this.#rows.set(key, { owner: edge.owner, payload, client, files: this.#store.filesId })
   }
 
   /** After each message of an edge node. */
   advanced(edge: EdgeNode): void {
-    if (this.#nextSeqs.has(edge.name)) this.#nextSeqs.set(edge.name, edge.nextSeq)
+    if (this.#positions.has(edge.name))
+      this.changed.position = this.#positions.set(edge.name, edge.sequence.position ?? inDoubt)
     this.#moveToEnd(edge)
   }
 
@@ -85,7 +100,7 @@ export class BirthStore implements EdgeKeeper {
     const row = this.#rows.get(rowKey(edge, device))
     if (row === undefined) return
     this.#quota.release(row.owner, row.payload.length)
-    this.#rows.delete(rowKey(edge, device))
+    this.changed.birth = this.#rows.delete(rowKey(edge, device))
   }
 
   #forget(edge: EdgeNode): void {
@@ -93,7 +108,7 @@ export class BirthStore implements EdgeKeeper {
     own.delete(edge)
     if (own.size === 0) this.#byOwner.delete(edge.owner)
     this.#quota.release(edge.owner, 0)
-    this.#nextSeqs.delete(edge.name)
+    this.#positions.delete(edge.name)
   }
 
   /** An edge node that has left without an NDEATH gives way to others of its owner. */

@@ -3,6 +3,7 @@
 
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Peer, PeerSession } from '../../clients/peer.ts'
+import type { AckSender } from '../../durability/ack-gate.ts'
 import { sparkplugFormat } from '../../formats/formats.ts'
 import type { EdgeNode } from '../../formats/sparkplug/edge-nodes.ts'
 import { certificateTopic, parseSparkplugTopic, type SparkplugTopic } from '../../formats/sparkplug/topic.ts'
@@ -11,11 +12,12 @@ import { allOutputs, birthNoteOf, parseSenderNote, withBirthNote } from '../../m
 import { levelsOf, maxLevels, maxTopicBytes, type Topic } from '../../message/topic.ts'
 import { defaultOwner, publishingOwner, relayedOwner } from '../../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
+import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
 
 interface BirthParts extends Pick<
   BrokerServices,
-  'store' | 'sessions' | 'memory' | 'formats' | 'cluster' | 'retained' | 'topics' | 'hooks'
+  'store' | 'sessions' | 'memory' | 'formats' | 'cluster' | 'retained' | 'topics' | 'hooks' | 'clock' | 'gate'
 > {
   readonly senders: Senders
   readonly publish: (certificate: Message) => void
@@ -26,13 +28,19 @@ interface BirthParts extends Pick<
 interface BirthSource {
   /** Undefined: a bridge, an output or the operator. */
   readonly connection: WeakRef<Peer> | undefined
+  readonly session: WeakRef<PeerSession> | undefined
   readonly client: string | undefined
   /** That of the certificate of its NBIRTH. It changes when any node gets another one. */
   readonly stamp: string | undefined
 }
 
+const moved = 'the edge node has used another connection since its birth, and must send it again'
 const outOfOrder = 'was retained, delayed or replayed'
 const outOfOrderNote = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
+
+// These only delay the later acknowledgements of a client. On a full disk, that of a birth goes on waiting.
+const afterBirth: AckSender<Peer> = () => {}
+const afterPosition: AckSender<Peer> = Object.assign(() => {}, { refuse: () => {} })
 
 /** Names the metrics of Sparkplug messages, and publishes the certificates of births. */
 export class SparkplugBirths {
@@ -40,13 +48,16 @@ export class SparkplugBirths {
   isOn = false
   readonly #parts: BirthParts
   readonly #store: BirthStore
+  readonly #bridged: BridgedBirths
   readonly #sources = new WeakMap<EdgeNode, BirthSource>()
   readonly #late = new WeakSet<Message>()
+  readonly #duplicates = new WeakSet<Message>()
 
   constructor(parts: BirthParts) {
     this.#parts = parts
     this.#store = new BirthStore(parts, (edge) => this.#connectionOf(edge)?.state === 'connected')
-    this.#store.restore()
+    this.#bridged = new BridgedBirths(parts, this.#store.edges)
+    this.#store.restore((edge, client) => this.#setSource(edge, undefined, client))
     if (!parts.cluster.alone) this.#removeAll()
     this.configure()
   }
@@ -58,6 +69,7 @@ export class SparkplugBirths {
     this.#parts.senders.births = this.isOn ? this : undefined
     const { edges } = this.#store
     for (const edge of edges.all.values()) if (!formats.coversEdge(edge.name)) edges.remove(edge)
+    this.#bridged.keepOnly((edge) => formats.coversEdge(edge))
   }
 
   /** Call it once for each message that is published on this node, before its record begins. */
@@ -68,11 +80,14 @@ export class SparkplugBirths {
     if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
     // An output has copied it with its names.
     if (birthNoteOf(sender) !== undefined && topic.kind !== 'BIRTH') return
-    const connection = (message.publisher as PeerSession | undefined)?.connection
-    const isLate = this.#late.has(message) || (retain && (topic.kind !== 'BIRTH' || connection === undefined))
+    const origin = (message.publisher as PeerSession | undefined)?.connection
+    // That of a bridge is no peer.
+    const connection = origin?.state === undefined ? undefined : origin
+    const isLate = this.#late.has(message) || (retain && origin === undefined)
     let note: string | undefined = outOfOrderNote
     if (!isLate || topic.kind === 'DEATH') note = this.#follow(message, topic, connection)
     else if (retain || topic.kind === 'BIRTH') this.#store.edges.miss(topic, outOfOrder)
+    this.#awaitStore(message.qos > 0 ? connection : undefined)
     if (note === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
     // An earlier release would not recognise the name of the bridge, and would send the message back.
     if (connection === undefined && parseSenderNote(sender).output !== '' && this.#parts.hasEarlierRelease()) return
@@ -84,6 +99,34 @@ export class SparkplugBirths {
     if (this.isOn) this.#late.add(message)
   }
 
+  /** The message is about to be published, and has the DUP flag. */
+  markDuplicate(message: Message): void {
+    if (this.isOn) this.#duplicates.add(message)
+  }
+
+  /**
+   * Call it before the first message of a bridge's connection.
+   * @param isResumed the remote broker has kept the session
+   * @param left the last result of `bridgeClosed`, on any node. It must not be used again
+   */
+  bridgeConnected(client: string, isResumed: boolean, left: LeftBirths | undefined): void {
+    const own = this.#edgesOf(client)
+    if (!this.#parts.cluster.alone) {
+      this.#bridged.leave(client, own)
+      if (isResumed && left && this.isOn) this.#bridged.resume(client, left)
+    } else
+      for (const edge of own)
+        this.#store.edges.doubt(edge, 'its bridge may have missed a newer birth', ({ qos }) => !isResumed || qos === 0)
+  }
+
+  /** @returns what the state of the bridge must keep for `bridgeConnected` */
+  bridgeClosed(client: string): LeftBirths | undefined {
+    if (!this.isOn || this.#parts.cluster.alone) return undefined
+    const left = this.#bridged.leave(client, this.#edgesOf(client))
+    // An earlier release would run the bridge without deleting it.
+    return this.#parts.hasEarlierRelease() ? undefined : left
+  }
+
   /** A message is not published now. @param from undefined: a producer inside the broker */
   withheld(from: Peer | undefined, name: Topic): void {
     const topic = this.isOn ? this.#topicOf(name) : undefined
@@ -91,6 +134,7 @@ export class SparkplugBirths {
     // A bridge tries the same message many times, which must not excuse as many missing numbers.
     if (edge && (from === undefined ? topic.kind === 'BIRTH' : this.#speaksFor(from, edge, name)))
       this.#store.edges.miss(topic, 'was refused or delayed')
+    this.#awaitStore(from)
   }
 
   /** A packet was too large to be read, so it may have been any birth of its client. */
@@ -104,11 +148,16 @@ export class SparkplugBirths {
   #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined): string | undefined {
     const { cluster, store, sessions } = this.#parts
     const { edges } = this.#store
+    const { qos, retain } = message
+    const transport = { qos, retain, isDuplicate: this.#duplicates.has(message) }
+    const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
     const before = edges.all.get(topic.edge)
-    if (before && !cluster.alone && topic.kind !== 'DEATH' && this.#mayHaveMoved(before, topic, connection))
-      edges.doubt(before, 'the edge node has used another connection since its birth, and must send it again')
+    if (before && !cluster.alone && topic.kind !== 'DEATH' && this.#mayHaveMoved(before, topic, connection, client)) {
+      if (topic.kind === 'CMD') return JSON.stringify(moved)
+      this.#reconnected(before, connection)
+    }
     if (topic.kind !== 'BIRTH') {
-      const note = edges.follow(topic, message.payload(), '')
+      const note = edges.follow(topic, message.payload(), '', transport)
       if (before && before.bytes > 0) this.#store.advanced(before)
       return note
     }
@@ -116,30 +165,69 @@ export class SparkplugBirths {
       publishingOwner(message) ??
       relayedOwner(message, sessions.quotas.verifiesUsers) ??
       defaultOwner(message.topic.name)
-    edges.follow(topic, message.payload(), owner)
+    edges.follow(topic, message.payload(), owner, transport)
     this.#certify(message)
     const edge = edges.all.get(topic.edge)
     if (edge === undefined) return undefined
     if (edge.owner !== owner) return void this.#store.advanced(edge)
-    this.#sources.set(edge, {
-      connection: connection && new WeakRef(connection),
-      client: connection?.clientId,
-      stamp: this.#stampOf(edge),
-    })
+    this.#setSource(edge, connection, client)
     // With QoS 0 or other nodes, a newer birth can go unnoticed while this node is down.
     if (message.qos > 0 && cluster.alone && store.hasDisk && !store.full)
-      this.#store.save(edge, topic.device, message.payload())
+      this.#store.save(edge, topic.device, message.payload(), client)
     this.#store.advanced(edge)
     return undefined
   }
 
+  /**
+   * Holds the next acknowledgement until the changes are stored. Otherwise a crash could lose an acknowledged birth, leave the one before
+   * it in use, or cause a gap. A bridge waits for all records by itself.
+   */
+  #awaitStore(from: Peer | undefined): void {
+    const { gate, store } = this.#parts
+    const { changed } = this.#store
+    if (from && changed.birth > 0) gate.sendWhenDurable(from, store.sync(), afterBirth, 0, 0, store.highestDurability)
+    else if (from && changed.position > 0) gate.sendWhenDurable(from, changed.position, afterPosition)
+    changed.birth = changed.position = 0
+  }
+
+  #setSource(edge: EdgeNode, connection: Peer | undefined, client: string | undefined): void {
+    this.#sources.set(edge, {
+      connection: connection && new WeakRef(connection),
+      session: connection?.session && new WeakRef(connection.session),
+      client,
+      stamp: this.#stampOf(edge),
+    })
+  }
+
+  #edgesOf(client: string): EdgeNode[] {
+    return [...this.#store.edges.all.values()].filter((edge) => this.#sources.get(edge)?.client === client)
+  }
+
   /** Whether another node may have got a newer birth. While one connection lasts, all births come through it. */
-  #mayHaveMoved(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined): boolean {
+  #mayHaveMoved(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined, client?: string): boolean {
     const source = this.#sources.get(edge)!
     const own = this.#connectionOf(edge)
     if (kind !== 'CMD' && (connection ?? source.connection) !== undefined)
       return own === undefined || own !== connection
+    if (kind !== 'CMD' && client !== source.client) return true
     return (source.connection !== undefined && own?.state !== 'connected') || source.stamp !== this.#stampOf(edge)
+  }
+
+  /** A session that has stayed here has sent no birth to another node, unless that could not reach this one. */
+  #reconnected(edge: EdgeNode, connection: Peer | undefined): void {
+    const { cluster, retained } = this.#parts
+    const { edges } = this.#store
+    const session = this.#sources.get(edge)!.session?.deref()
+    const hasStayed = session !== undefined && session === connection?.session
+    if (!hasStayed || !cluster.retained.hasAllOf(0)) return edges.doubt(edge, moved)
+    const kept = new Set<object>()
+    for (const [device, birth] of edge.births) {
+      const isCertified = certifiedBirth(retained, edge.name, device, birth.hash) !== undefined
+      if (!isCertified && device === '') return edges.doubt(edge, moved)
+      if (isCertified && birth.qos > 0) kept.add(birth)
+    }
+    edges.doubt(edge, moved, (birth) => !kept.has(birth))
+    this.#setSource(edge, connection, connection.clientId)
   }
 
   #stampOf(edge: EdgeNode): string | undefined {
@@ -161,7 +249,7 @@ export class SparkplugBirths {
         0,
         payload.length,
         undefined,
-        Infinity,
+        birth.expiresAtMs,
         birth.publisher,
       )
       certificate.sender = birth.sender
@@ -184,9 +272,16 @@ export class SparkplugBirths {
     return this.#sources.get(edge)?.connection?.deref()
   }
 
-  /** Whatever its format: a filter may cover only some messages of an edge node, but all count in its sequence. */
+  /**
+   * Whatever its format: a filter may cover only some messages of an edge node, but all count in its sequence. It also restores
+   * the births that a bridge has brought along.
+   */
   #topicOf({ name }: Topic): SparkplugTopic | undefined {
-    return name.includes('spBv1.0/') ? parseSparkplugTopic(name) : undefined
+    const topic = name.includes('spBv1.0/') ? parseSparkplugTopic(name) : undefined
+    const bridge = topic && this.#bridged.take(topic.edge)
+    const resumed = bridge && this.#store.edges.all.get(topic.edge)
+    if (resumed) this.#setSource(resumed, undefined, bridge)
+    return topic
   }
 
   #removeAll(): void {

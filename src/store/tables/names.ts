@@ -95,7 +95,7 @@ export const tableNumbers = {
   'held-packet-ids': 105,
   /** Sessions that have ended while another node still has them. */
   'ended-sessions': 106,
-  /** Sparkplug births that outlast a restart, and the next sequence number of their edge nodes. */
+  /** Sparkplug births that outlast a restart, and the positions in the sequences of their edge nodes. */
   'sparkplug-births': 140,
   'sparkplug-seqs': 141,
 } as const

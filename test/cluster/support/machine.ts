@@ -114,6 +114,7 @@ export class Machine {
       }),
       destinations: options.destinations,
       presence: options.presence,
+      formats: options.formats,
       hooks: {},
       observer: {},
       version: 'test',

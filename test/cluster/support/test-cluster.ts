@@ -30,6 +30,7 @@ export interface TestClusterOptions {
   /** The queues and streams in the configuration of each node. */
   readonly destinations?: BrokerCoreOptions['destinations']
   readonly presence?: boolean
+  readonly formats?: BrokerCoreOptions['formats']
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */

@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { TopicTree } from '../../../src/admin/topics/tree.ts'
 import { recentValues } from '../../../src/admin/topics/values.ts'
 import type { Broker } from '../../../src/broker/broker.ts'
@@ -13,6 +13,7 @@ import { Message } from '../../../src/message/message.ts'
 import * as notes from '../../../src/message/sender-note.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
 import { BirthStore } from '../../../src/publish/sparkplug/birth-store.ts'
+import { DiskStore } from '../../../src/store/disk-store.ts'
 import { ownerOf } from '../../../src/store/quotas.ts'
 import { finish } from '../../../src/util/steps.ts'
 import { Godwit } from '../../cli/godwit.ts'
@@ -118,6 +119,13 @@ test('the DBIRTH of another user ends only the birth of that device', () => {
   expect(edges.follow({ edge: 'e', device: 'd', kind: 'DATA' }, data(4), '')).toContain('another user')
 })
 
+test('a certificate expires with its birth', async () => {
+  const { run, node } = await start()
+  await run([born[0], born[1], { properties: { messageExpiryInterval: 60 } }])
+  const { retained, now } = node.broker.parts
+  expect(retained.get(certificateTopic(topicOf('NBIRTH')))!.expiresAtMs - now()).toBeLessThanOrEqual(60_000)
+})
+
 test('a packet that is too large ends the births of its client', async () => {
   const { run, connect } = await start()
   await run(born)
@@ -168,6 +176,12 @@ describe('after a restart', () => {
     expect(await next(await storeWith(stored, born, first))).toContain('its birth is unknown')
   })
 
+  test('a copy of the store has no births, because newer ones may have followed it', async () => {
+    const copy = temporaryFolder()
+    cpSync(await storeWith(stored, first), copy, { recursive: true, preserveTimestamps: true })
+    expect(await next(copy)).toContain('its birth is unknown')
+  })
+
   const made = process.env.MAKE_GOLDEN
   if (made !== undefined)
     test(`make ${made}`, async () => {
@@ -179,6 +193,9 @@ describe('after a restart', () => {
   test.each(readdirSync(golden).filter((name) => existsSync(join(golden, name, 'sparkplug'))))('%s', async (name) => {
     const folder = temporaryFolder()
     cpSync(join(golden, name, 'sparkplug'), folder, { recursive: true })
+    // It stands for the original, not for a backup.
+    const continues = vi.spyOn(DiskStore.prototype, 'continues').mockReturnValue(true)
+    onTestFinished(() => continues.mockRestore())
     expect(await next(folder)).toContain(named('a'))
   })
 })
