@@ -1,6 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import type { KafkaBrokers } from './brokers.ts'
 import type { KafkaConnection } from './connection.ts'
+import type { RequestGate } from './request-gate.ts'
 import type { KafkaTopics } from './topics.ts'
 import type { AnyField, Read, Written } from './wire/fields.ts'
 
@@ -44,6 +45,7 @@ export interface KafkaContext {
   readonly broker: Broker
   readonly brokers: KafkaBrokers
   readonly topics: KafkaTopics
+  readonly gate: RequestGate
 }
 
 /** Handlers with their shared state. It is built before the broker is restored, so it may open channels. */

@@ -40,6 +40,9 @@ const readAheadBytes = 64 * 1024
 /** A request can hold a message of `limits.packetBytes`, or the default batch of a client, with its headers. */
 const requestBytes = { least: 1024 * 1024, headers: 64 * 1024 }
 
+/** A request of this size can have enough items to use up a client's slice of a turn. */
+const longRequestBytes = 1024
+
 /** The server's side of one Kafka connection. It begins requests while it has room, and sends the answers in their order. */
 export class KafkaConnection implements Peer, StreamEvents {
   state: Peer['state'] = 'opened'
@@ -68,6 +71,13 @@ export class KafkaConnection implements Peer, StreamEvents {
   readonly #events: KafkaConnectionEvents
   readonly #frames: RequestFrames
   readonly #open: OpenRequest[] = []
+  /** Continues at once, so that `Pace` sees the time that it takes. */
+  readonly #paced = {
+    release: (): void => {
+      this.#holds--
+      this.#continue(true)
+    },
+  }
   #room: RoomAccount | undefined
   #openBytes = 0
   #holds = 0
@@ -206,15 +216,15 @@ export class KafkaConnection implements Peer, StreamEvents {
     })
   }
 
-  #continue(): void {
-    checkClient(this, () => this.#beginRequests())
+  #continue(hasTurn = false): void {
+    checkClient(this, () => this.#beginRequests(hasTurn))
     if (this.ended && !this.isHeld && !this.#isFull) this.#finish(undefined)
     if (this.ended || this.state === 'closed') return
     const mustPause = this.#mustWait && this.unreadBytes >= readAheadBytes
     if (mustPause !== this.#isPaused) this.transport.pause((this.#isPaused = mustPause))
   }
 
-  #beginRequests(): void {
+  #beginRequests(hasTurn: boolean): void {
     const { limits, pace, now } = this.#parts
     const sinceMs = now()
     const maxBytes = Math.max(limits.packetBytes, requestBytes.least) + requestBytes.headers
@@ -226,6 +236,9 @@ export class KafkaConnection implements Peer, StreamEvents {
         this.#events.beginsLarge(this, head)
         continue
       }
+      if (!hasTurn && this.#frames.nextBytes >= longRequestBytes && pace.longMustWait(this, this.#paced))
+        return this.hold()
+      hasTurn = false
       const frame = this.#frames.next(this.state === 'connected' ? maxBytes : limits.packetBytesBeforeConnect)
       if (frame === undefined) return
       const open = { bytes: frame.length, isPipelined: false }
@@ -233,7 +246,7 @@ export class KafkaConnection implements Peer, StreamEvents {
       this.#openBytes += open.bytes
       this.output.traffic.othersIn++
       this.#events.request(this, frame, open)
-      if (this.unreadBytes > 0 && !this.#mustWait && pace.mustWait(this, sinceMs)) this.hold()
+      if (this.unreadBytes > 0 && !this.#mustWait && pace.mustWait(this, sinceMs, this.#paced)) this.hold()
     }
   }
 

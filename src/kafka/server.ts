@@ -10,6 +10,7 @@ import { type Api, type Call, type Handler, handler, type KafkaContext, type Kaf
 import { KafkaBrokers } from './brokers.ts'
 import { KafkaConnection, type KafkaConnectionEvents, type KafkaListener, type OpenRequest } from './connection.ts'
 import { missingApis } from './missing-apis.ts'
+import { RequestGate } from './request-gate.ts'
 import { RequestMemory } from './request-memory.ts'
 import { KafkaLogIns } from './sasl.ts'
 import { createServices } from './services.ts'
@@ -19,6 +20,8 @@ import { ErrorCode, malformedRequest } from './wire/errors.ts'
 import { int16, int32, string, struct } from './wire/fields.ts'
 
 const maxLoggedIdChars = 256
+/** So many array items of a request count as one message in the rates. */
+const itemsPerMessage = 100
 const requestHeader = struct({ key: int16, version: int16, correlationId: int32, clientId: string })
 
 /** Decodes the requests of Kafka clients, and passes them to their handlers. Build it before the broker is restored. */
@@ -26,6 +29,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
   readonly broker: Broker
   readonly brokers: KafkaBrokers
   readonly topics: KafkaTopics
+  readonly gate: RequestGate
   readonly apis: readonly Api[]
   readonly #log: LogThrottle
   readonly #memory: RequestMemory
@@ -37,6 +41,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     this.broker = broker
     this.brokers = new KafkaBrokers(broker.parts)
     this.topics = new KafkaTopics(broker.destinations)
+    this.gate = new RequestGate(broker)
     this.#log = new LogThrottle(broker.parts.clock)
     this.#memory = new RequestMemory(broker.parts)
     this.#logIns = new KafkaLogIns(broker)
@@ -51,6 +56,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     this.#handlers = new Map([...Object.values(missingApis), ...handlers].map((each) => [each.api.key, each]))
     this.apis = handlers.map(({ api }) => api).sort((a, b) => a.key - b.key)
     broker.onTick = (nowMs) => {
+      this.gate.tick()
       for (const service of this.#services) service.tick?.(nowMs)
     }
   }
@@ -85,10 +91,16 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
       checkClient(peer, () => peer.answer(open, response ? encodeResponse(api, version, correlationId, response) : []))
     }
     const call: Call<Api> = { peer, version, respond }
+    const messages = Math.floor(reader.items / itemsPerMessage)
     const begin = (): void => {
       open.call = call
       open.isPipelined = api.isPipelined === true
-      handle(request as never, call as never)
+      if (messages === 0 || !peer.allowance) return handle(request as never, call as never)
+      // Produce decides by itself whether it is handled after the client has disconnected.
+      this.gate.pass(peer, !open.isPipelined, () => {
+        peer.allowance?.lend(messages, 0)
+        handle(request as never, call as never)
+      })
     }
     if (peer.state === 'opened') peer.clientId = clientId
     if (peer.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()

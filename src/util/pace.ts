@@ -63,6 +63,11 @@ export class Pace {
     return this.steps < 0 && this.#isOverdue(client, client, this.#clock.now(), 0)
   }
 
+  /** As `mustWait`, before work that is not divided and may take longer than a client's slice. */
+  longMustWait(client: PacedClient, work: PacedClient): boolean {
+    return this.#isOverdue(client, work, this.#clock.now(), 0)
+  }
+
   #isOverdue(client: PacedClient, work: PacedClient, sinceMs: number, minMs: number): boolean {
     if (!this.#active) {
       this.#active = true

@@ -1,5 +1,5 @@
 import * as library from '@platformatic/kafka'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { apiVersions } from '../../src/kafka/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../src/kafka/connection.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -140,6 +140,33 @@ test('pipelined requests are limited, and their answers keep the order', () => {
   expect(begun).toHaveLength(256)
   server.runTurns()
   expect([sent, begun.length]).toEqual([[0, 1, 2], 259])
+})
+
+test('long requests of many connections take turns, and a short one passes them', () => {
+  const server = new InProcessBroker()
+  const { parts } = server.broker
+  const now = parts.clock.now.bind(parts.clock)
+  let spentMs = 0
+  vi.spyOn(parts.clock, 'now').mockImplementation(() => now() + spentMs)
+  const begun: number[] = []
+  const send = (bytes: number): void => {
+    const stream = { remote: '', write() {}, pause() {}, end() {}, destroy() {} }
+    const request = Buffer.alloc(4 + bytes)
+    request.writeUInt32BE(bytes)
+    new KafkaConnection(stream, { name: '', rules: defaultListenerRules }, parts, {
+      request() {
+        spentMs += 100
+        if (begun.push(bytes) === 3) parts.clock.endOfTurn(() => send(2))
+      },
+      beginsLarge() {},
+      challenge() {},
+      failing() {},
+      closed() {},
+    }).data(request)
+  }
+  for (const bytes of [2000, 2001, 2002, 2003, 1]) send(bytes)
+  server.runTurns()
+  expect(begun).toEqual([2000, 1, 2001, 2, 2002, 2003])
 })
 
 test('SCRAM is not offered unless it is enabled', () => {

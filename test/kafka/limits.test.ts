@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { offsetCommit } from '../../src/kafka/groups/offsets.ts'
+import { metadata } from '../../src/kafka/metadata.ts'
 import { fetch } from '../../src/kafka/records/fetch.ts'
 import { produce } from '../../src/kafka/records/produce.ts'
 import { saslAuthenticate, saslHandshake } from '../../src/kafka/sasl.ts'
@@ -53,6 +54,22 @@ test.each(['client', 'user', 'tenant'])(
     expect([stored(), broker.connections]).toEqual([405, 1])
   },
 )
+
+test('requests with many items count in the rate across connections, and small ones do not', () => {
+  const { cluster, broker, connect } = start()
+  broker.parts.throttle.reload({ client: {}, user: rate, over: 'slow' }, false, [])
+  const ask = (client: KafkaTestClient, length: number) =>
+    client.send(metadata, { topics: Array.from({ length }, (_, at) => ({ name: `t${at}` })) })
+  const clients = Array.from({ length: 4 }, () => connect('eve'))
+  const answers = clients.map((client, at) => ask(client, at < 3 ? 5000 : 50))
+  const answered = (afterMs: number): boolean[] => {
+    cluster.run(afterMs)
+    return answers.map(({ response }) => response !== undefined)
+  }
+  expect(answered(1000)).toEqual([true, false, false, true])
+  expect(answered(5000)).toEqual([true, true, false, true])
+  expect(answered(5000)).toEqual([true, true, true, true])
+})
 
 test('a denied batch counts as one message', () => {
   const { broker, connect, allow } = start()

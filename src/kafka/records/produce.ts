@@ -19,7 +19,6 @@ import {
   type RequestOf,
   type ResponseOf,
 } from '../api.ts'
-import { ProduceGate } from '../produce-gate.ts'
 import { ErrorCode, malformedRequest } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int64, nullableString, string, struct, type Written } from '../wire/fields.ts'
 import { BatchField } from './batch-format.ts'
@@ -106,24 +105,18 @@ interface ProducedPartition {
 export class Producers implements KafkaService {
   readonly handlers = [
     handler(produce, (request, call) =>
-      this.#gate.pass(call.peer, request.acks !== 0, () => this.#produce(request, call)),
+      this.#context.gate.pass(call.peer, request.acks !== 0, () => this.#produce(request, call)),
     ),
     handler(initProducerId, ({ transactionalId }, { respond }) => respond(this.#newProducer(transactionalId))),
   ]
   readonly #context: KafkaContext
-  readonly #gate: ProduceGate
   readonly #hookMemory: HookMemory
   readonly #resumed = new ResumedProducers()
   readonly #refusals = new TemporaryRefusals()
 
   constructor(context: KafkaContext) {
     this.#context = context
-    this.#gate = new ProduceGate(context)
     this.#hookMemory = new HookMemory(context.broker.parts)
-  }
-
-  tick(): void {
-    this.#gate.tick()
   }
 
   closed(peer: Peer): void {

@@ -13,8 +13,8 @@ export class KafkaReader {
   isFlexible = false
   /** An estimate for what was read. */
   heapBytes = 0
+  items = 0
   #at = 0
-  #items = 0
 
   constructor(bytes: Uint8Array) {
     this.buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -44,9 +44,9 @@ export class KafkaReader {
   }
 
   countItems(count: number): number {
-    this.#items += count
+    this.items += count
     this.heapBytes += count * itemBytes
-    if (this.#items > maxItemsPerRequest) throw malformedRequest(`more than ${maxItemsPerRequest} array items`)
+    if (this.items > maxItemsPerRequest) throw malformedRequest(`more than ${maxItemsPerRequest} array items`)
     return count
   }
 

@@ -24,6 +24,12 @@ export class RequestFrames {
     return this.#buffer.length
   }
 
+  /** The size of the next request. 0: it is incomplete. */
+  get nextBytes(): number {
+    const size = this.unreadBytes < sizeBytes ? 0 : this.#buffer.readUInt32BE(this.#start)
+    return this.unreadBytes < sizeBytes + size ? 0 : size
+  }
+
   add(chunk: Uint8Array): void {
     const { unreadBytes } = this
     if (unreadBytes === 0) return this.#use(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length), chunk.length)
