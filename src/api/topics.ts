@@ -45,6 +45,15 @@ const preview = z.object({
     .array(z.array(z.string()))
     .optional()
     .describe('Paths of the first fields of `decoded`, or of its items, that are bytes in Base64.'),
+  schemaFields: z
+    .array(
+      z.object({
+        path: z.array(z.string()),
+        kind: z.enum(['integer', 'float', 'boolean', 'text', 'bytes', 'time', 'json']),
+      }),
+    )
+    .optional()
+    .describe('The first fields that `decoded` can have, by its Protobuf schema.'),
   decodeError: z.string().optional().describe('Why there is no `decoded`.'),
   birthNote: z.string().optional().describe('Names from the Sparkplug birth, for testing an output with this message.'),
 })

@@ -5,6 +5,7 @@ import type { Steps } from '../util/steps.ts'
 import { cborDecoder } from './cbor.ts'
 import { type Decoded, FormatError, ValueBudget } from './decoded.ts'
 import { decodeProtobuf } from './protobuf/decode.ts'
+import { type SchemaField, schemaFields } from './protobuf/outline.ts'
 import type { ProtobufSchema } from './protobuf/schema.ts'
 import { decodeSparkplug } from './sparkplug/decode.ts'
 import { certificatePrefix, isStateTopic, matchesEdge } from './sparkplug/topic.ts'
@@ -15,6 +16,8 @@ export interface PayloadFormat {
   readonly name: (typeof formatNames)[number]
   /** What else the nodes of a cluster must agree on. */
   readonly settings?: unknown
+  /** Of its schema. */
+  readonly fields?: SchemaField[]
   /**
    * @param bytes must not change while the result is in use
    * @param birthNote a result of `birthNoteOf`
@@ -40,7 +43,7 @@ export function cborFormat(): PayloadFormat {
 export function protobufFormat(schema: ProtobufSchema, typeName: string): PayloadFormat {
   const type = schema.type(typeName)
   const decode = explained(type.name, (bytes, budget) => decodeProtobuf(type, bytes, budget))
-  return { name: 'protobuf', settings: [type.name, schema.definitions], decode }
+  return { name: 'protobuf', settings: [type.name, schema.definitions], fields: schemaFields(type), decode }
 }
 
 function explained(

@@ -90,6 +90,19 @@ export function birthNoteOf(note: string | undefined): string | undefined {
     : note!.slice(start + 1, note!.indexOf(birthMark, start + 1))
 }
 
+/** In place of a birth, where the retain flag is lost: the message has deleted a retained one. */
+export const deletionNote = '"deletion"'
+
+/** What a stream keeps of a message besides its packet. */
+export function streamNoteOf(message: {
+  retain: boolean
+  payloadLength: number
+  sender?: string | undefined
+}): string | undefined {
+  const isDeletion = message.payloadLength === 0 && (message.retain || wasRetained(message.sender))
+  return isDeletion ? deletionNote : birthNoteOf(message.sender)
+}
+
 export function birthNoteBytes(note: string | undefined): number {
   // The usual note begins with its client, and needs no search.
   return note === undefined || note.charCodeAt(0) === 0 ? 0 : (birthNoteOf(note)?.length ?? 0)

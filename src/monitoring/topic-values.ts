@@ -1,7 +1,7 @@
 import { asBuffer } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
 import type { QoS } from '../message/topic.ts'
-import { birthNoteOf } from '../message/sender-note.ts'
+import { birthNoteOf, deletionNote, streamNoteOf } from '../message/sender-note.ts'
 
 /** A copy of a message for operators. Bytes are kept as Latin-1 text, which takes far less memory than a buffer. */
 export interface SeenValue {
@@ -22,13 +22,13 @@ export interface SeenValue {
 
 /** @param mostBytes of the payload; 0: neither the payload nor the publisher is kept */
 export function seenValue(message: Message, atMs: number, mostBytes: number, withProperties = false): SeenValue {
-  const { qos, retain, source, payloadStart, payloadLength: bytes } = message
+  const { qos, source, payloadStart, payloadLength: bytes } = message
   const properties = withProperties ? message.properties : undefined
   const hasRoom = mostBytes > 0
   return {
     atMs,
     qos,
-    retain,
+    retain: message.retain || (bytes === 0 && streamNoteOf(message) === deletionNote),
     bytes,
     start: hasRoom ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,

@@ -17,6 +17,7 @@ import {
   parseSenderNote,
   replayNote,
   type Sender,
+  streamNoteOf,
   wasRetained,
 } from '../message/sender-note.ts'
 import type { OutputStats } from './control.ts'
@@ -279,7 +280,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream
-    const birthNote = keepsSenders ? undefined : birthNoteOf(stored.sender)
+    const birthNote = keepsSenders ? undefined : streamNoteOf(stored)
     const note = keepsSenders ? stored.sender : birthNote && withBirthNote(undefined, birthNote)
     const retain = keepsSenders && (stored.retain || wasRetained(note))
     let message = stored

@@ -1,6 +1,6 @@
 import { isTombstone } from '../destinations/log/record-form.ts'
 import type { Formats, PayloadFormat } from '../formats/formats.ts'
-import { birthNoteOf } from '../message/sender-note.ts'
+import { birthNoteOf, deletionNote, streamNoteOf } from '../message/sender-note.ts'
 import type { Steps } from '../util/steps.ts'
 import type { Value } from './expression.ts'
 import { addWork, pauseIfDue } from './pausable.ts'
@@ -48,6 +48,7 @@ export function decodedPayload(
   formats: Formats | undefined,
   message: OutputRecord['message'],
 ): DecodedPayload | undefined {
-  const format = formats?.ofMessage(message.topic.name, message.retain || isTombstone(message), message.payloadLength)
+  const deletes = message.payloadLength === 0 && (streamNoteOf(message) === deletionNote || isTombstone(message))
+  const format = formats?.ofMessage(message.topic.name, deletes, message.payloadLength)
   return format && new DecodedPayload(format)
 }

@@ -1,3 +1,5 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { localCalls } from '../../src/admin/requests.ts'
 import { api } from '../../src/api/index.ts'
@@ -6,6 +8,7 @@ import { misfitOf, rowOf } from '../../src/dashboard/outputs/cells.ts'
 import { definitionOf, draftOf, proposedDraft } from '../../src/dashboard/outputs/draft.ts'
 import { propose } from '../../src/dashboard/outputs/proposal.ts'
 import { encoded } from '../formats/sparkplug-payloads.ts'
+import { temporaryFolder } from '../support/broker.ts'
 import { outputNode } from '../support/stored-outputs.ts'
 
 const text = (payload: string) => ({ payload, encoding: 'utf8' }) as const
@@ -103,7 +106,7 @@ test.each([
       '"value_text":"[1,2]"',
     ],
   ],
-  ['influxdb', [' value=-5 ', ' value_bool=t', ' value_text="on" ', ' value_text="/w==" ']],
+  ['influxdb', [',value=-5 ', ',value_bool=t', ',value_text="on" ', ',value_text="/w==" ']],
 ])('Sparkplug metrics of all sorts reach %s', async (kind, parts) => {
   const { node } = await outputNode({
     connectors: { db: { to: `${kind}://127.0.0.1:1/db` } },
@@ -127,6 +130,60 @@ test.each([
     messages: [{ topic, payload, encoding: 'base64' }],
   })
   for (const part of parts) expect(messages[0]!.why ?? messages[0]!.preview.join()).toContain(part)
+})
+
+test.each([
+  ['postgres', /"metric":"(?<name>.*?)".*"value":"(?<value>.*?)".*"quality":"(?<quality>.*?)"/],
+  ['influxdb', /metric=(?<name>\S*) quality=(?<quality>\d+),value=(?<value>\d+)/],
+])('%s gets the quality of each metric, and each member of a template', async (kind, pattern) => {
+  const { stored } = await outputNode({
+    connectors: { db: { to: `${kind}://127.0.0.1:1/db` } },
+    formats: [{ filter: 'spBv1.0/#', format: 'sparkplug' }],
+  })
+  const quality = (intValue: number) => ({ properties: { keys: ['Quality'], values: [{ type: 3, intValue }] } })
+  const number = (name: string, intValue: number, more = {}) => ({ name, datatype: 3, intValue, ...more })
+  const template = (name: string, metrics: object[], more = {}, isDefinition = false) => ({
+    ...{ name, datatype: 19, templateValue: { metrics, isDefinition }, ...more },
+  })
+  const metrics = [
+    template('Motor', [number('rpm', 0)], {}, true),
+    number('level', 1, quality(0)),
+    template('motor', [
+      number('rpm', 2),
+      template('fan', [number('rpm', 3), number('on', 4, quality(0))], quality(500)),
+    ]),
+  ]
+  const topic = 'spBv1.0/g/NBIRTH/n'
+  const definition = definitionOf(proposedDraft(propose(topic, [{ format: 'sparkplug' }]), { kind, connector: 'db' }))
+  const { messages } = await stored.preview('t', definition, {
+    messages: [{ topic, payload: encoded({ metrics }).toString('base64'), encoding: 'base64' }],
+  })
+  const rows = messages[0]!.preview.flatMap((text) => text.split('\n')).filter((line) => line.includes('metric'))
+  expect(rows.map((row) => ({ ...pattern.exec(row)?.groups }))).toEqual([
+    { name: 'level', value: '1', quality: '0' },
+    { name: 'motor/rpm', value: '2', quality: '192' },
+    { name: 'motor/fan/rpm', value: '3', quality: '500' },
+    { name: 'motor/fan/on', value: '4', quality: '0' },
+  ])
+})
+
+test('each field of a Protobuf schema becomes a column, also if the sample lacks it', async () => {
+  const schema = join(temporaryFolder(), 'm.proto')
+  writeFileSync(
+    schema,
+    `syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "google/protobuf/wrappers.proto";
+    enum E { OFF = 0; } message Place { float lat = 1; }
+    message M { double heat = 1; optional uint64 count = 2; Place place = 3; oneof one { bytes data = 4; E state = 5; }
+      map<string, int32> labels = 6; google.protobuf.Timestamp at = 7; google.protobuf.BoolValue open = 8; }`,
+  )
+  const { node } = await outputNode({ formats: [{ filter: 't', format: 'protobuf', schema, type: 'M' }] })
+  node.broker.inject({ topic: 't', payload: Buffer.from('32050a01611001', 'hex'), qos: 0, retain: true })
+  const { items } = await localCalls(() => node.api)(api.topics.search, { text: 't', payload: true })
+  expect(propose('t', [items[0]!.retained!]).fields.map(({ expression, type }) => `${expression} ${type}`)).toEqual([
+    ...['payload.heat double precision', 'payload.count numeric', 'payload.place.lat double precision'],
+    ...['payload.data bytea', 'payload.state text', 'payload.labels jsonb', 'payload.at timestamptz'],
+    'payload.open boolean',
+  ])
 })
 
 test.each([

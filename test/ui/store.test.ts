@@ -126,7 +126,7 @@ test('the metrics of a Sparkplug node become rows, and keep their names after a 
   await shows(ui.card('metrics["Strokes"].value'), most)
   await ui.inspect('decoded', `"value": ${most}`)
   await press(main, 'Store')
-  await ui.inspect('store-sparkplug', /Heat 21.7 NULL NULL .* Running NULL true NULL .* Mode NULL NULL auto/)
+  await ui.inspect('store-sparkplug', /Heat 21.7 NULL NULL 192 .* Running NULL true NULL .* Mode NULL NULL auto/)
   await press(main, 'Create table and save')
 
   await shows(ui.card('Latest rows'), 'Waiting')

@@ -9,7 +9,10 @@ import { inTurns } from '../../outputs/pausable.ts'
 import type { Steps } from '../../util/steps.ts'
 import { bytesFieldsOf } from './bytes-fields.ts'
 
-type DecodedFields = Pick<TopicValue, 'format' | 'decoded' | 'bytesFields' | 'decodeError' | 'birthNote'>
+type DecodedFields = Pick<
+  TopicValue,
+  'format' | 'decoded' | 'bytesFields' | 'schemaFields' | 'decodeError' | 'birthNote'
+>
 
 const maxAnswerCharacters = 2 * 1024 * 1024
 /** Several requests can decode at the same time as the outputs. */
@@ -33,7 +36,10 @@ export class AnswerDecoder {
     const format = this.#formats.ofMessage(topic, value.retain, value.bytes)
     if (format === undefined) return {}
     yield
-    return { format: format.name, ...(yield* this.#decode(format, value)) }
+    const { fields: schemaFields = [] } = format
+    const hasSchema = schemaFields.length > 0 && !this.isFull
+    if (hasSchema) this.#characters += JSON.stringify(schemaFields).length
+    return { format: format.name, ...(hasSchema && { schemaFields }), ...(yield* this.#decode(format, value)) }
   }
 
   *#decode(format: PayloadFormat, { start, bytes, birthNote }: SeenValue): Steps<DecodedFields> {

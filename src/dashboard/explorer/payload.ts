@@ -1,5 +1,7 @@
 // Formats and compares payloads.
 
+import type { TopicValue } from '../../api/topics.ts'
+
 export interface Payload {
   readonly payload?: string | undefined
   readonly encoding?: 'utf8' | 'base64' | undefined
@@ -7,6 +9,7 @@ export interface Payload {
   readonly format?: string | undefined
   readonly decoded?: string | undefined
   readonly bytesFields?: readonly (readonly string[])[] | undefined
+  readonly schemaFields?: TopicValue['schemaFields']
   readonly decodeError?: string | undefined
 }
 

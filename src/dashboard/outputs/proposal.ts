@@ -98,7 +98,7 @@ function ofEdgeTopic(topic: string): RowSource | undefined {
 function withMetrics(source: RowSource): Proposal {
   return {
     ...source,
-    each: 'payload.metrics',
+    each: 'sparkplug.flatten(payload.metrics)',
     time: 'item.?timestamp.orValue(time)',
     tags: [...source.tags, column('metric', 'item.name')],
     fields: [
@@ -108,12 +108,34 @@ function withMetrics(source: RowSource): Proposal {
         'value_text',
         'type(item.value) in [int, uint, double, bool] ? null : type(item.value) == bytes ? dyn(base64.encode(item.value)) : item.value',
       ),
+      // 192 is good, 0 bad and 500 stale. A metric without the property is good.
+      column('quality', 'item.?properties.?Quality.orValue(192)', 'numeric'),
     ],
   }
 }
 
+const typeOfKind = {
+  integer: 'numeric',
+  float: 'double precision',
+  boolean: 'boolean',
+  text: 'text',
+  bytes: 'bytea',
+  time: 'timestamptz',
+  json: 'jsonb',
+} as const
+
+/** The fields without a column must not get lost. */
+function limited(fields: ProposedColumn[], whole: string): ProposedColumn[] {
+  return fields.length > mostFields ? [...fields.slice(0, mostFields), column(whole, whole, 'jsonb')] : fields
+}
+
 function ofPayloads(samples: readonly Payload[]): Pick<Proposal, 'each' | 'fields'> {
-  const whole = column('payload', 'payload', 'jsonb')
+  const ofSchema = samples
+    .find(({ schemaFields }) => schemaFields)
+    ?.schemaFields!.map(({ path, kind }) =>
+      column(path.join('_'), `payload${path.map(accessOf).join('')}`, typeOfKind[kind]),
+    )
+  if (ofSchema) return { fields: limited(ofSchema, 'payload') }
   const usable = samples.map(readable).filter(({ payload, decodeError }) => payload && decodeError === undefined)
   if (usable.some(({ encoding }) => encoding === 'base64')) return { fields: [column('payload', 'raw', 'bytea')] }
   const values = usable.filter(({ truncated }) => !truncated).map(({ payload }) => parsed(payload!))
@@ -122,9 +144,7 @@ function ofPayloads(samples: readonly Payload[]): Pick<Proposal, 'each' | 'field
   const isList = values.every(Array.isArray) && items.length > 0 && items.every(isObject)
   const bytes = new Set(samples.flatMap(({ bytesFields = [] }) => bytesFields.map((path) => JSON.stringify(path))))
   const fields = isList ? columnsOf(items, 'item', [], bytes) : columnsOf(values, 'payload', [], bytes)
-  // The fields without a column must not get lost.
-  const rest = fields.length > mostFields ? [isList ? column('item', 'item', 'jsonb') : whole] : []
-  return { ...(isList && { each: 'payload' }), fields: [...fields.slice(0, mostFields), ...rest] }
+  return { ...(isList && { each: 'payload' }), fields: limited(fields, isList ? 'item' : 'payload') }
 }
 
 /** With the faults of devices that outputs tolerate too. Undefined: it is no JSON. */

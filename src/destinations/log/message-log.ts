@@ -13,7 +13,7 @@ import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } fro
 import { LogSegment, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
 import { Tail, type LogEntry } from './tail.ts'
-import { birthNoteOf } from '../../message/sender-note.ts'
+import { streamNoteOf } from '../../message/sender-note.ts'
 
 export interface LogContext extends StoredContext {
   readonly tables: DestinationTables
@@ -495,7 +495,7 @@ export class MessageLog {
     if (this.#owner.keepsSenders) return encoder.addWithSender(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
-    encoder.addBirthNote(offset - first, birthNoteOf(message.sender))
+    encoder.addBirthNote(offset - first, streamNoteOf(message))
   }
 
   #write(segment: LogSegment, encoder: SegmentEncoder): void {

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
-import { isPartitioned, withPartitioned } from '../../message/sender-note.ts'
+import { deletionNote, isPartitioned, withBirthNote, withPartitioned } from '../../message/sender-note.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import { endOfText } from '../../message/user-properties.ts'
 import { baseAddress, partitionOfTopic } from '../address.ts'
@@ -23,7 +23,7 @@ export function wrap(message: Message, { topic: partition, stamp }: PartitionTar
     message,
     partition,
     Buffer.concat(properties ? [head, bytes, properties] : [head, bytes]),
-    message.sender,
+    message.retain && message.payloadLength === 0 ? withBirthNote(message.sender, deletionNote) : message.sender,
   )
 }
 
