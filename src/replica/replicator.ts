@@ -159,7 +159,8 @@ export class Replicator implements StoreReplica {
     if (claimed === undefined) return
     this.#offsetMs = claimed.offsetMs
     if (claimed.aheadMs !== undefined) this.restoredOffsetMs = claimed.offsetMs + claimed.aheadMs
-    if (claimed.isRestored) this.restoredAll = claimed.copy.isCurrent
+    // With `continue`, the database does not learn that it falls behind.
+    if (claimed.isRestored) this.restoredAll = claimed.copy.isCurrent && context.settings.whenUnreachable === 'reject'
     this.#continue(claimed.copy, claimed.isIdentical)
     this.#isLagging = !claimed.copy.isCurrent
   }

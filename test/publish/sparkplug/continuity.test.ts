@@ -14,6 +14,7 @@ import { encoded } from '../../formats/sparkplug-payloads.ts'
 import { bridgeSettings, rule, SimulatedRemote } from '../../outputs/bridge/simulated-remote.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import type { Process } from '../../sim/process.ts'
+import { Deployment } from '../../sim/replica/deployment.ts'
 
 // A step is `KIND SEQ [=NAME] [@TIME] [FLAGS]`, without spaces.
 //
@@ -99,6 +100,24 @@ describe.each(['fsync', 'os', 'memory'] as const)('a crash after the acknowledge
     ['N0=a D1=x N0=b@5 D1=y@6 power d2@7 n3@8', 'yb'],
     ['N0=a n1 n2 power n3', 'aaa'],
   ])('%s', (steps, names) => expect(namesOf(steps, { keeping })).toBe(names))
+})
+
+test.each([
+  ['reject', 'b'],
+  ['continue', '?'],
+] as const)('a restore from a replica with whenUnreachable: %s gives the name %s', (whenUnreachable, expected) => {
+  const names = watchNames()
+  const world = new Deployment(['a'], { formats })
+  world.settings = { ...world.settings, whenUnreachable }
+  const client = world.begin().client('a', 'edge')
+  publish(world, client, 'N0=a')
+  if (whenUnreachable === 'continue') world.database.cut.add('a')
+  publish(world, client, 'N0=b@5')
+  world.destroy('a')
+  world.database.cut.clear()
+  world.boot('a')
+  publish(world, world.client('a', 'edge'), 'n1@6')
+  expect(names()).toBe(expected)
 })
 
 const range = (from: number, to: number, flags = ''): string =>
