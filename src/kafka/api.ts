@@ -10,6 +10,8 @@ export interface Api {
   readonly key: number
   /** All versions from 0 are advertised, because clients derive features from the old ones. */
   readonly maxVersion: number
+  /** Earlier versions have records of format 0 or 1, which are refused. */
+  readonly recordsFrom?: number
   readonly flexibleFrom: number
   readonly request: AnyField
   readonly response: AnyField

@@ -22,6 +22,10 @@ import { int16, int32, string, struct } from './wire/fields.ts'
 const maxLoggedIdChars = 256
 /** So many array items of a request count as one message in the rates. */
 const itemsPerMessage = 100
+const oldRecords = {
+  reason: Reason.protocolError,
+  message: 'the client uses records from before Kafka 0.11: upgrade it, or set a higher Kafka version in it',
+}
 const requestHeader = struct({ key: int16, version: int16, correlationId: int32, clientId: string })
 
 /** Decodes the requests of Kafka clients, and passes them to their handlers. Build it before the broker is restored. */
@@ -103,6 +107,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
       })
     }
     if (peer.state === 'opened') peer.clientId = clientId
+    if (version < (api.recordsFrom ?? 0)) this.#warn(peer, oldRecords)
     if (peer.state === 'connected' || api === apiVersions || this.#logIns.handlers.includes(found)) begin()
     else this.#logIns.withoutSasl(peer, begin)
   }
@@ -119,14 +124,9 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
 
   failing(peer: KafkaConnection, error: Error): void {
     const { log } = this.broker.parts.host
-    const fields = { client: cutText(peer.clientId, maxLoggedIdChars), remote: peer.remote, protocol: 'kafka' }
-    // Kafka's clients try again several times a second.
-    if (error instanceof MqttError)
-      this.#log.log(`${addressOf(peer)} ${error.message}`, (more) =>
-        log.warn({ ...fields, reason: reasonName(error.reason), ...more }, error.message),
-      )
+    if (error instanceof MqttError) this.#warn(peer, error)
     else if (!(error instanceof ClosedByBroker))
-      log.error({ ...fields, err: error }, 'the broker failed; the connection is closed')
+      log.error({ ...logFields(peer), err: error }, 'the broker failed; the connection is closed')
     this.#logIns.failing(peer, error)
   }
 
@@ -135,6 +135,17 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     this.#memory.closed(peer)
     this.broker.peers.closed(peer, error)
   }
+
+  /** Kafka's clients try again several times a second. */
+  #warn(peer: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
+    this.#log.log(`${addressOf(peer)} ${message}`, (more) =>
+      this.broker.parts.host.log.warn({ ...logFields(peer), reason: reasonName(reason), ...more }, message),
+    )
+  }
+}
+
+function logFields({ clientId, remote }: KafkaConnection): object {
+  return { client: cutText(clientId, maxLoggedIdChars), remote, protocol: 'kafka' }
 }
 
 function encodeResponse(api: Api, version: number, correlationId: number, response: unknown): readonly Uint8Array[] {

@@ -4,6 +4,8 @@ import { apiVersions } from '../../src/kafka/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../src/kafka/connection.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
 import { missingApis } from '../../src/kafka/missing-apis.ts'
+import { fetch } from '../../src/kafka/records/fetch.ts'
+import { produce } from '../../src/kafka/records/produce.ts'
 import { saslHandshake } from '../../src/kafka/sasl.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
@@ -69,6 +71,19 @@ test.each([
   expect(other.call(metadata, {}).brokers).toHaveLength(1)
   expect(server.log.at(-1)?.message).toContain(why)
   expect([client.closed, server.broker.connections, server.broker.parts.turn.input.bytes]).toEqual([true, 1, 0])
+})
+
+test.each([
+  [produce, 3],
+  [fetch, 4],
+])('the log names a client with records from before Kafka 0.11 (%#)', (api, version) => {
+  const { server, client } = start()
+  const warnings = [version, version - 1].map((each) => {
+    client.send(api, {}, each)
+    server.runTurns()
+    return server.log.filter(({ message }) => message.includes('Kafka 0.11')).length
+  })
+  expect(warnings).toEqual([0, 1])
 })
 
 test('a large request needs a log-in, and takes memory only as it arrives', () => {

@@ -46,6 +46,7 @@ const partitionAnswer = struct({
 export const fetch = {
   key: 1,
   maxVersion: 13,
+  recordsFrom: 4,
   flexibleFrom: 12,
   request: struct({
     replicaId: int32,
@@ -67,8 +68,6 @@ export const fetch = {
   }),
 } satisfies Api
 
-/** Earlier versions need records of format 0 or 1. */
-const firstVersion = 4
 const maxWaitMs = 60_000
 /** Records up to this size need no quota, and are read also while memory is low. */
 const smallBytes = 64 * 1024
@@ -184,7 +183,7 @@ class OpenFetch implements PositionHolder {
 
   #openCursor(partition: FetchedPartition): ErrorCode {
     const { name, index, offset, maxBytes } = partition
-    if (this.#call.version < firstVersion) return ErrorCode.unsupportedVersion
+    if (this.#call.version < fetch.recordsFrom) return ErrorCode.unsupportedVersion
     if (name === undefined) return ErrorCode.unknownTopicId
     const hosted = readablePartition(this.#context, this.#call.peer, name, index)
     if (typeof hosted === 'number') return hosted
@@ -304,7 +303,9 @@ class OpenFetch implements PositionHolder {
     if (rulesVersion !== this.#rulesVersion || next <= first) return empty
     if (batch.count === 0) this.#history.gaps.set(stream, { from: offset, to: next, rulesVersion })
     // kafka-python 2.0, which uses this version, fails on a batch without records.
-    return batch.count === 0 && this.#call.version === firstVersion ? empty : { ...empty, records: batch.finish(next) }
+    return batch.count === 0 && this.#call.version === fetch.recordsFrom
+      ? empty
+      : { ...empty, records: batch.finish(next) }
   }
 
   #close(): void {

@@ -42,6 +42,7 @@ const partitionAnswer = struct({
 export const produce = {
   key: 0,
   maxVersion: 9,
+  recordsFrom: 3,
   flexibleFrom: 9,
   isPipelined: true,
   request: struct({
