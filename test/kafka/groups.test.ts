@@ -189,9 +189,10 @@ test.each([0, -3_600_000])(
   },
 )
 
-test('members cannot overwrite the reset of an operator', () => {
+test.each([true, false])('members cannot overwrite the reset of an operator (earlier commit: %s)', (hasCommitted) => {
   const member = new Consumer(start()).lead()
-  member.commit(5)
+  fetched(member)
+  if (hasCommitted) member.commit(5)
   streamOf(member.cluster).seekGroup('g', 'earliest')
   expect([member.commit(6), member.beat()]).toEqual([ErrorCode.notCoordinator, ErrorCode.unknownMemberId])
   expect([member.lead({ memberId: '' }).fetch().offset, member.commit(1)]).toEqual([0, ErrorCode.none])

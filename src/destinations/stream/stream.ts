@@ -186,7 +186,9 @@ export class MessageStream extends Destination<StreamDefinition> {
     const reader = this.group(name) ?? this.#newReader(this.#groupPrefix + name, 0, owner)
     reader.seek(this.offsetOf(start))
     // The higher epoch makes Kafka members join again and read this offset, instead of overwriting it.
-    if (reader.commit) this.setCommit(reader, { epoch: reader.commit.epoch + 1, metadata: '' })
+    // That of members without a commit is not stored, but it is the time of their first join in microseconds.
+    const epoch = Math.max((reader.commit?.epoch ?? 0) + 1, 1000 * Math.floor(this.context.clock.wall() + 1))
+    if (reader.commit ?? this.isFetched) this.setCommit(reader, { epoch, metadata: '' })
     this.#context.groupStarts.begin(this, name, start)
     return reader
   }
