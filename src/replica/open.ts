@@ -92,7 +92,6 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
         copy: yield* restore(options, copy),
         offsetMs,
         isIdentical: true,
-        isRestored: true,
         wasInUse: found!.leaseLeftMs > 0,
         aheadMs: copy.history?.at(-1)?.aheadMs,
       }

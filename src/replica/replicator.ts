@@ -62,7 +62,6 @@ interface ClaimedCopy {
   readonly copy: Copy
   /** The clock of the database minus the monotonic clock. */
   readonly offsetMs: number
-  readonly isRestored?: boolean
   /** After a restore: `LogBranch.aheadMs` of the previous holder. */
   readonly aheadMs?: number | undefined
   /** It has exactly the files of the disk. */
@@ -97,7 +96,6 @@ const behindBytes = 32 * 1024 * 1024
 export class Replicator implements StoreReplica {
   readonly branch: string
   readonly restoredOffsetMs: number | undefined
-  readonly restoredAll: boolean | undefined
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #history: readonly LogBranch[]
@@ -159,8 +157,6 @@ export class Replicator implements StoreReplica {
     if (claimed === undefined) return
     this.#offsetMs = claimed.offsetMs
     if (claimed.aheadMs !== undefined) this.restoredOffsetMs = claimed.offsetMs + claimed.aheadMs
-    // With `continue`, the database does not learn that it falls behind.
-    if (claimed.isRestored) this.restoredAll = claimed.copy.isCurrent && context.settings.whenUnreachable === 'reject'
     this.#continue(claimed.copy, claimed.isIdentical)
     this.#isLagging = !claimed.copy.isCurrent
   }

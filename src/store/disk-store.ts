@@ -36,8 +36,8 @@ import type { WriteAheadLog } from './wal/wal.ts'
  */
 export function openDiskStore(given: DiskStoreOptions): { store: DiskStore; recovered: Recovered } {
   const options = { ...given, ...sizesOf(given) }
-  const { recovered, ...opened } = recover(options)
-  return { store: new DiskStore(options, opened), recovered }
+  const opened = recover(options)
+  return { store: new DiskStore(options, opened), recovered: opened.recovered }
 }
 
 /**
@@ -85,9 +85,10 @@ export class DiskStore implements Store {
   #lastStart = 0
   #lastMessage: Message | undefined = undefined
   #quarantined: number
+  readonly #isRestored: boolean
   #lostCopies = 0
 
-  constructor(options: DiskStoreOptions & StoreSizes, opened: Omit<RecoveredStore, 'recovered'>) {
+  constructor(options: DiskStoreOptions & StoreSizes, opened: RecoveredStore) {
     const { log, replay, dirtySessions, time } = opened
     this.#options = options
     this.log = log
@@ -98,6 +99,7 @@ export class DiskStore implements Store {
     this.offsetMs = time.offsetMs
     this.replica = options.replica
     this.filesId = options.filesId?.()
+    this.#isRestored = opened.recovered.restoreMark !== undefined
     this.highestDurability = this.replica === undefined ? 'fsync' : 'replicated'
     const { durability = this.highestDurability } = options
     this.#syncs = durability === 'fsync' || this.replica !== undefined
@@ -150,7 +152,7 @@ export class DiskStore implements Store {
   }
 
   continues(filesId: string | undefined): boolean {
-    return this.losses.length === 0 && (this.replica?.restoredAll ?? filesId === this.filesId)
+    return this.losses.length === 0 && !this.#isRestored && filesId === this.filesId
   }
 
   reached(durability: Durability): Lsn {

@@ -152,8 +152,6 @@ export interface StoreReplica {
   readonly branch: string
   /** After a restore: `Store.offsetMs` if the downtime is measured with the clock of the database. */
   readonly restoredOffsetMs: number | undefined
-  /** After a restore: whether the copy had all that was acknowledged. */
-  readonly restoredAll?: boolean | undefined
   /** Records before it need not wait for the copy. */
   readonly copied: Lsn
   /** The copy is not reachable, and new messages must be refused. */

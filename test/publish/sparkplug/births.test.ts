@@ -1,4 +1,4 @@
-import { cpSync, existsSync, readdirSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -180,6 +180,12 @@ describe('after a restart', () => {
     const copy = temporaryFolder()
     cpSync(await storeWith(stored, first), copy, { recursive: true, preserveTimestamps: true })
     expect(await next(copy)).toContain('its birth is unknown')
+  })
+
+  test('a snapshot with the mark of a restore has no births', async () => {
+    const folder = await storeWith(stored, first)
+    writeFileSync(join(folder, 'restored'), '')
+    expect(await next(folder)).toContain('its birth is unknown')
   })
 
   const made = process.env.MAKE_GOLDEN

@@ -102,10 +102,8 @@ describe.each(['fsync', 'os', 'memory'] as const)('a crash after the acknowledge
   ])('%s', (steps, names) => expect(namesOf(steps, { keeping })).toBe(names))
 })
 
-test.each([
-  ['reject', 'b'],
-  ['continue', '?'],
-] as const)('a restore from a replica with whenUnreachable: %s gives the name %s', (whenUnreachable, expected) => {
+// Also a replica that counts as current may be from an old dump.
+test.each(['reject', 'continue'] as const)('a restore from a replica ends births (%s)', (whenUnreachable) => {
   const names = watchNames()
   const world = new Deployment(['a'], { formats })
   world.settings = { ...world.settings, whenUnreachable }
@@ -117,7 +115,7 @@ test.each([
   world.database.cut.clear()
   world.boot('a')
   publish(world, world.client('a', 'edge'), 'n1@6')
-  expect(names()).toBe(expected)
+  expect(names()).toBe('?')
 })
 
 const range = (from: number, to: number, flags = ''): string =>
