@@ -297,7 +297,8 @@ export class Destinations {
   }
 
   #nextToTick(): Iterable<HostedDestination> {
-    if (this.hosted.size <= destinationsPerTick) return this.hosted.values()
+    // An iterator that is not advanced keeps all earlier tables of its map in memory, with the deleted destinations.
+    if (this.hosted.size <= destinationsPerTick) return (this.#rotation = this.hosted.values())
     const next: HostedDestination[] = []
     while (next.length < destinationsPerTick) {
       const { value } = this.#rotation.next()

@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
+import { garbageCollector } from '../../src/platform/process.ts'
 import { DestinationCluster, earliest, stream } from './destination-cluster.ts'
 import { DestinationBroker, numbers } from './kit.ts'
 
@@ -130,4 +131,17 @@ test('the subscriptions of a closed connection count until their tasks have run'
   expect(sessions.sessionQuota.used).toBe(before + 6500)
   broker.runTurns()
   expect(sessions.sessionQuota.used).toBe(before)
+})
+
+test('deleted streams are freed', async () => {
+  const hand = DestinationBroker.stream()
+  const { destinations } = hand.broker
+  const addresses = numbers(0, 40).map((text) => `$stream/s${text}`)
+  const streams = addresses.map((address) => new WeakRef(destinations.declare(address, streamDefaults, 'api')))
+  for (const address of addresses) destinations.delete(address)
+  hand.advance(1000)
+  // A `WeakRef` keeps its target until the end of the current job.
+  await new Promise(setImmediate)
+  garbageCollector()()
+  expect(streams.filter((one) => one.deref() !== undefined).length).toBe(0)
 })
