@@ -96,6 +96,7 @@ describe('Produce', () => {
     ['invalidRecord', Buffer.concat([one, one])],
     ['transactionalIdAuthorizationFailed', encodeBatch(values(1), { attributes: 16 })],
     ['invalidTimestamp', encodeBatch([{ value: '' }, { value: '', timestamp: -2 }])],
+    ['invalidTimestamp', encodeBatch([{ value: '' }, { value: '', timestamp: 1.8e18 }])],
     ['messageTooLarge', encodeBatch([{ value: '', key: 'k'.repeat(9000) }])],
     ['messageTooLarge', encodeBatch([{ value: 'v'.repeat(11) }])],
     ['invalidRecord', encodeBatch([{ value: '' }, { value: '', key: 'k'.repeat(9000) }])],

@@ -52,13 +52,14 @@ export class BoundedInput {
     return this.bytes.readUIntLE(this.skip(length), length)
   }
 
+  /** Not exact above 2^53, which is no valid length or timestamp. */
   varint(): number {
     let byte = this.byte()
     let value = byte & 0x7f
     for (let factor = 128; byte > 0x7f; factor *= 128) {
       byte = this.byte()
       value += (byte & 0x7f) * factor
-      if (value > Number.MAX_SAFE_INTEGER || factor > 2 ** 63) throw malformedRecords('a number is too large')
+      if (factor > 2 ** 63) throw malformedRecords('a number is too large')
     }
     return value
   }
