@@ -4,7 +4,7 @@ import type { OutputDefinition } from '../outputs/definition.ts'
 import { bridgeShape, bridgesSchema } from './bridges.ts'
 import type { ParsedFile } from './file.ts'
 import type { ReadFile } from './files.ts'
-import { keysOfKinds, outputsOf, outputsSchema } from './outputs.ts'
+import { keysOfKinds, missedStream, outputsOf, outputsSchema } from './outputs.ts'
 import { sectionSchema } from './outputs/entry.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
@@ -125,7 +125,9 @@ export function storedOutputOf(
       },
     },
   )
-  return problems[0] ? `${problems[0].source}: ${problems[0].message}` : output!
+  if (problems[0]) return `${problems[0].source}: ${problems[0].message}`
+  const missed = missedStream(output!.filters)
+  return missed === undefined ? output! : `definition${own.filter === undefined ? '' : '.filter'}: ${missed}`
 }
 
 /** `where` gets paths within the entry. */

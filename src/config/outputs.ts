@@ -127,7 +127,7 @@ export function outputWarnings({
   listeners,
 }: Config): [string[], string][] {
   const series = outputs.map(seriesOf)
-  return outputs.flatMap(({ name, kind, stream, tenant, to }, at) => {
+  return outputs.flatMap(({ name, kind, stream, tenant, to, filters }, at) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
     if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
@@ -137,6 +137,8 @@ export function outputWarnings({
       warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
     if (kind === 'bridge' && leadsToListener(to, listeners))
       warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])
+    const missed = missedStream(filters)
+    if (missed !== undefined) warnings.push([path, missed])
     const first = series.indexOf(series[at])
     if (series[at] !== undefined && first < at)
       warnings.push([
@@ -145,6 +147,13 @@ export function outputWarnings({
       ])
     return warnings
   })
+}
+
+/** Why a filter that names a stream does not give its messages. @param filters with the prefix of the tenant */
+export function missedStream(filters: readonly string[]): string | undefined {
+  return filters.some((filter) => /^(\$tenant\/[^/]+\/)?\$stream\//.test(filter))
+    ? 'a filter with $stream/ does not read the stream, so it misses the records of Kafka producers: use an output of the configuration with the key stream'
+    : undefined
 }
 
 /** Equal for two outputs to InfluxDB whose settings give the same series. */

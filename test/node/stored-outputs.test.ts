@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { outputWarnings } from '../../src/config/outputs.ts'
 import { settingsOf } from '../../src/config/settings.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { startAdministered } from '../cli/administered.ts'
@@ -145,6 +146,17 @@ test('a definition cannot name an unknown tenant, or the topics of partitions', 
   await expect(stored.create('b', { connector: 'far', in: '#', localPrefix: '$godwit-partition/' })).rejects.toThrow(
     'belong to the broker',
   )
+})
+
+test('the address of a stream is refused as a filter, and gets a warning in the configuration', async () => {
+  const { stored } = await outputNode({ tenants: { north: {} }, connectors: { far: { to: 'mqtt://127.0.0.1:1' } } })
+  const copy = { to: 'topic', filter: ['a', '$stream/orders'], topic: "'b'" } as const
+  for (const definition of [copy, { ...copy, tenant: 'north' }, { connector: 'far', out: '$stream/#' }]) {
+    await expect(stored.preview('o', definition, {})).rejects.toThrow('the key stream')
+    await expect(stored.create('o', definition)).rejects.toThrow('the key stream')
+  }
+  const config = new AuthFiles().config(JSON.stringify({ data: 'data', outputs: { o: copy } }))
+  expect(outputWarnings(config)).toEqual([[['outputs', 'o'], expect.stringContaining('the key stream')]])
 })
 
 test('a wrong key of a definition gets the right one', async () => {
