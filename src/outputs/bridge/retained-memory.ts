@@ -1,5 +1,6 @@
 import { checksum } from '../../platform/files/checksum.ts'
 import { fingerprint, shortKey } from '../../platform/fingerprint.ts'
+import { KeyQueue } from '../../util/key-queue.ts'
 import type { OutputState } from '../states.ts'
 import type { RetainedReplay } from './replay.ts'
 import { BridgeKey } from './state.ts'
@@ -34,13 +35,11 @@ export class RetainedMemory {
 class DeliveredPayloads {
   warning: string | undefined = undefined
   readonly #state: OutputState
-  /** In the order in which they were added. */
-  readonly #keys: Set<string>
-  #oldest: Iterator<string, undefined> | undefined = undefined
+  readonly #keys: KeyQueue
 
   constructor(state: OutputState) {
     this.#state = state
-    this.#keys = new Set(state.under(BridgeKey.delivered).map(([key]) => key))
+    this.#keys = new KeyQueue(state.under(BridgeKey.delivered).map(([key]) => key))
   }
 
   has(topic: string, payload: Uint8Array): boolean {
@@ -50,10 +49,10 @@ class DeliveredPayloads {
   set(topic: string, payload: Uint8Array): void {
     const key = fingerprint(topic)
     this.#state.set(BridgeKey.delivered + key, payloadChecksum(payload))
-    if (this.#keys.add(key).size <= maxTopics) return
+    this.#keys.add(key)
+    if (this.#keys.size <= maxTopics) return
     this.warning = `more than ${maxTopics} topics arrive with plain MQTT 3.1.1 or above a retained limit, so retained messages can repeat`
-    this.#oldest ??= this.#keys.values()
-    this.#remove(this.#oldest.next().value!)
+    this.#remove(this.#keys.oldest!)
   }
 
   delete(topic: string): void {

@@ -2,6 +2,7 @@ import type { BrokerServices } from '../../broker-services.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
+import { KeyQueue } from '../../util/key-queue.ts'
 import { OwnerCounts } from '../owner-counts.ts'
 
 export type RecentKeysContext = Pick<BrokerServices, 'store' | 'wheel' | 'clock'>
@@ -29,11 +30,7 @@ export class RecentKeys {
   readonly #maxKeys: () => number
   readonly #owners = new OwnerCounts()
   /** The keys of the rows, in the order in which `#trim` checks them. */
-  readonly #order = new Set<string>()
-  /** At the key after `#oldest`. It is kept, because a new iterator would have to skip all deleted entries. */
-  readonly #cursor = this.#order.values()
-  /** The first key of `#order`; undefined: it was not read from the cursor yet. */
-  #oldest: string | undefined = undefined
+  readonly #order = new KeyQueue()
   /** Consecutive keys usually have equal rows, and share one object. */
   #lastRow: KeyRow = { expirySeconds: 0, owner: '' }
   readonly #timer: Timer = new Timer(() => {
@@ -103,16 +100,15 @@ export class RecentKeys {
   #trim(steps: number): void {
     const { nowSeconds } = this
     const maxKeys = this.#maxKeys()
-    // A cursor that has reached the end would not see later keys, so it is never read for an empty set.
     while (this.size > 0) {
-      const key = (this.#oldest ??= this.#cursor.next().value!)
+      const key = this.#order.oldest!
       const row = this.#rows.get(key)!
       const isExpired = row.expirySeconds <= nowSeconds
       if (!isExpired && this.size <= maxKeys) return this.#trimWithin(trimMs)
       if (steps-- === 0) return this.#trimWithin(0)
       if (isExpired || this.#owners.of(row.owner) > maxKeys / 2 / this.#owners.size) this.#remove(key, row)
       else {
-        this.#dequeue(key)
+        this.#order.delete(key)
         this.#order.add(key)
       }
     }
@@ -124,14 +120,9 @@ export class RecentKeys {
   }
 
   #remove(key: string, { owner }: KeyRow): void {
-    this.#dequeue(key)
+    this.#order.delete(key)
     this.#owners.remove(owner)
     this.#rows.delete(key)
-  }
-
-  #dequeue(key: string): void {
-    this.#order.delete(key)
-    if (key === this.#oldest) this.#oldest = undefined
   }
 }
 
