@@ -74,6 +74,7 @@ export class Destinations {
   readonly outputNodes: OutputNodes
   readonly partitions: Partitions
   readonly restored: RestoredDestinations
+  readonly kafkaGroups: HostContext['destinations']['kafkaGroups']
   /** With the buffers of outputs, and all partitions. */
   configured: Definitions
   onTick = (): void => {}
@@ -132,6 +133,7 @@ export class Destinations {
     this.partitions = new Partitions(parts, this, () => this.#configure())
     this.#configure(configured)
     const destinations = destinationContext(parts, channel)
+    this.kafkaGroups = destinations.kafkaGroups
     this.tasks = destinations.tasks
     this.#context = {
       parts,

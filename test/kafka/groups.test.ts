@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { groupSummaryOf } from '../../src/admin/destinations/stats.ts'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
@@ -196,6 +197,17 @@ test.each([true, false])('members cannot overwrite the reset of an operator (ear
   streamOf(member.cluster).seekGroup('g', 'earliest')
   expect([member.commit(6), member.beat()]).toEqual([ErrorCode.notCoordinator, ErrorCode.unknownMemberId])
   expect([member.lead({ memberId: '' }).fetch().offset, member.commit(1)]).toEqual([0, ErrorCode.none])
+})
+
+test.each([[[host]], [[host, first]]])('operators see the members of a group on the nodes %j', (names) => {
+  const member = new Consumer(start(names), names.at(-1)).lead()
+  const shown = (afterMs: number): number => {
+    member.cluster.run(afterMs)
+    const stream = streamOf(member.cluster)
+    return groupSummaryOf(stream, stream.group('g')!).consumers
+  }
+  member.commit(0)
+  expect([shown(1000), shown(12_000)]).toEqual([1, 0])
 })
 
 test('a group that MQTT clients read takes no commits', () => {

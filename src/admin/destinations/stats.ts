@@ -69,10 +69,12 @@ export function groupsOf({ readers }: MessageStream): StreamReader[] {
   return [...readers].filter(({ group }) => group !== undefined)
 }
 
-export function groupSummaryOf({ log }: MessageStream, { group = '', offset, dispatcher }: StreamReader): GroupSummary {
-  const { members, inFlight, acknowledged, redelivered } = dispatcher
+export function groupSummaryOf(stream: MessageStream, reader: StreamReader): GroupSummary {
+  const { log } = stream
+  const { group = '', offset, dispatcher } = reader
+  const { inFlight, acknowledged, redelivered } = dispatcher
   const lag = Math.min(usedOffsets(log.gaps, offset, log.end), log.messages)
-  return { group, offset, lag, consumers: members.all.length, inFlight, acknowledged, redelivered }
+  return { group, offset, lag, consumers: stream.membersOf(reader), inFlight, acknowledged, redelivered }
 }
 
 /** Undefined: it is the only one. */

@@ -34,6 +34,8 @@ export interface StreamContext extends DestinationContext {
   readonly limits: { readonly unusedSeconds: number }
   readonly quotas: Quotas
   readonly groupStarts: GroupStarts
+  /** Their members read with their own offsets, so no dispatcher knows them. */
+  readonly kafkaGroups: { members: (address: string, group: string) => number }
   /** Counts the memory of stored offsets. */
   readonly sessionQuota: Quota
 }
@@ -191,6 +193,11 @@ export class MessageStream extends Destination<StreamDefinition> {
     if (reader.commit ?? this.isFetched) this.setCommit(reader, { epoch, metadata: '' })
     this.#context.groupStarts.begin(this, name, start)
     return reader
+  }
+
+  /** With those of Kafka clients. */
+  membersOf({ group = '', commit, dispatcher }: StreamReader): number {
+    return dispatcher.members.all.length + (commit ? this.#context.kafkaGroups.members(this.address, group) : 0)
   }
 
   /** Counts the memory of the metadata. */

@@ -1,4 +1,5 @@
 import type { Peer } from '../../clients/peer.ts'
+import { topicPrefixOf } from '../../destinations/address.ts'
 import { isGroupName } from '../../destinations/consumers/consume-port.ts'
 import { anonymous } from '../../store/quotas.ts'
 import type { KafkaContext } from '../api.ts'
@@ -50,6 +51,8 @@ export class Coordinator {
       clock,
       quota,
     )
+    context.broker.destinations.kafkaGroups.members = (address, name) =>
+      this.#placement.membersOf(context.brokers.nodes(), groupKey(topicPrefixOf(address)?.tenant, name))
     const newMemberId = (): string => Buffer.from(host.random.bytes(16)).toString('hex')
     this.#groupContext = { quota: sessions.sessionQuota, now, newMemberId }
   }
@@ -92,8 +95,8 @@ export class Coordinator {
     const groups = joinOneOf(this.groups(peer, name), request, answer, create)
     if (groups.length === 0) return
     const key = keyOf(peer, name)
-    if (!this.#groups.has(key)) this.#placement.announce(this.#calls.channel, key, true)
     this.#groups.set(key, groups)
+    this.#announce(key, groups)
   }
 
   /** Reads or changes the offsets of a group on the nodes of its partitions. All calls have one epoch, also after one was fenced. */
@@ -141,15 +144,20 @@ export class Coordinator {
         if (this.#placement.nodeOf(nodes, key) === brokers.self) group.tick(nowMs)
         else group.dissolve()
       }
-      if (groups.some(isOccupied)) continue
-      this.#groups.delete(key)
-      this.#placement.announce(this.#calls.channel, key, false)
+      const isEmpty = !groups.some(isOccupied)
+      if (isEmpty) this.#groups.delete(key)
+      if (isEmpty || isReviewDue) this.#announce(key, groups)
     }
     const keepSeconds = Math.min(maxKeepSeconds, broker.parts.limits.unusedSeconds / 4 || Infinity)
     if (this.#groups.size === 0 || nowMs < this.#keptMs + keepSeconds * 1000) return
     this.#keptMs = nowMs
     for (const node of nodes)
       this.#calls.call(node, anonymous, { type: 'keep', keys: [...this.#groups.keys()] }, () => {})
+  }
+
+  #announce(key: string, groups: readonly Group[]): void {
+    const count = groups.reduce((sum, { members }) => sum + members.size, 0)
+    this.#placement.announce(this.#calls.channel, key, count)
   }
 
   #nodeOf(key: string): string | undefined {

@@ -7,8 +7,8 @@ import { rankedNodes } from '../../util/hash.ts'
  * added: a member that joins again before its first commit can skip records. Between equal nodes, a hash of the group decides.
  */
 export class GroupPlacement {
-  /** `NODE KEY` for each announcement. */
-  readonly #claims = new Set<string>()
+  /** The number of members, by `NODE KEY`. */
+  readonly #claims = new Map<string, number>()
 
   /** @param nodes the reachable ones */
   nodeOf(nodes: readonly string[], key: string): string | undefined {
@@ -17,13 +17,21 @@ export class GroupPlacement {
     return claimants.length === 1 ? claimants[0] : rankedNodes(claimants.length > 0 ? claimants : nodes, key)[0]
   }
 
-  announce(channel: Channel, key: string, hasMembers: boolean): void {
-    channel.announce(shortKey(key), Number(hasMembers))
-    this.announced(channel.self, shortKey(key), Number(hasMembers))
+  /** @param nodes the reachable ones */
+  membersOf(nodes: readonly string[], key: string): number {
+    const short = shortKey(key)
+    return nodes.reduce((sum, node) => sum + (this.#claims.get(`${node} ${short}`) ?? 0), 0)
+  }
+
+  announce(channel: Channel, key: string, members: number): void {
+    const short = shortKey(key)
+    if (members === (this.#claims.get(`${channel.self} ${short}`) ?? 0)) return
+    channel.announce(short, members)
+    this.announced(channel.self, short, members)
   }
 
   readonly announced = (node: string, key: string, value: number): void => {
     if (value === 0) this.#claims.delete(`${node} ${key}`)
-    else this.#claims.add(`${node} ${key}`)
+    else this.#claims.set(`${node} ${key}`, value)
   }
 }
