@@ -92,6 +92,7 @@ describe('refuses a client that', () => {
     ['with the right password', {}, 'welcome user'],
     ['that could bind a channel', { header: 'y,,' }, 'welcome user'],
     ['with a name that is escaped', { name: 'a=2Cb=3Dc' }, 'welcome a,b=c'],
+    ['that acts for itself', { name: 'a=2Cb=3Dc', header: 'n,a=a=2Cb=3Dc,' }, 'welcome a,b=c'],
     ['with a wrong password', { password: 'Pencil' }, 'wrong password'],
     ['that is unknown', { name: 'nobody' }, 'unknown user'],
     ['__proto__', { name: '__proto__' }, 'unknown user'],

@@ -227,12 +227,12 @@ function parseFirst(message: Bytes): ClientFirst | string {
   if (binding?.startsWith('p=')) return 'channel binding is not supported'
   if ((binding !== 'n' && binding !== 'y') || authzid === undefined) return 'client-first has no header'
   // Acting on behalf of another user is not supported.
-  if (authzid !== '') return 'an authorization identity is not supported'
+  if (authzid !== '' && authzid !== `a=${name?.slice(2)}`) return 'an authorization identity is not supported'
   if (!name?.startsWith('n=')) return 'client-first has no user name, or has a mandatory extension'
   const user = nameOf(name.slice(2))
   if (user === undefined) return 'the user name is invalid'
   if (!nonce?.startsWith('r=') || !nonceShape.test(nonce.slice(2))) return 'client-first has no nonce'
-  const header = `${binding},,`
+  const header = `${binding},${authzid},`
   return { user, bare: text.slice(header.length), header, nonce: nonce.slice(2) }
 }
 
