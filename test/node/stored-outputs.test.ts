@@ -142,6 +142,9 @@ test('a definition cannot name an unknown tenant, or the topics of partitions', 
   const { stored } = await outputNode({ tenants: { north: {} }, connectors: { far: { to: 'mqtt://127.0.0.1:1' } } })
   const copy = { to: 'topic', filter: 'a', topic: "'b'" } as const
   await stored.create('o', { ...copy, tenant: 'north' })
+  await stored.update('o', { ...copy, topic: "'$stream/s'" })
+  for (const topic of ["'$stream/s:1'", "'$stream/s@north'"])
+    await expect(stored.update('o', { ...copy, topic })).rejects.toThrow('definition.topic: ')
   await expect(stored.update('o', { ...copy, tenant: 'south' })).rejects.toThrow('definition.tenant: ')
   await expect(stored.create('b', { connector: 'far', in: '#', localPrefix: '$godwit-partition/' })).rejects.toThrow(
     'belong to the broker',

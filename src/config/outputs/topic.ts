@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
 import { MqttError } from '../../message/reason.ts'
 import { parseTopicName } from '../../message/topic.ts'
 import { expression, textExpression } from '../expression.ts'
@@ -30,6 +31,10 @@ export const topicKind = outputKind({
     const isForDestination = rest === undefined && destinationTopic.test(start)
     const fault = start === '' || isForDestination ? undefined : faultOf(start)
     if (fault !== undefined) return void entry.wrong('topic', fault)
+    const name = start.slice(start.indexOf('/') + 1)
+    // Earlier releases start with any name in the configuration.
+    if (entry.isStored && isForDestination && (!isDestinationName(name) || name.includes('@')))
+      return void entry.wrong('topic', `the queue or stream must have a name of ${destinationNameRule}`)
     const settings = {
       name: entry.name,
       topic: entry.expression('topic', topic),
