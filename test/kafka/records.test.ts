@@ -54,7 +54,7 @@ describe('Produce', () => {
   test.each([0, 5000])('records come back unchanged, with %i after them', (more) => {
     const { client, server } = start()
     const texts = [null, '', 'a', '\0', '\xff\xfe', '\xc3\xa4', 'x'.repeat(300)]
-    const names = ['', 'a', 'a', '\xff', 'ts', 'kafka-key', 'kafka-null', 'kafka-header', 'mqtt-topic', 'tx-check']
+    const names = ['', 'a', 'a', '\xff', 'ts', 'kafka-key', 'kafka-null', 'kafka-header', 'mqtt-topics', 'tx-check']
     const records = texts.flatMap((key, at) =>
       texts.map((value) => ({
         key,
@@ -265,6 +265,17 @@ describe('Fetch', () => {
     expect(fetched(client).records).toMatchObject([
       { key: 'a', headers: [...Object.entries(own), ['mqtt-topic', 't/a']] },
     ])
+  })
+
+  test('a producer cannot set mqtt-topic, also over MQTT', () => {
+    const { client, server } = start()
+    const claims = ['t/b', '\xff', null]
+    produced(client, encodeBatch([{ value: 'v', headers: claims.map((value) => ['mqtt-topic', value] as const) }]))
+    for (const own of [{ 'mqtt-topic': 't/b' }, { 'kafka-header': 'bXF0dC10 b3BpYw:dC9i' }])
+      server.publish('v', '$stream/s', { userProperties: { 'kafka-ts': '1', ...own } })
+    expect(fetched(client).records.map(({ headers }) => headers)).toEqual(
+      [claims, ['t/b'], ['t/b']].map((all) => all.map((value) => ['producer-mqtt-topic', value])),
+    )
   })
 
   test.each([

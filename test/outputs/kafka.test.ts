@@ -44,7 +44,12 @@ test.each<[Record<string, string>, string, string]>([
   [{}, 'key null', ''],
   [{ 'kafka-null': '', 'kafka-key': 'k', a: 'b' }, 'key k\na: b', 'null'],
   [{ 'kafka-key-base64': 'AGs=', 'kafka-header': 'YQ==' }, 'key \0k\na: null', ''],
-])('a record of a Kafka producer with %j is unchanged', async (stored, head, value) => {
+  [
+    { 'mqtt-topic': 'a', 'kafka-header': 'bXF0dC10b3BpYw==' },
+    'key null\nproducer-mqtt-topic: a\nproducer-mqtt-topic: null',
+    '',
+  ],
+])('a record of a Kafka producer with %j is unchanged, except for mqtt-topic', async (stored, head, value) => {
   const userProperties = Object.entries({ 'kafka-ts': '5', ...stored })
   const properties = encodeMessageProperties({ userProperties }, noPropertyLimits)
   const batch = batchOf(await closedSinkOf({ to }), [recordOf('', { topic: '$stream/s', properties })])

@@ -18,6 +18,16 @@ export const RecordProperty = {
   header: propertyName('kafka-header'),
 } as const
 
+/** Only the broker sets this header, so that consumers can trust it. */
+export const topicHeader = Buffer.from('mqtt-topic')
+/** The name under which consumers get a `topicHeader` that the producer of a record has set. */
+export const claimedTopicHeader = Buffer.from('producer-mqtt-topic')
+
+/** The name of a header of a record, as consumers get it. */
+export function shownHeaderName(name: Buffer): Buffer {
+  return name.equals(topicHeader) ? Buffer.from(claimedTopicHeader) : name
+}
+
 /** Twice the difference of two timestamps is still an exact number. */
 export const maxTimestampMs = 2 ** 52 - 2
 

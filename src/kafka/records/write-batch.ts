@@ -1,16 +1,19 @@
 import { streamNames } from '../../destinations/added-properties.ts'
 import {
+  claimedTopicHeader,
   hasPropertyAt,
   isRecord,
   isTombstone,
   keyPosition,
   RecordProperty,
   recordTimestamp,
+  shownHeaderName,
+  topicHeader,
   valueAt,
 } from '../../destinations/log/record-form.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
 import type { KeyOf } from '../../destinations/message-key.ts'
-import { copyInto, RepeatedCopy, varintLength, writeVarint } from '../../message/bytes.ts'
+import { copyInto, RepeatedCopy, sameBytes, varintLength, writeVarint } from '../../message/bytes.ts'
 import type { Message } from '../../message/message.ts'
 import { endOfText, isOneOf } from '../../message/user-properties.ts'
 import { RecordWriter } from '../../store/records/codec.ts'
@@ -19,9 +22,6 @@ import { crc32c } from './crc32c.ts'
 
 const userProperty = 0x26
 const payloadFormatIndicator = 0x01
-const topicHeader = Buffer.from('mqtt-topic')
-/** A device must not be able to name another topic as its own. */
-const omittedNames = [topicHeader, ...streamNames]
 /** -1 as a zigzag varint. */
 const nullLength = 1
 /** Room for the record that turns out not to fit. */
@@ -170,13 +170,18 @@ export class BatchWriter {
       const start = at
       at = block[start] === payloadFormatIndicator ? start + 2 : endOfText(block, start + 1)
       if (block[start] !== userProperty) continue
-      const isOmitted = isOneOf(isOfRecord ? streamNames : omittedNames, block, start + 3, at)
+      const nameEnd = at
       at = endOfText(block, at)
-      if (isOmitted) continue
+      // A client must not be able to name another topic as its own.
+      const namesTopic = sameBytes(topicHeader, block, start + 3, nameEnd)
+      if (namesTopic ? !isOfRecord : isOneOf(streamNames, block, start + 3, nameEnd)) continue
       count++
-      if (isOfRecord && hasPropertyAt(block, start, RecordProperty.header)) {
+      if (namesTopic) {
+        this.#field(claimedTopicHeader)
+        this.#text(block, nameEnd)
+      } else if (isOfRecord && hasPropertyAt(block, start, RecordProperty.header)) {
         const [name, value] = valueAt(block, start).split(':', 2)
-        this.#base64(name)
+        this.#field(shownHeaderName(Buffer.from(name!, 'base64')))
         this.#base64(value)
       } else this.#text(block, this.#text(block, start + 1))
     }

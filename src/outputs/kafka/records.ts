@@ -1,4 +1,11 @@
-import { isRecord, isTombstone, keyPosition, recordKeyOf, timestampOf } from '../../destinations/log/record-form.ts'
+import {
+  isRecord,
+  isTombstone,
+  keyPosition,
+  recordKeyOf,
+  shownHeaderName,
+  timestampOf,
+} from '../../destinations/log/record-form.ts'
 import type { Message } from '../../message/message.ts'
 import { decodeMessageProperties } from '../../message/message-properties.ts'
 import type { Splitter } from '../each.ts'
@@ -80,9 +87,9 @@ function producedParts(message: Message): DefaultParts {
   const key = recordKeyOf(message) ?? null
   const properties = userPropertiesOf(block.subarray(keyPosition(block))).slice(key === null ? 0 : 1)
   const headers = properties.map(([name, text]): Header => {
-    if (name !== 'kafka-header') return [Buffer.from(name), Buffer.from(text)]
+    if (name !== 'kafka-header') return [shownHeaderName(Buffer.from(name)), Buffer.from(text)]
     const [binaryName, value = null] = text.split(':', 2).map((part) => Buffer.from(part, 'base64'))
-    return [binaryName!, value]
+    return [shownHeaderName(binaryName!), value]
   })
   return {
     key: key?.startsWith('\0') ? Buffer.from(key.slice(1), 'base64') : key,
