@@ -39,6 +39,7 @@ const callMs = 15_000
 const followMs = 3000
 const success: Outcome = { errorCode: ErrorCode.none }
 const missing = refused(ErrorCode.unknownTopicOrPartition, 'there is no such stream')
+const existing = refused(ErrorCode.topicAlreadyExists, 'a stream with this name exists')
 const unavailable = refused(ErrorCode.requestTimedOut, 'the stream is moving, or its node does not answer: try again')
 
 /** Runs commands that have passed the rules. The node of partition 0 decides about an existing topic, so its changes have one order. */
@@ -82,17 +83,20 @@ export class TopicChanges {
     const { broker, topics } = this.#context
     const { destinations, parts } = broker
     const { base, owner, definition, count } = command
-    const check = (): Outcome | undefined =>
+    const exists = (): boolean =>
       topics.partitionsOf(base).length > 0 || destinations.pending.filters.some(({ address }) => address === base)
-        ? refused(ErrorCode.topicAlreadyExists, 'a stream with this name exists')
-        : this.#growthRefusal(command, 0)
+    const check = (): Outcome | undefined => (exists() ? existing : this.#growthRefusal(command, 0))
     const created = { ...success, configs: topicConfigs(definition, parts.limits) }
     const early = check()
     if (early || command.validatesOnly) return done(early ?? created)
     destinations.requestCreation(base, (why) => {
       const refusal = check()
       if (refusal) return done(refusal)
-      if (why !== undefined) return done(refused(ErrorCode.requestTimedOut, `the stream cannot be created now: ${why}`))
+      if (why !== undefined) {
+        const undecided = refused(ErrorCode.requestTimedOut, `the stream cannot be created now: ${why}`)
+        // Another node may have won the vote, and is about to create it.
+        return this.#waitFor(exists, parts.now() + followMs, () => done(exists() ? existing : undecided))
+      }
       const topic: TopicDefinition = { ...definition, partitions: count, incarnation: parts.host.random.below(2 ** 31) }
       destinations.declare(base, topic, 'client', owner)
       this.#whenEffective(command, () => done(created))
@@ -109,7 +113,7 @@ export class TopicChanges {
       )
     if (broker.destinations.partitions.hasEarlierRelease)
       return refused(ErrorCode.policyViolation, 'a node runs a release without partitions')
-    const why = store.full ? whyFull(store) : partitionsRefusal(broker, base, owner, count - before)
+    const why = store.full ? whyFull(store) : partitionsRefusal(broker, base, owner, before, count)
     return why === undefined ? undefined : refused(ErrorCode.policyViolation, why)
   }
 
@@ -117,12 +121,17 @@ export class TopicChanges {
     const { broker, topics } = this.#context
     const { destinations, parts } = broker
     parts.host.log.info({ address: base, action, owner }, 'a Kafka client has changed a stream')
+    const hasLeaders = (): boolean =>
+      topics.partitionsOf(base).every((address) => topics.leaderOf(address) !== undefined)
     const endMs = parts.now() + followMs
-    const check = (): void => {
-      const isDone = topics.partitionsOf(base).every((address) => topics.leaderOf(address) !== undefined)
-      if (!isDone && parts.now() < endMs) parts.wheel.at(parts.now() + parts.wheel.resolutionMs, check)
-      else destinations.whenEffective(undefined, then)
-    }
-    destinations.formerHosts.whenTried(check)
+    destinations.formerHosts.whenTried(() =>
+      this.#waitFor(hasLeaders, endMs, () => destinations.whenEffective(undefined, then)),
+    )
+  }
+
+  #waitFor(isDone: () => boolean, endMs: number, then: () => void): void {
+    const { now, wheel } = this.#context.broker.parts
+    if (isDone() || now() >= endMs) then()
+    else wheel.at(now() + wheel.resolutionMs, () => this.#waitFor(isDone, endMs, then))
   }
 }
