@@ -70,7 +70,7 @@ export interface Credentials {
   readonly password: Uint8Array | undefined
   /** Address and port. */
   readonly remote: string
-  /** `tcp`, `tls`, `ws` or `wss`. */
+  /** `tcp`, `tls`, `ws`, `wss`, `kafka` or `kafkas`. */
   readonly protocol: string
   readonly certificate?: PeerCertificate
   /** Absent: the password is checked at once. */

@@ -61,6 +61,6 @@ export class ClientAudit {
   }
 }
 
-function partyOf({ clientId, remote, transport }: Peer, user: string | undefined, tenant?: string): Party {
-  return { clientId, user, tenant, remote, protocol: transport.protocol }
+function partyOf({ clientId, remote, scheme, transport }: Peer, user: string | undefined, tenant?: string): Party {
+  return { clientId, user, tenant, remote, protocol: scheme ?? transport.protocol }
 }

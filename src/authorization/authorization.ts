@@ -4,7 +4,7 @@ import type { Log } from '../host.ts'
 import { assert, MqttError, Reason } from '../message/reason.ts'
 import type { StoredPublisher } from './stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
-import { commonRights, type Rights } from '../sessions/rights.ts'
+import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Peer, PeerSession } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
@@ -69,18 +69,16 @@ export class SessionPermissions {
   }
 
   /** Undefined: everything. */
-  of(client: Peer): Rights | undefined {
+  of(client: Peer, session = client.session): Rights | undefined {
     const rules = this.#rules.get(client.listener.authName)
     assert(rules !== undefined, 'a reload keeps the rules of open listeners')
     const holder = this.#identities.holderOf(client)
-    const rights = rules.permissions.limiting(holder, client.clientId)
-    if (client.requestedId === undefined) return rights
-    return commonRights(rights, rules.permissions.limiting(holder, client.requestedId))
+    return rules.permissions.limiting(holder, client.clientId, session?.sharesId)
   }
 
   /** @param before the permissions of the session before the reload */
   renewed(session: PeerSession, before: Rights | undefined): Rights | undefined {
-    if (session.connection) return this.of(session.connection)
+    if (session.connection) return this.of(session.connection, session)
     return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
   }
 
@@ -96,13 +94,13 @@ export class SessionPermissions {
     }
   }
 
-  #ofOffline({ username, clientId: key, authName }: PeerSession): Rights | undefined {
+  #ofOffline({ username, clientId: key, authName, sharesId }: PeerSession): Rights | undefined {
     const rules = this.#rules.get(authName)
     if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)
-    if (username === undefined) return rules.permissions.limiting(undefined, clientId)
+    if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)
     const holder = rules.policySet.named(username)
-    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId)
+    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)
   }
 
   lists(user: string, tenant: string | undefined, authName: string | undefined): boolean {

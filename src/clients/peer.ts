@@ -17,6 +17,8 @@ export interface Peer {
   readonly state: 'opened' | 'connecting' | 'connected' | 'closed'
   readonly remote: string
   readonly transport: Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'joinedBytes'>
+  /** The scheme of its listener, if that is not the protocol of `transport`. */
+  readonly scheme?: string
   readonly listener: ListenerRules
   /** Of the messages that no rule covers. */
   readonly durability: Durability
@@ -24,8 +26,6 @@ export interface Peer {
   readonly version: ClientInfo['version']
 
   clientId: string
-  /** The id that it has sent, if the broker has changed it. Bans and rules for that id still restrict it. */
-  requestedId?: string
   /** What the client claims, until the log-in replaces it. */
   username: string | undefined
   /** That of its `PeerLogIn`. */
@@ -78,6 +78,8 @@ export interface Peer {
 /** The permissions, shares and counters of a peer. It is the `publisher` of its messages. */
 export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pick<Session, OnlyOfMqtt>> {
   readonly connection: Peer | undefined
+  /** Its client id is not reserved for its user. Bans and rules for that id restrict it, but allow it nothing. */
+  readonly sharesId?: true
   published: number
   refused: number
   copies: number
@@ -88,8 +90,12 @@ export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pic
 type OfEveryProtocol = 'clientId' | 'username' | 'account' | 'authName' | 'tenant' | 'owner' | 'rights' | 'mayPublish'
 type OnlyOfMqtt = 'will' | 'persistent' | 'number' | 'addIncoming' | 'acks'
 
-/** What hooks learn about a client. */
-export function clientInfo({ clientId: id, username, topicPrefix, remote, version }: Peer): ClientInfo {
+/** What rules and hooks need to know about a peer. */
+export type ClientFacts = Pick<Peer, 'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'>
+
+/** What hooks learn about a client. A shared id gets a suffix, so that it gains nothing that a hook allows the owner of the id. */
+export function clientInfo({ clientId, username, topicPrefix, remote, version, session }: ClientFacts): ClientInfo {
+  const id = session?.sharesId ? `${clientId}~` : clientId
   return { id, username, tenant: topicPrefix?.tenant, remote, version }
 }
 

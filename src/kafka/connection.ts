@@ -104,6 +104,10 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#lastSeenMs = parts.now()
   }
 
+  get scheme(): string {
+    return this.transport.protocol === 'tls' ? 'kafkas' : 'kafka'
+  }
+
   get isHeld(): boolean {
     return this.#holds > 0
   }

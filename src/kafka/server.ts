@@ -144,8 +144,8 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
   }
 }
 
-function logFields({ clientId, remote }: KafkaConnection): object {
-  return { client: cutText(clientId, maxLoggedIdChars), remote, protocol: 'kafka' }
+function logFields({ clientId, remote, scheme }: KafkaConnection): object {
+  return { client: cutText(clientId, maxLoggedIdChars), remote, protocol: scheme }
 }
 
 function encodeResponse(api: Api, version: number, correlationId: number, response: unknown): readonly Uint8Array[] {

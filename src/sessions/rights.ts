@@ -24,17 +24,3 @@ export interface Permitted {
   readonly rights: Rights | undefined
   readonly hasTenant: boolean
 }
-
-/** What both allow. Undefined: everything. */
-export function commonRights(a: Rights | undefined, b: Rights | undefined): Rights | undefined {
-  if (a === undefined || b === undefined) return a ?? b
-  return {
-    may: (actions, topic) => a.may(actions, topic) && b.may(actions, topic),
-    mayFilter: (filter, shared) => a.mayFilter(filter, shared) && b.mayFilter(filter, shared),
-    mayConsume: (filter, group) => a.mayConsume(filter, group) && b.mayConsume(filter, group),
-    denies: (actions, topic) => a.denies(actions, topic) || b.denies(actions, topic),
-    publishes: (topic) => a.publishes(topic) && b.publishes(topic),
-    receives: (topic) => a.receives(topic) && b.receives(topic),
-    receivesAll: (filter) => a.receivesAll(filter) && b.receivesAll(filter),
-  }
-}

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { groupSummaryOf } from '../../src/admin/destinations/stats.ts'
+import type { Hooks } from '../../src/access/hooks.ts'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
@@ -395,9 +396,9 @@ test('a group begins an added partition at its oldest record', () => {
   expect(topics[0]!.partitions.map(({ offset }) => offset)).toEqual([0, -1, 0])
 })
 
-function startWithOwnTopics() {
+function startWithOwnTopics(others = {}) {
   const cluster = start([host], { logIns: true })
-  const rules = Object.entries({ ann: '$stream/s', eve: '$stream/open', bob: '$stream/#' }).map(
+  const rules = Object.entries({ ann: '$stream/s', eve: '$stream/open', bob: '$stream/#', ...others }).map(
     ([user, topic]) =>
       ({ effect: 'allow', who: { users: [user] }, actions: ['subscribe', 'shared'], topics: [topic] }) as const,
   )
@@ -420,16 +421,39 @@ test.each([subscription('open'), subscription([], ['other']), { protocolType: 'c
 )
 
 test('users with a common topic rebalance together', () => {
-  const { ann, eve, bob } = startWithOwnTopics()
+  const { ann, eve, bob } = startWithOwnTopics({ ann: '$stream/+', eve: '$stream/+' })
   ann.lead().commit(0)
   eve.lead(subscription('open'))
   const seenBy = (user: Consumer): number => user.call(describeGroups, { groups: ['g'] }).groups[0]!.members.length
-  expect([ann, eve, bob].map(seenBy)).toEqual([1, 1, 2])
+  expect(seenBy(bob)).toBe(2)
   expect([bob.commit(0), bob.delete()]).toEqual([ErrorCode.unknownMemberId, ErrorCode.nonEmptyGroup])
   bob.lead(subscription([]))
   const both = subscription(['s', 'open'])
   expect(bob.join(both)().errorCode).toBe(ErrorCode.unknownMemberId)
   bob.join({ ...both, memberId: '' })
+  bob.cluster.run(100)
   expect([ann.beat(), eve.beat()]).toEqual([ErrorCode.rebalanceInProgress, ErrorCode.unknownMemberId])
-  expect(ann.join()().errorCode).toBe(ErrorCode.groupAuthorizationFailed)
+  expect(ann.join()().members).toHaveLength(2)
+})
+
+test('users with separate topics see only their own members, and a third user cannot unite them', () => {
+  const { ann, eve, bob } = startWithOwnTopics()
+  ann.lead()
+  eve.lead(subscription('open'))
+  const seenBy = (user: Consumer): number => user.call(describeGroups, { groups: ['g'] }).groups[0]!.members.length
+  expect([ann, eve, bob].map(seenBy)).toEqual([1, 1, 2])
+  expect(bob.join(subscription(['s', 'open']))().errorCode).toBe(ErrorCode.groupAuthorizationFailed)
+  expect([ann.beat(), eve.beat()]).toEqual([ErrorCode.none, ErrorCode.none])
+})
+
+test.each(['rules', 'hook'])('a newcomer is refused if the %s would deny its topics to a member', (by) => {
+  const { ann, bob } = startWithOwnTopics(by === 'hook' ? { ann: '$stream/+' } : {})
+  const authorizeSubscribe: Hooks['authorizeSubscribe'] = ({ username }, { filter }) =>
+    username === 'bob' || filter === '$stream/s'
+  if (by === 'hook') Object.assign(ann.cluster.machine(host).broker.parts.hooks, { authorizeSubscribe })
+  ann.lead({ instanceId: 'one' })
+  const intrude = (): number => bob.join(subscription(['s', 'open']))().errorCode
+  expect([intrude(), ann.beat(), ann.lead().beat()]).toEqual([ErrorCode.groupAuthorizationFailed, 0, 0])
+  ann.close()
+  expect(intrude()).toBe(ErrorCode.groupAuthorizationFailed)
 })

@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest'
+import type { ClientInfo } from '../../src/access/hooks.ts'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { offsetCommit } from '../../src/kafka/groups/offsets.ts'
@@ -98,12 +99,45 @@ test('waiting requests use the share of their user until they end', () => {
   expect(wait('eve').closed).toBe(false)
 })
 
-test("the id of another user's session is accepted, without the permissions for that id", () => {
-  const { cluster, connect, allow } = start()
-  for (const id of ['s', 's~']) cluster.client('a', id, { username: 'ann@north' })
-  allow('$stream/%c')
-  const errors = ['ann', 'eve'].map((user) => produced(connect(user, 's'), batch(1)).errorCode)
-  expect(errors).toEqual([ErrorCode.none, ErrorCode.topicAuthorizationFailed])
+test.each([
+  [{ everybody: true }, '$stream/%c'],
+  [{ clientIds: ['s', 's~'] }, '$stream/s'],
+] as const)('a client id gives no permission by a rule for %j on %s', (who, topic) => {
+  const { cluster, broker, connect } = start()
+  const policy = compileRules([{ effect: 'allow', who, actions: ['publish'], topics: [topic] }])
+  broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  const earlier = connect('eve', 's')
+  cluster.client('a', 's', { username: 'ann@north' })
+  const clients = [earlier, connect('eve', 's')]
+  for (const client of clients) expect(produced(client, batch(1)).errorCode).toBe(ErrorCode.topicAuthorizationFailed)
+  earlier.close()
+  broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  expect(earlier.connection.session!.rights!.publishes(broker.parts.topics.named('$stream/s'))).toBe(false)
+})
+
+test('a client does not fetch the messages of the device with its id', () => {
+  const { cluster, broker, connect } = start()
+  broker.destinations.declare('$stream/s@north', { ...streamDefaults, filter: '$tenant/north/p/#' }, 'configuration')
+  cluster.run(100)
+  const device = cluster.client('a', 'd1', { username: 'ann@north' })
+  for (const name of ['d1', 'd1~', 'eve@north']) cluster.publish(device, `p/${name}`, [name])
+  const topics = ['$stream/s', 'p/%c', 'p/%u']
+  const policy = compileRules([
+    { effect: 'allow', who: { everybody: true }, actions: ['subscribe', 'receive'], topics },
+  ])
+  broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+  expect(fetched(connect('eve', 'd1')).records.map(({ value }) => value)).toEqual(['eve@north'])
+})
+
+test('hooks for permissions can tell a client id from that of an MQTT session', () => {
+  const { broker, connect } = start()
+  const ids: string[] = []
+  Object.assign(broker.parts.hooks, {
+    authenticate: ({ id }: ClientInfo) => ids.push(id) > 0,
+    authorizePublish: ({ id }: ClientInfo) => ids.push(id) > 0,
+  })
+  produced(connect('eve', 'd1'), batch(1))
+  expect(ids).toEqual(['d1', 'd1~'])
 })
 
 test("rules and bans for the id of another user's session still restrict a client", () => {

@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { SessionAdmin } from '../../src/admin/sessions.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
@@ -155,6 +155,17 @@ test('Metadata has the permitted operations if the client asks for them', async 
     8,
   )
   expect([answer!, ...answer!.topics].map((each) => each.authorizedOperations)).toEqual([0x500, 0x508, 0x510, 0])
+})
+
+test.each([
+  ['tcp', 'kafka'],
+  ['tls', 'kafkas'],
+])('the sources of log-ins see a client over %s as %s', async (transport, protocol) => {
+  const { client, broker } = await start()
+  const asked = vi.spyOn(broker.parts.access.logIns!.chain, 'authenticate')
+  Object.assign(client.connection.transport, { protocol: transport })
+  await client.plain()
+  expect(asked.mock.calls).toMatchObject([[{ protocol }]])
 })
 
 test('a client id with a control character is refused', async () => {

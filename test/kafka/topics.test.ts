@@ -87,7 +87,10 @@ test('of two users that create a topic at once, one gets it', () => {
   const sent = users.map(({ client }) => client.send(createTopics, { topics: [{ name: 't' }] }))
   cluster.run(10_000)
   const hasWon = sent.map(({ response }) => response!.topics[0]!.errorCode === none)
-  expect(hasWon.filter(Boolean)).toHaveLength(1)
+  expect(sent.map(({ response }) => response!.topics[0]!.errorCode).sort()).toEqual([
+    none,
+    ErrorCode.topicAlreadyExists,
+  ])
   expect(users.map((user) => user.grow('t', 2))).toEqual(hasWon.map((won) => (won ? none : denied)))
 })
 
@@ -102,18 +105,23 @@ test('a user changes only its own topics, and sees only those of its tenant', ()
   expect([ann.names(), north.names()]).toEqual([['file', 'ann', 'adopted'], ['north']])
 })
 
-test('the partitions of all nodes count towards the limits and shares', () => {
+test('partitions count towards the limits and shares of their nodes', () => {
   const { cluster, connect } = start()
   const [a, b, north] = [connect('a'), connect('b'), connect('a', 'ann@north')]
   const tenant = cluster.machine('a').broker.tenants.get('north')
   tenant.limits = { ...tenant.limits, queues: 2 }
-  expect([north.create('t', 3), a.create('t', 19), a.create('t', 18)]).toEqual([policyViolation, policyViolation, none])
-  expect([b.create('u'), b.grow('t', 19), connect('c', 'bob').create('v')]).toEqual([
-    policyViolation,
-    policyViolation,
-    none,
-  ])
-  expect([a.delete('t'), b.create('u')]).toEqual([none, none])
+  expect([north.create('t', 7), a.create('t', 55), a.create('t', 51)]).toEqual([policyViolation, policyViolation, none])
+  cluster.run(5000)
+  expect([b.grow('t', 55), b.grow('t', 54), b.create('u')]).toEqual([policyViolation, none, policyViolation])
+  expect([connect('c', 'bob').create('v'), a.delete('t'), b.create('u')]).toEqual([none, none, none])
+  expect(north.create('t', 3)).toBe(none)
+})
+
+test('topics with one partition fill only the node that creates them', () => {
+  const { connect } = start()
+  const a = connect('a')
+  const errors = Array.from({ length: 19 }, (_, at) => a.create(`t${at}`))
+  expect([errors.indexOf(policyViolation), connect('b').create('u')]).toEqual([18, none])
 })
 
 test.each([
@@ -207,7 +215,12 @@ test('changes of topics and their refusals are audited', () => {
   cluster.machine('a').broker.parts.access.audit = audit as Audit
   expect([ann.create('t'), ann.delete('t'), ann.delete('file')]).toEqual([none, none, denied])
   expect(events).toMatchObject([
-    { event: 'administration', action: 'create', party: { user: 'ann' }, target: { stream: '$stream/t' } },
+    {
+      event: 'administration',
+      action: 'create',
+      party: { user: 'ann', protocol: 'kafka' },
+      target: { stream: '$stream/t' },
+    },
     { event: 'administration', action: 'delete' },
     { event: 'refused', topic: '$stream/file' },
   ])

@@ -69,19 +69,28 @@ export class Permissions {
   }
 
   /** As `for`, but undefined when the client has no restrictions. */
-  limiting(identity: Holder | undefined, clientId: string): ClientPermissions | undefined {
+  limiting(identity: Holder | undefined, clientId: string, sharesId = false): ClientPermissions | undefined {
     if (this.#policies.length === 0 && identity?.permissions === undefined && identity?.granted === undefined)
       return undefined
-    return this.for(identity, clientId)
+    return this.for(identity, clientId, sharesId)
   }
 
-  /** @param identity undefined: anonymous */
-  for(identity: Holder | undefined, clientId: string): ClientPermissions {
+  /**
+   * @param identity undefined: anonymous
+   * @param sharesId other users may have the same id, so the client gets only what it would also get without one
+   */
+  for(identity: Holder | undefined, clientId: string, sharesId = false): ClientPermissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
     if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
     const hasExternalRules = identity?.source === 'jwt' || identity?.source === 'http'
-    return new ClientPermissions(this, subject, own, hasExternalRules)
+    return new ClientPermissions(
+      this,
+      subject,
+      sharesId ? { ...subject, clientId: '' } : undefined,
+      own,
+      hasExternalRules,
+    )
   }
 
   /** @internal The parsed topic, which is shared by all recipients of a message. */
@@ -107,6 +116,8 @@ export class Permissions {
 export class ClientPermissions {
   readonly #all: Permissions
   readonly #subject: Subject
+  /** If it is set, the rules must allow an action for both subjects. */
+  readonly #withoutId: Subject | undefined
   readonly #own: readonly Policy[]
   readonly #decisions: Decisions
   #policies: readonly Policy[] = []
@@ -117,12 +128,14 @@ export class ClientPermissions {
   constructor(
     all: Permissions,
     subject: Subject,
+    withoutId: Subject | undefined,
     own: readonly Policy[],
     /** Its groups and rules come from a token or HTTP hook, not from a file. */
     readonly hasExternalRules: boolean,
   ) {
     this.#all = all
     this.#subject = subject
+    this.#withoutId = withoutId
     this.#own = own
     this.#decisions = all.decisions
   }
@@ -178,14 +191,14 @@ export class ClientPermissions {
     for (const policy of this.#policies)
       verdicts |= allowsEverySubscription(policy)
         ? this.#verdictByReading(policy, filter, group)
-        : verdict(policy, this.#subject, requested)
+        : this.#verdict(policy, requested)
     return (granted(verdicts) & wanted) === wanted
   }
 
   /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
   ownActions(topic: Topic): number | undefined {
     const [own] = this.#own
-    return own && granted(verdict(own, this.#subject, this.#all.requested(topic)))
+    return own && granted(this.#verdict(own, this.#all.requested(topic)))
   }
 
   /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
@@ -194,10 +207,16 @@ export class ClientPermissions {
     if (this.#policies.length === 0) return true
     if (hasOriginal(clientFilter(filter))) return false
     const requested = new RequestedTopic(clientFilter(filter))
+    return (
+      this.#receivesAll(requested, this.#subject) && (!this.#withoutId || this.#receivesAll(requested, this.#withoutId))
+    )
+  }
+
+  #receivesAll(requested: RequestedTopic, subject: Subject): boolean {
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
-      if (stage.overlapping(requested, this.#subject).some(deniesReceiving)) return false
-      allowed ||= stage.covering(requested, this.#subject).some(allowsReceiving)
+      if (stage.overlapping(requested, subject).some(deniesReceiving)) return false
+      allowed ||= stage.covering(requested, subject).some(allowsReceiving)
     }
     return allowed
   }
@@ -219,7 +238,7 @@ export class ClientPermissions {
 
   /** The verdict on subscribing, by the lines for reading. A group needs a line for `$share/GROUP/ADDRESS`. */
   #verdictByReading(policy: Policy, filter: string, group: string | undefined): number {
-    const reading = (topic: string): number => verdict(policy, this.#subject, new RequestedTopic(topic))
+    const reading = (topic: string): number => this.#verdict(policy, new RequestedTopic(topic))
     const plain = reading(filter)
     const bits = group === undefined ? plain : reading(`$share/${group}/${filter}`) | (plain & (Act.receive << 8))
     const subscribing = Act.subscribe | Act.shared
@@ -232,8 +251,15 @@ export class ClientPermissions {
 
   #verdicts(requested: RequestedTopic): number {
     let verdicts = 0
-    for (const policy of this.#policies) verdicts |= verdict(policy, this.#subject, requested)
+    for (const policy of this.#policies) verdicts |= this.#verdict(policy, requested)
     return verdicts
+  }
+
+  #verdict(policy: Policy, requested: RequestedTopic): number {
+    const bits = verdict(policy, this.#subject, requested)
+    if (this.#withoutId === undefined) return bits
+    const other = verdict(policy, this.#withoutId, requested)
+    return (bits & other) | ((bits | other) & ~everyAction)
   }
 
   #renew(): void {

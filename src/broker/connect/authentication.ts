@@ -476,9 +476,14 @@ const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
 
-function credentialsOf({ clientId, remote, transport }: Peer, packet: PeerLogIn, turn: PasswordTurn): Credentials {
+function credentialsOf(
+  { clientId, remote, scheme, transport }: Peer,
+  packet: PeerLogIn,
+  turn: PasswordTurn,
+): Credentials {
   const { username, password } = packet
-  const { protocol = 'tcp', certificate } = transport
+  const { certificate } = transport
+  const protocol = scheme ?? transport.protocol ?? 'tcp'
   const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
   return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...(certificate && { certificate }) }
 }

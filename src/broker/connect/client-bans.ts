@@ -224,7 +224,7 @@ export class ClientBans {
       let steps = 0
       for (const client of watchdogs.keys()) {
         if (++steps % 64 === 0) yield
-        const isNamed = ids.has(undefined) || ids.has(client.clientId) || ids.has(client.requestedId)
+        const isNamed = ids.has(undefined) || ids.has(client.clientId)
         if (!client.session || client.state === 'closed' || !isNamed) continue
         checkClient(client, () => this.#disconnectIfBanned(client))
       }
@@ -237,9 +237,7 @@ export class ClientBans {
     const { clock, pastBans } = this.#parts
     // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
     const ban =
-      this.index.find(facts, clock.wall()) ??
-      this.index.find({ ...facts, client: client.requestedId ?? client.clientId }, clock.wall()) ??
-      pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
+      this.index.find(facts, clock.wall()) ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
     if (!ban) return
     this.counts.disconnected++
     this.#report(client, facts, ban, 'a banned client is disconnected')

@@ -49,7 +49,8 @@ export class ConnectedPeers {
   }
 
   /**
-   * Logs a peer in whose session ends with its connection, or closes it. Several such peers may have the same client id.
+   * Logs a peer in whose session ends with its connection, or closes it. Libraries have default ids, so its id may
+   * be that of any other client.
    * @param accept tells the client and sets the state `connected`. It gets the last data of an exchange such as SCRAM
    */
   logIn(peer: Peer, request: PeerLogIn, accept: (data: Uint8Array | undefined) => void): void {
@@ -57,8 +58,6 @@ export class ConnectedPeers {
     assert(watchdogs.has(peer) && peer.state === 'connecting' && !peer.session, 'an open peer logs in once')
     if (memory.refusesNew) return memory.refuse(peer)
     this.identify(peer, request, (data) => {
-      if (this.#bans.refuses(peer)) return
-      this.#avoidForeignId(peer)
       const sessionId = this.sessionIdOf(peer)
       if (this.refuses(peer, sessionId)) return
       this.attach(peer, new TransientSession(sessionId, peer, this.#parts))
@@ -66,18 +65,6 @@ export class ConnectedPeers {
       accept(data)
       watchdogs.get(peer)?.connectAccepted(now())
     })
-  }
-
-  /**
-   * Libraries have default ids, so a refusal would let one MQTT session lock out all their users. With another id, the peer gets
-   * nothing that rules and hooks allow for the id of that session.
-   */
-  #avoidForeignId(peer: Peer): void {
-    if (peer.listener.userNameAsClientId) return
-    while (this.#foreignSession(peer, this.sessionIdOf(peer))) {
-      peer.requestedId ??= peer.clientId
-      peer.clientId += '~'
-    }
   }
 
   /** Calls `then` when client id, user and tenant of the peer are known; else closes it. */
@@ -133,7 +120,7 @@ export class ConnectedPeers {
   /** The session of another user can be neither resumed nor ended, even while its client is offline. */
   #foreignSession(peer: Peer, sessionId: string): MqttError | undefined {
     const { sessions, host } = this.#parts
-    const session = sessions.get(sessionId)
+    const session = this.#takenSession(peer, sessionId)
     if (!session || !this.#isForeign(peer, session)) return undefined
     // It may have expired since the last tick.
     sessions.due(session, host.clock.now())
@@ -189,7 +176,7 @@ export class ConnectedPeers {
     session.username = peer.username
     session.account = this.accountOf(peer)
     session.authName = peer.listener.authName
-    session.rights = permissions.of(peer)
+    session.rights = permissions.of(peer, session)
     peer.session = session
     if (session instanceof TransientSession) {
       session.begin()

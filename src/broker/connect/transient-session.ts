@@ -15,6 +15,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   readonly owner: string
   readonly sinceSeconds: number
   readonly online = true
+  readonly sharesId = true
   readonly outbox = undefined
   connection: Peer | undefined
   username: string | undefined = undefined

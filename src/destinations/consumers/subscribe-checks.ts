@@ -1,6 +1,6 @@
 import { notAllowed } from '../../authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { clientInfo, type Peer } from '../../clients/peer.ts'
+import { type ClientFacts, clientInfo, type Peer } from '../../clients/peer.ts'
 import { originalOf } from '../../message/dead-letter-topic.ts'
 import { isAboutEvents } from '../../message/event-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
@@ -50,17 +50,19 @@ const mayNotCreate = new MqttError(
 /**
  * Checks the rules, and asks the host program about each filter, in order, as if each had come in its own packet [MQTT-3.8.4-5]. Hooks that answer at once
  * run in a loop: a packet can have thousands of filters, too many for recursion.
+ * @param subject whose permissions count, also after it has disconnected. `from` waits for the answers
  */
 export function authorizeFilters(
   { hooks, hookRunner }: SubscribeCheckParts,
   from: Peer,
   requests: readonly FilterToCheck[],
   then: () => void,
+  subject: ClientFacts = from,
 ): void {
-  checkPermissions(from, requests)
+  checkPermissions(subject, requests)
   if (!hooks.authorizeSubscribe) return then()
-  const info = clientInfo(from)
-  const questions = requests.flatMap((request) => hookFilters(request, from).map((asked) => ({ request, ...asked })))
+  const info = clientInfo(subject)
+  const questions = requests.flatMap((request) => hookFilters(request, subject).map((asked) => ({ request, ...asked })))
   let at = 0
   const proceed = (): void => {
     while (at < questions.length) {
@@ -80,7 +82,7 @@ export function authorizeFilters(
       if (state === 'asking') return void (state = 'later')
     }
     // A reload may have changed the permissions meanwhile.
-    checkPermissions(from, requests)
+    checkPermissions(subject, requests)
     then()
   }
   proceed()
@@ -132,7 +134,7 @@ function isReservedFilter(filter: string, hasTenant: boolean): boolean {
   return isTenantTopic(filter) || isPropertyEntry(filter)
 }
 
-function checkPermissions({ session, topicPrefix }: Peer, requests: readonly FilterToCheck[]): void {
+function checkPermissions({ session, topicPrefix }: ClientFacts, requests: readonly FilterToCheck[]): void {
   const { rights } = session!
   const permitted = { rights, hasTenant: topicPrefix !== undefined }
   for (const request of requests) {
@@ -145,7 +147,10 @@ function checkPermissions({ session, topicPrefix }: Peer, requests: readonly Fil
 }
 
 /** A hook is not asked about each delivery, so for dead letters it must also allow the topics of the lost messages. */
-function hookFilters({ entry, parsed, denied, destination }: FilterToCheck, { topicPrefix }: Peer): HookFilter[] {
+function hookFilters(
+  { entry, parsed, denied, destination }: FilterToCheck,
+  { topicPrefix }: ClientFacts,
+): HookFilter[] {
   if (parsed === undefined || denied) return []
   const prefix = topicPrefix?.text ?? ''
   const withOriginals = (filter: string): string[] =>

@@ -1,3 +1,4 @@
+import type { ClientFacts } from '../../clients/peer.ts'
 import type { ErrorCode } from '../wire/errors.ts'
 
 /** A way to assign partitions, with the input of one member for it. */
@@ -16,7 +17,7 @@ export interface MemberClaim {
 }
 
 export interface JoinRequest extends MemberClaim {
-  readonly clientId: string
+  readonly client: ClientFacts
   readonly host: string
   readonly sessionMs: number
   readonly rebalanceMs: number
@@ -57,8 +58,8 @@ export const consumerProtocol = 'consumer'
 const memberSize = 6000
 const entrySize = 300
 
-export function sizeOfMember({ clientId, instanceId, protocolType, protocols, topics }: JoinRequest): number {
-  const texts = [clientId, instanceId ?? '', protocolType, ...topics, ...protocols.map(({ name }) => name)]
+export function sizeOfMember({ client, instanceId, protocolType, protocols, topics }: JoinRequest): number {
+  const texts = [client.clientId, instanceId ?? '', protocolType, ...topics, ...protocols.map(({ name }) => name)]
   const textBytes = texts.reduce((sum, text) => sum + entrySize + 2 * text.length, 0)
   return protocols.reduce((sum, { metadata }) => sum + metadata.length, memberSize + textBytes)
 }

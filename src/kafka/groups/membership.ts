@@ -4,7 +4,7 @@ import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, bytes, int16, int32, int8, nullableString, string, struct } from '../wire/fields.ts'
 import type { Coordinator } from './coordinator.ts'
-import { maxMembers } from './group.ts'
+import { type Group, maxMembers } from './group.ts'
 import {
   type Answer,
   consumerProtocol,
@@ -16,7 +16,15 @@ import {
   subscribedTopics,
 } from './member.ts'
 import { affectedGroups } from './named-groups.ts'
-import { deniedTopics, qualifyingTopics, revocationTest, topicsOfOthers } from './permissions.ts'
+import {
+  checkWidening,
+  deniedTopics,
+  isWithin,
+  qualifyingTopics,
+  revocationTest,
+  topicsOfOthers,
+  wideningBy,
+} from './permissions.ts'
 
 export const findCoordinator = {
   key: 10,
@@ -177,20 +185,36 @@ function admit(
   answer: Answer<Joined>,
 ): void {
   const { peer } = call
-  const ofOthers = (): string[] | undefined =>
-    topicsOfOthers(peer, affectedGroups(coordinator.groups(peer, name), request))
-  const asked = new Set([...request.topics, ...(ofOthers() ?? [])])
-  deniedTopics(coordinator.context, peer, name, [...asked], 'use', (denied) => {
-    const needed = ofOthers()
-    if (denied.size > 0 || needed === undefined) {
-      coordinator.group(peer, name)?.leave(request)
-      return answer(ErrorCode.groupAuthorizationFailed)
-    }
-    // Another user may have joined while the hook was asked.
-    if (!needed.every((topic) => asked.has(topic))) return answer(ErrorCode.coordinatorLoadInProgress)
-    asked.clear()
+  mayJoin(coordinator, peer, name, request, (errorCode) => {
+    if (peer.state === 'closed') return
+    if (errorCode === ErrorCode.groupAuthorizationFailed) coordinator.group(peer, name)?.leave(request)
+    if (errorCode !== ErrorCode.none) return answer(errorCode)
     call.onClosed = () => coordinator.group(peer, name)?.abandon(answer)
     coordinator.join(peer, name, request, answer)
+  })
+}
+
+/** Each user in a group needs the permission for the topics of all others. */
+function mayJoin(
+  coordinator: Coordinator,
+  peer: Peer,
+  name: string,
+  request: JoinRequest,
+  then: (errorCode: ErrorCode) => void,
+): void {
+  const { context } = coordinator
+  const groups = (): Group[] => affectedGroups(coordinator.groups(peer, name), request)
+  const asked = new Set([...request.topics, ...(topicsOfOthers(peer, groups()) ?? [])])
+  const widening = wideningBy(request, groups())
+  deniedTopics(context, peer, name, [...asked], 'use', (denied) => {
+    if (denied.size > 0) return then(ErrorCode.groupAuthorizationFailed)
+    checkWidening(context, peer, name, widening, (mayAll) => {
+      const needed = topicsOfOthers(peer, groups())
+      if (!mayAll || needed === undefined) return then(ErrorCode.groupAuthorizationFailed)
+      // Another user may have joined meanwhile.
+      const isChecked = needed.every((topic) => asked.has(topic)) && isWithin(wideningBy(request, groups()), widening)
+      then(isChecked ? ErrorCode.none : ErrorCode.coordinatorLoadInProgress)
+    })
   })
 }
 
@@ -200,9 +224,11 @@ function parseJoin(peer: Peer, sent: RequestOf<typeof joinGroup>): Omit<JoinRequ
   if (protocols.length > maxProtocols) return ErrorCode.inconsistentGroupProtocol
   const topics = protocolType === consumerProtocol ? subscribedTopics(protocols) : []
   if (topics === undefined) return ErrorCode.inconsistentGroupProtocol
+  const { clientId, username, topicPrefix, remote, version, session } = peer
   return {
     ...claimOf(peer, sent),
-    clientId: peer.clientId,
+    // A copy, so that a member does not keep its closed connection.
+    client: { clientId, username, topicPrefix, remote, version, session },
     host: addressOf(peer),
     sessionMs,
     rebalanceMs: rebalanceMs > 0 ? rebalanceMs : sessionMs,

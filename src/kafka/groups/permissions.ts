@@ -1,25 +1,32 @@
 import { notAllowed } from '../../authorization/authorization.ts'
-import type { Peer } from '../../clients/peer.ts'
+import { checkClient, type ClientFacts, type Peer } from '../../clients/peer.ts'
 import { shownAddress } from '../../destinations/address.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
   type FilterToCheck,
 } from '../../destinations/consumers/subscribe-checks.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { inOrder } from '../../util/in-order.ts'
 import type { KafkaContext } from '../api.ts'
 import type { Group } from './group.ts'
-import { consumerProtocol } from './member.ts'
+import { consumerProtocol, type JoinRequest } from './member.ts'
 
 // A group has no rules of its own. Using it for a topic needs the permission to subscribe to `$share/GROUP/$stream/TOPIC`.
 
 /** Each filter has a copy of the group's name, so those of a whole request could fill the heap. */
 const filtersPerStep = 16
+const deniedToMember = new MqttError(
+  Reason.notAuthorized,
+  'godwit',
+  'another user in the group may not read this topic',
+)
 
 /**
  * Asks the rules and the hook. A name that no stream can have needs no permission.
  * @param purpose `filter`: a denial only hides something, so it is not counted or audited
+ * @param subject whose permissions count
  */
 export function deniedTopics(
   { broker, topics }: KafkaContext,
@@ -28,6 +35,7 @@ export function deniedTopics(
   names: readonly string[],
   purpose: 'use' | 'filter',
   then: (denied: ReadonlySet<string>) => void,
+  subject: ClientFacts = peer,
 ): void {
   if (peer.state === 'closed') return
   const valid = [...new Set(names)].filter((name) => topics.baseOf(peer, name) !== undefined)
@@ -39,14 +47,15 @@ export function deniedTopics(
   const refused = new Set<string>()
   const step = (first: number, next: () => void): void => {
     const checks = valid.slice(first, first + filtersPerStep).map(checkOf)
-    authorizeFilters(broker.parts, peer, checks, () => {
+    const noteDenials = (): void => {
       for (const [at, { entry, denied }] of checks.entries()) {
         if (!denied) continue
         if (refused.size === 0 && purpose === 'use') countRefusedFilter(broker.parts, peer, entry.filter, denied)
         refused.add(valid[first + at]!)
       }
       next()
-    })
+    }
+    authorizeFilters(broker.parts, peer, checks, noteDenials, subject)
   }
   const firsts = Array.from({ length: Math.ceil(valid.length / filtersPerStep) }, (_, at) => at * filtersPerStep)
   inOrder(firsts, step, () => then(refused))
@@ -108,6 +117,61 @@ export function topicsOfOthers(peer: Peer, groups: readonly Group[]): string[] |
     .filter(({ request }) => request.owner !== peer.session!.owner)
   if (others.some(({ request }) => request.protocolType !== consumerProtocol)) return undefined
   return [...new Set(others.flatMap(({ request }) => request.topics))]
+}
+
+/** The topics of a group after a join, and by owner the other users for whom some of them are new. */
+interface Widening {
+  readonly topics: ReadonlySet<string>
+  readonly users: ReadonlyMap<string, AffectedUser>
+}
+
+interface AffectedUser {
+  readonly client: ClientFacts
+  readonly known: ReadonlySet<string>
+}
+
+/** @param groups those that the join unites */
+export function wideningBy(request: JoinRequest, groups: readonly Group[]): Widening {
+  const requests = groups.map(({ members }) => [...members.values()].map((member) => member.request))
+  const topics = topicsIn([request, ...requests.flat()])
+  const users = new Map<string, AffectedUser>()
+  for (const ofGroup of requests) {
+    const known = topicsIn(ofGroup)
+    if (known.size === topics.size) continue
+    for (const { owner, client } of ofGroup) if (owner !== request.owner) users.set(owner, { client, known })
+  }
+  return { topics, users }
+}
+
+function topicsIn(requests: readonly JoinRequest[]): Set<string> {
+  return new Set(requests.flatMap(({ topics }) => topics))
+}
+
+export function isWithin({ topics, users }: Widening, checked: Widening): boolean {
+  const hasNoOtherTopic = users.size === 0 || [...topics].every((topic) => checked.topics.has(topic))
+  return hasNoOtherTopic && [...users.keys()].every((owner) => checked.users.has(owner))
+}
+
+/** Whether all users may read the added topics. Otherwise the join would lock them out of their group. */
+export function checkWidening(
+  context: KafkaContext,
+  peer: Peer,
+  group: string,
+  { topics, users }: Widening,
+  then: (mayAll: boolean) => void,
+): void {
+  const { parts } = context.broker
+  const step = ({ client, known }: AffectedUser, next: () => void): void => {
+    const decide = ([denied]: ReadonlySet<string>): void => {
+      // One user in each turn, so that other clients do not wait.
+      if (denied === undefined) return parts.clock.endOfTurn(() => checkClient(peer, next))
+      countRefusedFilter(parts, peer, `$share/${group}/$stream/${denied}`, deniedToMember)
+      then(false)
+    }
+    const added = [...topics].filter((topic) => !known.has(topic))
+    deniedTopics(context, peer, group, added, 'filter', decide, client)
+  }
+  inOrder([...users.values()], step, () => then(true))
 }
 
 export function topicOf(address: string): string {
