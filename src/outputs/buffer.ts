@@ -123,6 +123,10 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     return Math.min(this.#log.durable, this.limit)
   }
 
+  get storedEnd(): number {
+    return Math.min(this.#log.end, this.limit)
+  }
+
   /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */
   read(from: number, blocks: boolean): OutputRecord | undefined {
     const log = this.#log

@@ -27,6 +27,8 @@ export interface OutputSource {
   readonly progress: OutputProgress
   /** Messages before this offset are durable. */
   readonly end: number
+  /** With the messages that wait for a sync, as all do after a start. */
+  readonly storedEnd: number
   readonly losses?: OutputLosses | undefined
   /** The source on this node with which the output continues after `end`, and its first offset then. */
   following(): { readonly source: OutputSource; readonly from: number } | undefined

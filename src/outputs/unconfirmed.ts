@@ -27,8 +27,8 @@ export class UnconfirmedBatch {
 
   /** Where such a batch was sent. Undefined: there is none. */
   get place(): string | undefined {
-    const { progress, end } = this.#source
-    if (progress.offset >= end || periodStart(progress) === undefined) this.#isLost = false
+    const { progress, storedEnd } = this.#source
+    if (progress.offset >= storedEnd || periodStart(progress) === undefined) this.#isLost = false
     return this.#isLost ? progress.periods!.at(-1)!.place : undefined
   }
 

@@ -1,5 +1,5 @@
 // @run slow
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Message } from '../../src/message/message.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
@@ -377,6 +377,15 @@ describe('the position in a database', () => {
     expect(story.tell(steps)).toBe('A 0-1')
     expect(story.stats).toMatchObject({ state: 'blocked', problem: expect.stringContaining('--to 1') as string })
     expect([story.tell(remedy), story.stats.state]).toEqual([result, 'running'])
+  })
+
+  test('an unconfirmed batch is remembered by an output that starts before the first sync', () => {
+    const story = new Story('a')
+    story.tell('1 mute 1')
+    const slowDisk = vi.spyOn(story.cluster, 'syncMs').mockReturnValue(3000)
+    story.tell('boot:a to:B')
+    slowDisk.mockRestore()
+    expect([story.tell('wait up wait 1'), story.stats.state]).toEqual(['A 0-1', 'blocked'])
   })
 
   test.each([

@@ -142,6 +142,10 @@ class ModelSource implements OutputSource {
     return this.records.length
   }
 
+  get storedEnd(): number {
+    return this.end
+  }
+
   crash(): void {
     this.#crashes++
     this.states = [this.#world.random.pick(this.states)]
