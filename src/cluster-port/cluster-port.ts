@@ -154,6 +154,13 @@ export type SessionDecision =
   | { readonly epoch: number }
   | { readonly refused: Reason; readonly why: string; readonly serverReference?: string | undefined }
 
+/** The sessions that other nodes have for a client id. */
+export interface SessionsElsewhere {
+  readonly births: readonly number[]
+  /** `moves`: a node is not reachable, and may have begun a session. But none that was known here has moved there unnoticed. */
+  readonly known: 'all' | 'moves' | 'some'
+}
+
 /** State of a feature that a drain must move to other nodes. */
 export interface Drainable {
   /** Things that are still here. The drain is done at 0, and a falling number is progress. */
@@ -229,6 +236,9 @@ export interface Cluster {
     ended(session: Session): void
     /** Another node has a different persistent session of this client. */
     awaitsMerge(session: Session): boolean
+    /** Tells a session from others with its client id, and stays when it moves. Undefined without a cluster. */
+    birthOf(session: Session): number | undefined
+    sessionsElsewhere(clientId: string): SessionsElsewhere
     readonly heldIds: {
       /** A client has sent a PUBLISH with QoS 2. Releases the packet id if the session holds it for another message. */
       received(session: Session, packetId: number, message: Message, dup: boolean): void

@@ -25,7 +25,14 @@ export const alone: Cluster = {
   missedBy: () => undefined,
   nodes: { isDraining: () => false },
   leases: { risk: () => undefined, awaitsEvicted: () => false },
-  handover: { began() {}, ended() {}, awaitsMerge: () => false, heldIds: { received() {}, released() {} } },
+  handover: {
+    began() {},
+    ended() {},
+    awaitsMerge: () => false,
+    birthOf: () => undefined,
+    sessionsElsewhere: () => ({ births: [], known: 'all' }),
+    heldIds: { received() {}, released() {} },
+  },
   retained: { retains: () => true, isCopying: () => false, hasAllOf: () => true },
   forwarding: {
     assignSerial() {},

@@ -100,6 +100,10 @@ export interface AttachRequest {
   readonly positions?: Readonly<Record<string, number>> | undefined
   /** Stores the offset of a reader without a group for this time after it has left. */
   readonly keepSeconds?: number | undefined
+  /** With `keepSeconds`, in a cluster: tells the session from others with its client id. */
+  readonly birth?: number | undefined
+  /** The session continues the position of another one, because the two were merged or will be. */
+  readonly inherits?: boolean | undefined
   /** Ends after the messages that the stream has now. */
   readonly isFinite?: boolean | undefined
 }

@@ -24,9 +24,9 @@ import { rankedNodes } from '../util/hash.ts'
 import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
-import { placeReader, withRestartNotice } from './stream/identity.ts'
+import { attachReader } from './stream/identity.ts'
 import { KnownReaders } from './stream/known-readers.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
+import { SessionPositions } from './stream/session-positions.ts'
 import { convertSession } from './format-4.ts'
 import {
   addressOfKey,
@@ -85,6 +85,7 @@ export class Destinations {
   readonly #channel: Channel
   readonly #remote: RemoteDestinations
   readonly #votes: StreamVotes
+  readonly #positions: SessionPositions
   /** Since when a configured destination is missing, or a hosted one is outranked. */
   readonly #conditionSinceMs = new Map<string, number>()
   /** When another node last had each configured destination. */
@@ -135,6 +136,7 @@ export class Destinations {
     const destinations = destinationContext(parts, channel)
     this.kafkaGroups = destinations.kafkaGroups
     this.tasks = destinations.tasks
+    this.#positions = new SessionPositions(parts, this, destinations.groupStarts)
     this.#context = {
       parts,
       destinations,
@@ -264,7 +266,8 @@ export class Destinations {
   }
 
   /** Undefined: the node is not reachable. @throws MqttError */
-  attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
+  attach(node: string, consumer: Consumer, asked: AttachRequest, attached: Attached): Attachment | undefined {
+    const request = this.#positions.withSession(asked)
     if (node === this.self) return this.#attachHere(consumer, request, attached)
     const attachment = this.#remote.attach(node, consumer, request, attached)
     if (attachment === undefined) this.#context.destinations.groupStarts.unreached(request)
@@ -279,6 +282,7 @@ export class Destinations {
     if (this.#parts.cluster.ready) this.earlyMessages.tick()
     this.formerFilters.tick()
     this.moves.tick(nowMs)
+    this.#positions.tick(nowMs)
     const wallMs = this.clock.wall()
     for (const hosted of this.#nextToTick()) {
       if (hosted.isLeaving) continue
@@ -350,7 +354,9 @@ export class Destinations {
     const stream = destination instanceof MessageStream ? destination : undefined
     const id = stream && hosted.state.id
     const [attachment, offset] = stream
-      ? this.#attachReader(stream, hosted.state, consumer, request)
+      ? this.#positions.attach(stream, request, () =>
+          attachReader(this.#parts, this.#context, stream, hosted.state, consumer, request),
+        )
       : destination.attach(consumer, request)
     hosted.markUsed()
     // Consumers must be able to empty a full disk.
@@ -364,32 +370,6 @@ export class Destinations {
     const definition = this.hosted.get(request.address)?.state.definition ?? this.configured.get(request.address)
     if (!definition && request.create !== undefined) checkTenantLimit(this.#parts, this.hosted, request)
     return definition && this.consumerFilters.check(request, definition)?.slice(0, maxWarningChars)
-  }
-
-  /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
-  #attachReader(
-    stream: MessageStream,
-    state: DestinationState,
-    consumer: Consumer,
-    asked: AttachRequest,
-  ): readonly [Attachment, number] {
-    const { address, client, group, resets } = asked
-    const isWhole = this.directory.partsOf(address) <= 1
-    const key = stream.offsetKeyOf(asked)
-    const known = stream.storedReader(key)
-    const hasLostOffset =
-      isWhole && key !== undefined && !known && this.#context.knownReaders.hasReadOther(key, state.id ?? '')
-    const { request, isNew } = placeReader(asked, state, hasLostOffset, this.clock.wall())
-    const isRestarted = isNew && isWhole
-    const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)
-    const attached = stream.attach(isRestarted || isUntold ? withRestartNotice(consumer) : consumer, request)
-    if (!isRestarted) return attached
-    const created = known ? undefined : stream.storedReader(key)
-    if (created) created.restartOffset = created.offset
-    const why = 'the stream was created again or restored: reading begins with its oldest new message'
-    this.#parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
-    this.#parts.events.subscriptionWarning(client, address, why)
-    return attached
   }
 
   /** The arguments of `declare` for a destination that a consumer needs. @throws MqttError */

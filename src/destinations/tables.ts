@@ -125,6 +125,8 @@ export interface StoredOffset {
   readonly commit?: OffsetCommit | undefined
   /** For a client: how long the offset is kept after it has left. */
   readonly keepSeconds?: number | undefined
+  /** See `StreamReader.birth`. */
+  readonly birth?: number | undefined
   readonly owner?: string | undefined
 }
 

@@ -68,6 +68,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readsLost = false
   /** Set by a cluster, whose other nodes must know which queues are full. */
   queueChanged: SessionContext['queueChanged'] = () => {}
+  /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
+  onEnd = (_session: Session): void => {}
+  /** Another session of its client was merged into this one. */
+  onMerge = (_session: Session): void => {}
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly messageRoom: MessageRoom
@@ -465,6 +469,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
    * record.
    */
   end(session: Session): Lsn {
+    this.onEnd(session)
     this.#remove(session)
     this.#fireWill(session)
     this.#ending = session

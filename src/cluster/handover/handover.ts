@@ -1,4 +1,4 @@
-import type { SessionDecision, SessionRequest } from '../../cluster-port/cluster-port.ts'
+import type { SessionDecision, SessionRequest, SessionsElsewhere } from '../../cluster-port/cluster-port.ts'
 import type { Message } from '../../message/message.ts'
 import { Reason } from '../../message/reason.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
@@ -8,7 +8,7 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { ImportBuffer } from './imported-session.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
-import { isLater, movedEpoch } from './epochs.ts'
+import { birthOf, isLater, movedEpoch } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
 import { readSessionSnapshot } from './snapshot-frame.ts'
 import {
@@ -218,6 +218,20 @@ export class Handover implements ClusterModule {
   awaitsMerge({ clientId, epoch }: Session): boolean {
     const other = this.#context.bestClaim(clientId)
     return other?.persistent === true && !isLater(epoch, other.epoch)
+  }
+
+  birthOf({ epoch }: Session): number {
+    return birthOf(epoch)
+  }
+
+  sessionsElsewhere(clientId: string): SessionsElsewhere {
+    const { claims, missedMoves, nodes } = this.#parts
+    const births = this.#context.claimsOf(clientId).map(({ epoch }) => birthOf(epoch))
+    const areCurrent = (all: Iterable<NodeId>): boolean => [...all].every((node) => nodes.isCurrent(node))
+    if (this.#importer.has(clientId)) return { births, known: 'some' }
+    if (areCurrent(nodes.all())) return { births, known: 'all' }
+    const hasMoved = this.#context.relayedEpoch(clientId) > 0 || missedMoves.epochOf(claims.keyOf(clientId)) > 0
+    return { births, known: !hasMoved && nodes.hasAllTables() && areCurrent(nodes.reachable()) ? 'moves' : 'some' }
   }
 
   /** Are the subscriptions of the session left out of this node's table? */

@@ -51,22 +51,32 @@ export class GroupStarts {
   }
 
   /** A persistent session has subscribed, or has lost its offset. Sessions leave half of the rows to groups. */
-  setSession(key: string, start: StreamStart | undefined): void {
+  setSession(key: string, birth: number | undefined, start: StreamStart | undefined): void {
     const time = start === 'latest' ? { atMs: this.#clock.wall() } : start
     const isKept = typeof time === 'object' && 'atMs' in time && this.rows.size < maxRows / 2
-    this.rows.set(sessionKeyOf(key), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+    this.rows.set(sessionKeyOf(key, birth), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
   }
 
   /** The node of a stream is not reachable, so that of the subscriber notes the start. */
-  unreached({ address, client, group, keepSeconds, resets, start = 'latest' }: AttachRequest): void {
+  unreached({ address, client, group, keepSeconds, birth, resets, start = 'latest' }: AttachRequest): void {
     if (address.startsWith('$stream/') && group === undefined && keepSeconds !== undefined && resets === true)
-      this.setSession(`${address}/client/${client}`, start)
+      this.setSession(`${address}/client/${client}`, birth, start)
   }
 
   /** For a partition without an offset of a resumed session. @param key of that offset */
-  sessionStart(key: string): StreamStart {
-    const atMs = this.rows.get(sessionKeyOf(key))
+  sessionStart(key: string, birth: number | undefined): StreamStart {
+    const atMs = this.rows.get(sessionKeyOf(key, birth))
     return atMs === undefined ? 'earliest' : { atMs }
+  }
+
+  /** Notes that a session contains another one, whose positions it continues. */
+  setMerged(client: string, birth: number | undefined, isMerged: boolean): void {
+    if (birth !== undefined && this.isMerged(client, birth) !== isMerged)
+      this.rows.set(mergeKeyOf(client, birth), isMerged ? 1 : undefined)
+  }
+
+  isMerged(client: string, birth: number | undefined): boolean {
+    return birth !== undefined && this.rows.size > 0 && this.rows.get(mergeKeyOf(client, birth)) !== undefined
   }
 
   end(stream: MessageStream, group: string): void {
@@ -74,9 +84,13 @@ export class GroupStarts {
   }
 }
 
-function sessionKeyOf(key: string): string {
+function mergeKeyOf(client: string, birth: number): string {
+  return `$session/merged/${birth}/${client}`
+}
+
+function sessionKeyOf(key: string, birth: number | undefined): string {
   const address = addressOfKey(key)
-  return baseAddress(address) + key.slice(address.length)
+  return baseAddress(address) + (birth === undefined ? '' : `/${birth}`) + key.slice(address.length)
 }
 
 function keysOf({ address }: MessageStream, group: string) {

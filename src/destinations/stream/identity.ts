@@ -1,20 +1,51 @@
+import type { BrokerServices } from '../../broker-services.ts'
 import { Message } from '../../message/message.ts'
 import { propertyName } from '../added-properties.ts'
-import type { AttachRequest, Consumer } from '../consumer.ts'
+import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
+import type { HostContext } from '../hosted-destination.ts'
+import { clientIdOf } from '../../sessions/client-key.ts'
 import type { DestinationState } from '../tables.ts'
 import { isLostInRestore } from './start.ts'
+import type { MessageStream } from './stream.ts'
 
 // An offset is valid only in the stream that gave it. A connected reader knows the identity of that stream
 // (`AttachRequest.positions`). For the others, `KnownReaders` has it.
 
 const restartProperty = Uint8Array.of(...propertyName('stream-restarted'), 0, 1, 0x31)
 
+/** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
+export function attachReader(
+  parts: Pick<BrokerServices, 'clock' | 'host' | 'events'>,
+  { directory, knownReaders }: HostContext,
+  stream: MessageStream,
+  state: DestinationState,
+  consumer: Consumer,
+  asked: AttachRequest,
+): readonly [Attachment, number] {
+  const { address, client, group, resets } = asked
+  const isWhole = directory.partsOf(address) <= 1
+  const key = stream.offsetKeyOf(asked)
+  const known = stream.storedReader(key)
+  const hasLostOffset = isWhole && key !== undefined && !known && knownReaders.hasReadOther(key, state.id ?? '')
+  const { request, isNew } = placeReader(asked, state, hasLostOffset, parts.clock.wall())
+  const isRestarted = isNew && isWhole
+  const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)
+  const attached = stream.attach(isRestarted || isUntold ? withRestartNotice(consumer) : consumer, request)
+  if (!isRestarted) return attached
+  const created = known ? undefined : stream.storedReader(key)
+  if (created) created.restartOffset = created.offset
+  const why = 'the stream was created again or restored: reading begins with its oldest new message'
+  parts.host.log.warn({ address, client: clientIdOf(client), group }, why)
+  parts.events.subscriptionWarning(client, address, why)
+  return attached
+}
+
 /**
  * Where a consumer continues in a stream. Offsets before its first one, and those in its gaps, are of messages that it never had.
  * @param hasLostOffset its offset was stored in another stream with this address, and is not in this one
  * @returns `isNew`: it has read another stream with this address, so it begins with the oldest message
  */
-export function placeReader(
+function placeReader(
   request: AttachRequest,
   { id = '', first = 0, gaps = [] }: DestinationState,
   hasLostOffset: boolean,
@@ -31,7 +62,7 @@ export function placeReader(
 }
 
 /** Adds the user property `stream-restarted` to the first message. */
-export function withRestartNotice(consumer: Consumer): Consumer {
+function withRestartNotice(consumer: Consumer): Consumer {
   let isTold = false
   return {
     get ready() {

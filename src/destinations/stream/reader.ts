@@ -18,6 +18,8 @@ export class StreamReader implements DispatchPolicy {
   /** The key of its stored offset. Undefined: it ends with its consumer. */
   key: string | undefined = undefined
   keepSeconds: number | undefined = undefined
+  /** Of the session whose position it is. Undefined: any session with the client id may continue it. */
+  birth: number | undefined = undefined
   /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
   owner: string | undefined = undefined
   /** Set by `MessageStream.setCommit`. */
@@ -110,13 +112,18 @@ export class StreamReader implements DispatchPolicy {
 
   /** Records the offset if it has changed. */
   save(): void {
-    const { key, offset, keepSeconds, owner, commit } = this
+    const { key, offset, keepSeconds, birth, owner, commit } = this
     if (key === undefined) return
     this.dispatcher.save()
     const { offsets } = this.#stream.context.tables
     const saved = offsets.get(key)
-    if (offset !== saved?.offset || keepSeconds !== saved.keepSeconds || commit !== saved.commit)
-      offsets.set(key, { offset, keepSeconds, owner, commit })
+    if (
+      offset !== saved?.offset ||
+      keepSeconds !== saved.keepSeconds ||
+      birth !== saved.birth ||
+      commit !== saved.commit
+    )
+      offsets.set(key, { offset, keepSeconds, birth, owner, commit })
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────

@@ -221,15 +221,17 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.setCommit(reader, undefined)
     if (why !== Detached.deleted) this.storedChanged(key, false)
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
-    if (why !== Detached.deleted && reader.group === undefined) this.#context.groupStarts.setSession(key, undefined)
+    if (why !== Detached.deleted && reader.group === undefined)
+      this.#context.groupStarts.setSession(key, reader.birth, undefined)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
   }
 
-  restoreReader(key: string, { offset, keepSeconds, owner, commit }: StoredOffset): void {
+  restoreReader(key: string, { offset, keepSeconds, birth, owner, commit }: StoredOffset): void {
     const reader = this.#addReader(key, Math.min(offset, this.log.end), owner)
     reader.keepSeconds = keepSeconds
+    reader.birth = birth
     this.setCommit(reader, commit)
   }
 
@@ -284,17 +286,17 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   #readerOf(request: AttachRequest): StreamReader {
-    const { owner = anonymous, start = 'latest', resets, keepSeconds, isFinite } = request
+    const { owner = anonymous, start = 'latest', resets, keepSeconds, birth, isFinite } = request
     const key = this.offsetKeyOf(request)
     const known = this.storedReader(key)
     const { groupStarts } = this.#context
     let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
     // Clocks can be set, so the time skips only messages that were here before this node was reachable again.
     if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
-      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key)), this.#linkedEnd))
+      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key, birth)), this.#linkedEnd))
     const reader = known ?? this.#newReader(key, offset, owner)
     if (key !== undefined && resets === true)
-      groupStarts.setSession(key, this.partition === undefined ? undefined : start)
+      groupStarts.setSession(key, birth, this.partition === undefined ? undefined : start)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end
