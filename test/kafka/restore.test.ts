@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { groupSummaryOf } from '../../src/admin/destinations/stats.ts'
 import { storedValues } from '../../src/admin/topics/values.ts'
-import type { StreamDefinition } from '../../src/destinations/definition.ts'
+import { streamDefaults, type StreamDefinition } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import { offsetCommit, offsetFetch } from '../../src/kafka/groups/offsets.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
@@ -145,3 +145,24 @@ test.for([0.5, 2, 5])('partitions keep their nodes and messages if the power fai
   expect([disk.list('').includes('restored'), broker.destinations.hosted.size]).toEqual([false, 0])
   expect(from('earliest').sort((a, b) => +a - +b)).toEqual(numbers(0, 12))
 })
+
+test.for(['a', 'ab'])(
+  'a stream that the backup lacks reuses no offset if it is created after a restart of %s',
+  (nodes) => {
+    const { cluster, backUp, read } = start(nodes)
+    const restores = [...nodes].map(backUp)
+    const declare = (): void => {
+      const { broker, process } = cluster.machine('a')
+      process.enter(() => broker.destinations.declare(stream, { ...streamDefaults, filter: 't/#' }, 'api'))
+      cluster.run(3000)
+    }
+    declare()
+    cluster.send('a', numbers(0, 3))
+    for (const node of nodes) cluster.crash(node)
+    for (const restore of restores) restore()
+    for (const node of nodes) cluster.powerCycle(node)
+    declare()
+    cluster.send('a', numbers(3, 8))
+    expect(read('a', 3)).toEqual(numbers(3, 8))
+  },
+)
