@@ -13,7 +13,7 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { Lsn, RecoveredSession } from '../store/port.ts'
 import { anonymous, ownerOf, type Quota, userOfOwner, fitQuotas } from '../store/quotas.ts'
 import { dropSeconds } from '../store/store-time.ts'
-import { isDestinationKey } from './address.ts'
+import { baseAddress, isDestinationKey } from './address.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
@@ -193,12 +193,14 @@ export class DeadLetters extends StoredMessages {
   /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
   add(loss: MessageLoss, destination: string, message: Message, failures: number, detail?: string): void {
     this.onLetter?.(loss, destination, true)
-    // A queue for `$dlq/#` would get its own dead letters without end.
-    const letter = this.#letter(loss, destination, message, failures, detail)
+    // The partition is not named: a replay selects it again by the key.
+    const source = destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
+    const letter = this.#letter(loss, source, message, failures, detail)
     const isRejected = detail !== undefined
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
     letter.sender = letterSender(owner, message)
     this.#keep([letter, owner, isRejected ? message.sender : undefined])
+    // A queue for `$dlq/#` would get its own dead letters without end.
     if (!isDeadLetter(message.topic)) this.#context.publish(letter)
   }
 

@@ -151,3 +151,29 @@ describe('a queue that the operator defines for a tenant', () => {
     expect(destinationsSchema('queue').safeParse(section).error?.issues[0]?.message).toContain(message)
   })
 })
+
+test.each([
+  [queue, queue],
+  [stream, `$share/g:1/${stream}`],
+])('the dead letters of all partitions of %s name one source', (address, filter) => {
+  const cluster = start('a')
+  const settings = { filter: '$tenant/north/t/#', partitions: 3, maxDeliveries: 1 }
+  const defaults = address === queue ? queueDefaults : streamDefaults
+  const { broker, process } = cluster.machine('a')
+  process.enter(() => broker.destinations.declare(`${address}@north`, { ...defaults, ...settings }, 'api'))
+  cluster.run(6000)
+  const watcher = cluster.consume('a', '$dlq/#', { username: ann })
+  const worker = cluster.consume('a', filter, { username: ann, acks: false })
+  const letters: unknown[] = []
+  worker.onPacket = (packet) => packet.cmd === 'publish' && worker.answer(packet, 0x80)
+  watcher.onPacket = (packet) => packet.cmd === 'publish' && letters.push(packet.properties?.userProperties)
+  send(
+    cluster,
+    'a',
+    ann,
+    numbers(0, 9).map((n) => `t/${n}`),
+  )
+  cluster.run(2000)
+  const named = { 'dlq-source': `${filter}@north`, 'dlq-client': `${filter}@north` }
+  expect(letters).toMatchObject(numbers(0, 9).map(() => named))
+})
