@@ -109,3 +109,15 @@ test('a session keeps the position of one that was merged into it, also after re
   cluster.run(8000)
   expect(resume('b')).toEqual(['1', '2'])
 })
+
+test('a position follows its stream and a drained session, and is then freed', () => {
+  const { cluster, remove, positions } = start()
+  cluster.configure(stream, { node: 'b' })
+  const drained = cluster.drain('a')
+  cluster.until(() => drained() !== undefined)
+  cluster.run(8000)
+  expect([cluster.hostsOf(stream), positions()]).toEqual([['b'], 1])
+  remove(['b', 'c'].find((node) => cluster.machine(node).broker.sessions.get('r'))!)
+  cluster.run(8000)
+  expect(positions()).toBe(0)
+})
