@@ -192,9 +192,9 @@ export class DeadLetters extends StoredMessages {
 
   /** Records a dead letter of a queue or stream now. Not while the record of a message is being written. */
   add(loss: MessageLoss, destination: string, message: Message, failures: number, detail?: string): void {
-    this.onLetter?.(loss, destination, true)
     // The partition is not named: a replay selects it again by the key.
     const source = destination.replace(/\$(?:queue|stream)\/[^/]+$/, baseAddress)
+    this.onLetter?.(loss, source, true)
     const letter = this.#letter(loss, source, message, failures, detail)
     const isRejected = detail !== undefined
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)

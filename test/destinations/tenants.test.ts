@@ -165,6 +165,8 @@ test.each([
   const watcher = cluster.consume('a', '$dlq/#', { username: ann })
   const worker = cluster.consume('a', filter, { username: ann, acks: false })
   const letters: unknown[] = []
+  const reported = new Set<string>()
+  broker.parts.deadLetters.onLetter = (_, source) => reported.add(source)
   worker.onPacket = (packet) => packet.cmd === 'publish' && worker.answer(packet, 0x80)
   watcher.onPacket = (packet) => packet.cmd === 'publish' && letters.push(packet.properties?.userProperties)
   send(
@@ -175,5 +177,6 @@ test.each([
   )
   cluster.run(2000)
   const named = { 'dlq-source': `${filter}@north`, 'dlq-client': `${filter}@north` }
+  expect([...reported]).toEqual([`${filter}@north`])
   expect(letters).toMatchObject(numbers(0, 9).map(() => named))
 })
