@@ -49,7 +49,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     tables,
     formats: parts.formats,
     groupStarts: new GroupStarts(tables.groupStarts, channel, clock),
-    kafkaGroups: { members: () => 0 },
+    kafkaGroups: { members: () => 0, areKnown: () => channel.reachesAll() },
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
     ),

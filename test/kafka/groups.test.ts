@@ -231,6 +231,14 @@ test('offsets expire only while the group has no members, and then all its memor
   expect([member.fetch().offset, sessionQuota.used]).toEqual([-1, used])
 })
 
+test('offsets do not expire while their node cannot tell whether the group has members', () => {
+  const cluster = start([host, first], { limits: { unusedSeconds: 4 } })
+  new Consumer(cluster, first).lead({ sessionMs: 60_000 }).commit(0)
+  cluster.partition([host], [first])
+  cluster.run(20_000)
+  expect(streamOf(cluster).group('g')).toBeDefined()
+})
+
 test('requests for more than 1,000 members or groups are refused', () => {
   const client = new Consumer(start())
   const many = Array.from({ length: 1001 }, () => client.claim)

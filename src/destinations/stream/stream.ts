@@ -35,7 +35,7 @@ export interface StreamContext extends DestinationContext {
   readonly quotas: Quotas
   readonly groupStarts: GroupStarts
   /** Their members read with their own offsets, so no dispatcher knows them. */
-  readonly kafkaGroups: { members: (address: string, group: string) => number }
+  readonly kafkaGroups: { members: (address: string, group: string) => number; areKnown: () => boolean }
   /** Counts the memory of stored offsets. */
   readonly sessionQuota: Quota
 }
@@ -250,7 +250,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     for (const reader of this.readers) {
       reader.dispatcher.tick(nowMs)
       reader.save()
-      if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
+      const mayBeUsed = reader.commit !== undefined && !this.#context.kafkaGroups.areKnown()
+      if (mayBeUsed || reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
       else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
     }
     this.saveTrimmed(this.trimmedTo)
