@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { Host } from '../../src/host.ts'
 import type { SinkContext } from '../../src/outputs/definition.ts'
 import type { Sink } from '../../src/outputs/sink.ts'
 import { arrivalMs, recordOf, send, sinkOf } from '../support/http-outputs.ts'
@@ -7,6 +8,18 @@ import { MockKafka } from './kafka-broker.ts'
 const confirmed = { type: 'confirmed' }
 const dayMs = 86_400_000
 const sendOne = (sink: Sink, offset: number, text = '{"a":null}') => send(sink, recordOf(text, { offset }))
+
+/** With `spreading`, record `n` goes to partition `n` modulo their number. */
+const spread = (count: number, from = 0) =>
+  Array.from({ length: count }, (_, at) => recordOf(`{"a":null,"n":${from + at}}`, { offset: from + at }))
+const spreading = { key: 'payload.a', value: 'payload.n' }
+const valuesOf = (kafka: MockKafka) => kafka.records.map(({ value }) => Number(value))
+
+function storingContext(end: number) {
+  const buffer = { state: new Map(), end, progress: { offset: 2 }, mayRun: () => true }
+  const store = { sync: () => 0, whenDurable: (_: number, done: () => void) => done() }
+  return { buffer, context: { buffer, broker: { parts: { store } } } as unknown as SinkContext }
+}
 
 function reopen(sink: Sink): Promise<unknown> {
   sink.close()
@@ -96,9 +109,7 @@ test.each([
   ['a crash and a change of the cluster', '8,0,0 8,0,1'],
 ])('the former producer is fenced only if its request can be under way: after %s', async (event, numbers) => {
   const kafka = await new MockKafka().start()
-  const buffer = { state: new Map(), end: 0, progress: { offset: 2 }, mayRun: () => true }
-  const store = { sync: () => 0, whenDurable: (_: number, done: () => void) => done() }
-  const context = { buffer, broker: { parts: { store } } } as unknown as SinkContext
+  const { buffer, context } = storingContext(0)
   const start = (): Promise<Sink> => sinkOf({ to: kafka.to }, {}, Date.now, context)
   const former = await start()
   kafka.judge = () => (event === 'a lost answer' && kafka.numbers.length === 1 ? 'close' : 0)
@@ -131,4 +142,139 @@ test('another cluster at the same address gets a new producer', async () => {
   await reopen(sink)
   await sendOne(sink, 2)
   expect(kafka.numbers.map(([id]) => id)).toEqual([7, 9])
+})
+
+test('a leader gets the records of all its partitions in one request', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.leaders = Array.from({ length: 200 }, (_, partition) => partition % 2)
+  expect(await send(await sinkOf({ to: kafka.to, ...spreading }), ...spread(500))).toMatchObject(confirmed)
+  expect(kafka.produced.toSorted((a, b) => a - b)).toEqual([0, 1])
+  expect(kafka.records).toHaveLength(500)
+})
+
+test('a former producer is fenced in all partitions of a leader with one request', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.leaders = [1, 1, 1]
+  const { context } = storingContext(4)
+  const start = (): Promise<Sink> => sinkOf({ to: kafka.to, ...spreading }, {}, Date.now, context)
+  await sendOne(await start(), 1, '{"a":null,"n":1}')
+  kafka.producerId++
+  kafka.judge = () => (kafka.numbers.length === 2 ? 45 : 0)
+  expect(await send(await start(), ...spread(6, 2))).toMatchObject(confirmed)
+  expect(kafka.numbers.slice(1).join(' ')).toBe('7,32766,0 7,32766,0 8,0,0 8,0,0 8,0,0')
+  expect(kafka.produced).toHaveLength(3)
+})
+
+test('only the partition that has failed in a request is repeated, and only it gets a higher epoch', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.leaders = [1, 1, 1]
+  kafka.judge = () => (kafka.numbers.length === 2 ? 19 : 0)
+  const sink = await sinkOf({ to: kafka.to, ...spreading })
+  expect(await send(sink, ...spread(3))).toMatchObject({ type: 'retry' })
+  expect(await send(sink, ...spread(6))).toMatchObject(confirmed)
+  expect(valuesOf(kafka)).toEqual([0, 2, 1, 4, 3, 5])
+  expect(kafka.numbers.slice(3).join(' ')).toBe('7,1,0 7,0,1 7,0,1')
+})
+
+test('a producer whose next epoch is refused too gets a new id', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.judge = () => (kafka.numbers.at(-1)![0] === 7 ? 45 : 0)
+  const sink = await sinkOf({ to: kafka.to })
+  kafka.producerId++
+  expect(await sendOne(sink, 1)).toMatchObject({ type: 'retry' })
+  expect(await sendOne(sink, 1)).toMatchObject(confirmed)
+  expect(kafka.numbers.join(' ')).toBe('7,0,0 7,1,0 8,0,0')
+})
+
+test.each([1500, 5000])('small records of many partitions pass a limit of %i bytes in order', async (bytes) => {
+  const kafka = await new MockKafka().start()
+  kafka.leaders = Array.from({ length: 50 }, () => 1)
+  kafka.maxRequestBytes = bytes
+  expect(await send(await sinkOf({ to: kafka.to, ...spreading }), ...spread(100))).toMatchObject(confirmed)
+  expect(valuesOf(kafka)).toEqual(kafka.leaders.flatMap((_, partition) => [partition, partition + 50]))
+})
+
+test('a silent leader costs one timeout, and is not asked for its successor', async () => {
+  const kafka = await new MockKafka().start()
+  kafka.leaders = Array.from({ length: 20 }, () => 0)
+  const sink = await sinkOf({ to: kafka.to, ...spreading, timeoutMs: 500 })
+  kafka.silent.add(0)
+  kafka.leaders.fill(1)
+  kafka.requests.length = 0
+  expect(await send(sink, ...spread(600))).toMatchObject({ type: 'retry', why: 'Request timed out' })
+  await reopen(sink)
+  expect(await send(sink, ...spread(600))).toMatchObject(confirmed)
+  expect(kafka.requests.filter(({ broker }) => broker === 0)).toHaveLength(1)
+  expect(kafka.records).toHaveLength(600)
+})
+
+/** A sink whose first record was answered with a throttle time of 90 s. */
+async function throttled() {
+  const kafka = await new MockKafka().start()
+  let started: (timer: { ms: number; tick: () => void }) => void
+  const timer = new Promise<{ ms: number; tick: () => void }>((resolve) => (started = resolve))
+  const clock = {
+    nowMs: 0,
+    timers: 0,
+    now: () => clock.nowMs,
+    every(ms: number, tick: () => void) {
+      clock.timers++
+      started({ ms, tick })
+      return () => clock.timers--
+    },
+  }
+  const { buffer, context } = storingContext(0)
+  const sink = await sinkOf({ to: kafka.to }, {}, Date.now, { ...context, host: { clock } as unknown as Host })
+  kafka.throttleMs = 90_000
+  expect(await sendOne(sink, 1)).toMatchObject(confirmed)
+  expect(sink.warning).toContain('quota')
+  kafka.throttleMs = 0
+  return { kafka, clock, buffer, sink, timer }
+}
+
+test.each([
+  ['on the same connection', 1000, false],
+  ['after the sink was opened again', 1000, true],
+  ['after a request for the leaders', 70_000, false],
+])('the next records wait for the throttle time %s', async (_, elapsedMs, isReopened) => {
+  const { kafka, clock, sink, timer } = await throttled()
+  clock.nowMs = elapsedMs
+  if (isReopened) await reopen(sink)
+  const result = sendOne(sink, 2)
+  const { ms, tick } = await timer
+  expect([ms, kafka.produced.length]).toEqual([90_000 - elapsedMs, 1])
+  clock.nowMs += ms
+  tick()
+  expect(await result).toMatchObject(confirmed)
+  clock.nowMs += 60_000
+  expect(sink.warning).toBeUndefined()
+})
+
+test('a throttled connection is not asked for the leaders', async () => {
+  const { kafka, clock, sink, timer } = await throttled()
+  kafka.down.add(0)
+  clock.nowMs = 70_000
+  const before = kafka.connections
+  void sendOne(sink, 2)
+  await timer
+  expect(kafka.connections).toBe(before + 1)
+})
+
+test('a stop during the throttle time leaves no timer, and no producer to fence', async () => {
+  const { clock, buffer, sink, timer } = await throttled()
+  void sendOne(sink, 2)
+  await timer
+  sink.close()
+  expect([clock.timers, ...buffer.state.values()]).toEqual([0, undefined])
+})
+
+test('nothing is sent if another node may have taken over during the throttle time', async () => {
+  const { kafka, clock, buffer, sink, timer } = await throttled()
+  const result = sendOne(sink, 2)
+  const { ms, tick } = await timer
+  buffer.mayRun = () => false
+  clock.nowMs += ms
+  tick()
+  expect(await result).toMatchObject({ type: 'retry' })
+  expect(kafka.produced).toHaveLength(1)
 })

@@ -1,17 +1,19 @@
 import {
   type Connection,
-  type CreateRecordsBatchOptions,
+  createRecordsBatch,
   type MessageRecord,
   metadataV9,
-  ProduceAcks,
-  produceV7,
+  NumericMap,
+  ProtocolError,
+  protocolErrorsCodesById,
 } from '@platformatic/kafka'
 import type { Clock } from '../../host.ts'
+import { type Batches, bytesOfBatches } from './batches.ts'
 import { type Address, BrokerConnections, type ConnectionSettings, nameOf } from './connections.ts'
 import { DroppedRequest, hasError, sequenceErrors } from './failures.ts'
-import { fencingEpoch, IdempotentProducer } from './producer.ts'
-import { bytesOfRecords, type OutgoingRecord } from './records.ts'
-import { apiVersionsV0, initProducerIdV1 } from './requests.ts'
+import { type BatchNumbers, fencingEpoch, IdempotentProducer } from './producer.ts'
+import { apiVersionsV0, initProducerIdV1, produceV7 } from './requests.ts'
+import type { Throttles } from './throttles.ts'
 
 export interface KafkaTarget extends ConnectionSettings {
   /** Asked in turn for the leaders. */
@@ -24,11 +26,17 @@ export interface KafkaTarget extends ConnectionSettings {
 export interface KnownCluster {
   /** The last broker that has named the leaders. */
   answering?: Address
+  /** The name of the last leader that has not answered. */
+  failing?: string
   clusterId?: string | null | undefined
   brokers?: readonly Address[]
   /** Null: the cluster gives no id to this user. */
   producer?: IdempotentProducer | null
+  readonly throttles: Throttles
 }
+
+/** By partition: why its batch is not confirmed. */
+type Refusals = Map<number, Error>
 
 /** No broker is expected to close a connection for the size of a smaller request. */
 const safeRequestBytes = 1024
@@ -47,6 +55,7 @@ export class KafkaClient {
   readonly #known: KnownCluster
   #leaders: readonly (Address | undefined)[] = []
   #leadersAtMs = -Infinity
+  #isClosed = false
 
   constructor(target: KafkaTarget, clock: Clock, known: KnownCluster) {
     this.#connections = new BrokerConnections(target, clock)
@@ -70,32 +79,32 @@ export class KafkaClient {
     return this.#leaders.length
   }
 
-  /** Resolves when all in-sync replicas have the records. */
-  async produce(partition: number, records: readonly OutgoingRecord[]): Promise<void> {
-    const leader = this.#leaderOf(partition)
-    const { producer } = this.#known
-    const request = (numbers = {}): Promise<void> => this.#request(leader, partition, records, numbers)
-    if (!producer) return request()
-    const send = (): Promise<void> => producer.send(this.#target.topic, partition, records.length, request)
-    try {
-      await send().catch((error: unknown) => {
-        // A broker that has forgotten the producer accepts the next epoch.
-        if (hasError(error, sequenceErrors)) return send()
-        throw error
-      })
-    } catch (error) {
-      producer.isSpent ||= hasError(error, sequenceErrors)
-      throw error
-    }
+  leaderOf(partition: number): Address | undefined {
+    return this.#leaders[partition]
   }
 
-  /** Makes a partition refuse the requests of a producer. That takes a record, which may or may not be stored. */
-  async fence(producerId: bigint, partition: number, record: OutgoingRecord): Promise<void> {
-    try {
-      await this.#request(this.#leaderOf(partition), partition, [record], { producerId, producerEpoch: fencingEpoch })
-    } catch (error) {
-      if (!hasError(error, sequenceErrors)) throw error
-    }
+  /** Call it before each `produce` and `fence`. */
+  async whenReady(leader: Address): Promise<void> {
+    if (!this.#isClosed) await this.#known.throttles.wait(nameOf(leader))
+    if (this.#isClosed) throw new Error('the output was closed')
+  }
+
+  /** Resolves when all in-sync replicas have the batches that are not refused. */
+  async produce(leader: Address, batches: Batches): Promise<Refusals> {
+    const { producer } = this.#known
+    const numbers = new Map(
+      Array.from(batches, ([partition, { length }]) => [partition, producer?.number(partition, length)]),
+    )
+    const refusals = await this.#request(leader, batches, (partition) => numbers.get(partition))
+    for (const [partition, batch] of numbers) if (!refusals.has(partition)) batch?.confirm()
+    return refusals
+  }
+
+  /** Makes partitions refuse the requests of a producer. That takes a record for each, which may or may not be stored. */
+  async fence(leader: Address, producerId: bigint, batches: Batches): Promise<Refusals> {
+    const numbers = { producerId, producerEpoch: fencingEpoch, sequence: 0 }
+    const refusals = await this.#request(leader, batches, () => numbers)
+    return new Map([...refusals].filter(([, error]) => !hasError(error, sequenceErrors)))
   }
 
   forgetLeaders(): void {
@@ -103,41 +112,50 @@ export class KafkaClient {
   }
 
   close(): void {
+    this.#isClosed = true
     this.#connections.close()
+    this.#known.throttles.endWaits()
   }
 
-  #leaderOf(partition: number): Address {
-    const leader = this.#leaders[partition]
-    if (leader === undefined) throw new Error(`partition ${partition} has no leader`)
-    return leader
-  }
-
-  #request(
+  async #request(
     leader: Address,
-    partition: number,
-    records: readonly OutgoingRecord[],
-    numbers: Partial<CreateRecordsBatchOptions>,
-  ): Promise<void> {
+    batches: Batches,
+    numbersOf: (partition: number) => BatchNumbers | undefined,
+  ): Promise<Refusals> {
     const { topic, timeoutMs, compression } = this.#target
-    // The library also writes null, which its types leave out.
-    const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
-    return this.#connections.use(leader, async (connection) => {
-      const answer = await produceV7.api
-        .async(connection, ProduceAcks.ALL, timeoutMs, placed, { compression, ...numbers })
-        .catch(async (error: unknown) => {
-          if (!connection.socket.destroyed || bytesOfRecords(records) < safeRequestBytes) throw error
-          // In an outage, this fails too.
-          await this.#metadataFrom(leader)
-          throw new DroppedRequest(bytesOfRecords(records))
-        })
-      if (typeof answer === 'boolean' || answer.responses[0]?.partitionResponses[0]?.index !== partition)
-        throw new Error(`the answer does not confirm partition ${partition}`)
+    const encoded = Array.from(batches, ([partition, records]) => {
+      const { sequence = 0, ...numbers } = numbersOf(partition) ?? {}
+      const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
+      // The library also writes null, which its types leave out.
+      const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
+      return [partition, createRecordsBatch(placed, { compression, sequences, ...numbers })] as const
     })
+    const send = (connection: Connection) =>
+      produceV7.async(connection, topic, timeoutMs, encoded).catch(async (error: unknown) => {
+        const bytes = bytesOfBatches(batches.values())
+        if (!connection.socket.destroyed || bytes < safeRequestBytes) throw error
+        // In an outage, this fails too.
+        await this.#metadataFrom(leader)
+        throw new DroppedRequest(bytes)
+      })
+    const { codes, throttleMs } = await this.#connections.use(leader, send).catch((error: unknown) => {
+      this.#known.failing = nameOf(leader)
+      throw error
+    })
+    this.#known.throttles.begin(nameOf(leader), throttleMs)
+    const refusals: Refusals = new Map()
+    for (const partition of batches.keys()) {
+      const code = codes.get(partition)
+      if (code !== 0) refusals.set(partition, refusalOf(partition, code))
+    }
+    return refusals
   }
 
   async #metadata(): Promise<metadataV9.MetadataResponse> {
     const known = this.#known
     const all = [known.answering ?? [], this.#target.brokers, known.brokers ?? []].flat()
+    // A broker that has lost its power would cost another timeout.
+    all.sort((a, b) => Number(nameOf(a) === known.failing) - Number(nameOf(b) === known.failing))
     const errors: unknown[] = []
     for (const broker of new Map(all.map((each) => [nameOf(each), each])).values()) {
       try {
@@ -156,6 +174,8 @@ export class KafkaClient {
   }
 
   async #metadataFrom(broker: Address): Promise<metadataV9.MetadataResponse> {
+    // The broker does not read from a throttled connection.
+    if (this.#known.throttles.remainingMs(nameOf(broker)) > 0) this.#connections.disconnect(broker)
     try {
       return await this.#connections.use(broker, (connection) =>
         metadataV9.api.async(connection, [this.#target.topic], true, false),
@@ -167,6 +187,13 @@ export class KafkaClient {
       throw error
     }
   }
+}
+
+function refusalOf(partition: number, code: number | undefined): Error {
+  if (code === undefined) return new Error(`the answer does not confirm partition ${partition}`)
+  return code in protocolErrorsCodesById
+    ? new ProtocolError(code)
+    : new Error(`partition ${partition} has error ${code}`)
 }
 
 async function newProducer(connection: Connection): Promise<IdempotentProducer | null> {

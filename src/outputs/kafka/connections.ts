@@ -25,7 +25,6 @@ export interface ConnectionSettings {
 interface Link {
   readonly connection: Connection
   readonly ready: Promise<void> | void
-  requests: number
   /** Shortly before its log-in expires (KIP-368). */
   replaceAtMs: number
 }
@@ -34,13 +33,14 @@ export function nameOf({ host, port }: Address): string {
   return `${host}:${port}`
 }
 
-/** One connection for each broker. It is replaced before its log-in expires, because the library sends requests during a new log-in. */
+/**
+ * One connection for each broker, for one request at a time. It is replaced before its log-in expires, because the library sends
+ * requests during a new log-in.
+ */
 export class BrokerConnections {
   readonly #settings: ConnectionSettings
   readonly #clock: Clock
   readonly #current = new Map<string, Link>()
-  /** Also those that are replaced and wait for answers. */
-  readonly #open = new Set<Link>()
   #isClosed = false
 
   constructor(settings: ConnectionSettings, clock: Clock) {
@@ -53,25 +53,27 @@ export class BrokerConnections {
     const name = nameOf(broker)
     let link = this.#current.get(name)
     if (link === undefined || link.connection.socket.destroyed || this.#clock.now() >= link.replaceAtMs) {
-      if (link?.requests === 0) end(link)
+      this.disconnect(broker)
       this.#current.set(name, (link = this.#connect(broker)))
     }
-    link.requests++
     try {
       await link.ready
       return await request(link.connection)
     } catch (error) {
       // The library cannot read on after a late answer.
-      if (error instanceof TimeoutError) link.replaceAtMs = -Infinity
+      if (error instanceof TimeoutError) end(link)
       throw error
-    } finally {
-      if (--link.requests === 0 && this.#current.get(name) !== link) end(link)
     }
+  }
+
+  disconnect(broker: Address): void {
+    const link = this.#current.get(nameOf(broker))
+    if (link !== undefined) end(link)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#open.forEach(end)
+    this.#current.forEach(end)
   }
 
   #connect(broker: Address): Link {
@@ -92,13 +94,10 @@ export class BrokerConnections {
     const link: Link = {
       connection,
       ready: connection.connect(broker.host, broker.port),
-      requests: 0,
       replaceAtMs: Infinity,
     }
-    this.#open.add(link)
     closeOnThrow(connection.socket)
     connection.socket.once('close', () => {
-      this.#open.delete(link)
       if (this.#current.get(nameOf(broker)) === link) this.#current.delete(nameOf(broker))
     })
     return link

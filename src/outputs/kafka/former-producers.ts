@@ -1,4 +1,5 @@
 import type { SinkContext } from '../definition.ts'
+import type { Batches } from './batches.ts'
 
 const producersKey = 'kafka-producers'
 
@@ -49,13 +50,19 @@ export class FormerProducers {
     if (this.#save()) await new Promise<void>((done) => store.whenDurable(store.sync(), done))
   }
 
-  /** Comes before the records of a partition. @param offset of the first one */
-  async fence(partition: number, offset: number, request: (id: bigint) => Promise<void>): Promise<void> {
-    if (offset >= this.#end) return
+  /** A producer that must be fenced before this request, with the first record of each partition concerned. */
+  unfenced(request: Batches): { id: string; batches: Batches } | undefined {
     for (const [id, fenced] of this.#former) {
-      if (!fenced.has(partition)) await request(BigInt(id))
-      fenced.add(partition)
+      const batches: Batches = new Map()
+      for (const [partition, [first]] of request)
+        if (first!.offset < this.#end && !fenced.has(partition)) batches.set(partition, [first!])
+      if (batches.size > 0) return { id, batches }
     }
+    return undefined
+  }
+
+  fenced(id: string, partition: number): void {
+    this.#former.get(id)?.add(partition)
   }
 
   /** The current producer stops, and none of its requests is under way. */

@@ -1,7 +1,11 @@
-import { type CreateRecordsBatchOptions, NumericMap } from '@platformatic/kafka'
-
 /** Above all that a producer uses itself. */
 export const fencingEpoch = 2 ** 15 - 2
+
+export interface BatchNumbers {
+  readonly producerId: bigint
+  readonly producerEpoch: number
+  readonly sequence: number
+}
 
 /**
  * Numbers the batches of an idempotent producer. After a failure, the partition gets a higher epoch (KIP-360), so the broker refuses
@@ -22,21 +26,17 @@ export class IdempotentProducer {
     return [...this.#next.values()].every(({ sequence }) => sequence > 0)
   }
 
-  async send(
-    topic: string,
-    partition: number,
-    count: number,
-    request: (numbers: Partial<CreateRecordsBatchOptions>) => Promise<void>,
-  ): Promise<void> {
+  /** The batch counts as failed until `confirm` is called, because the sink may be closed and opened before the answer. */
+  number(partition: number, count: number): BatchNumbers & { confirm(): void } {
     const { epoch, sequence } = this.#next.get(partition) ?? { epoch: 0, sequence: 0 }
     this.isSpent ||= epoch >= fencingEpoch
     if (this.isSpent) throw new Error('the producer needs a new id')
-    // Set before the answer, because the sink may be closed and opened meanwhile.
     const afterFailure = { epoch: epoch + 1, sequence: 0 }
     this.#next.set(partition, afterFailure)
-    const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
-    await request({ producerId: this.id, producerEpoch: epoch, sequences })
-    if (this.#next.get(partition) === afterFailure)
-      this.#next.set(partition, { epoch, sequence: (sequence + count) % 2 ** 31 })
+    const confirm = (): void => {
+      if (this.#next.get(partition) === afterFailure)
+        this.#next.set(partition, { epoch, sequence: (sequence + count) % 2 ** 31 })
+    }
+    return { producerId: this.id, producerEpoch: epoch, sequence, confirm }
   }
 }

@@ -1,6 +1,36 @@
-// Versions that Kafka 2.4 understands, and that the library lacks.
+// Versions that Kafka 2.4 understands, and that the library lacks. Its Produce has one epoch for all partitions.
 
-import { createAPI, type Reader, ResponseError, type saslAuthenticateV2, Writer } from '@platformatic/kafka'
+import {
+  createAPI,
+  ProduceAcks,
+  type Reader,
+  ResponseError,
+  type saslAuthenticateV2,
+  Writer,
+} from '@platformatic/kafka'
+
+/** Takes an encoded batch for each partition. Answers with their error codes. */
+export const produceV7 = request(
+  0,
+  7,
+  (topic: string, timeoutMs: number, batches: (readonly [partition: number, batch: Writer])[]) => {
+    const writer = Writer.create().appendString(null, false).appendInt16(ProduceAcks.ALL).appendInt32(timeoutMs)
+    writer.appendInt32(1).appendString(topic, false).appendInt32(batches.length)
+    for (const [partition, batch] of batches) writer.appendInt32(partition).appendInt32(batch.length).appendFrom(batch)
+    return writer
+  },
+  (reader): { codes: Map<number, number>; throttleMs: number } => {
+    const codes = new Map<number, number>()
+    for (let topics = reader.readInt32(); topics > 0; topics--) {
+      reader.readString(false)
+      for (let partitions = reader.readInt32(); partitions > 0; partitions--) {
+        codes.set(reader.readInt32(), reader.readInt16())
+        reader.skip(24)
+      }
+    }
+    return { codes, throttleMs: reader.readInt32() }
+  },
+)
 
 /** Answers with the keys of the requests that the broker knows. */
 export const apiVersionsV0 = request(

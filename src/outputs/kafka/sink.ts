@@ -2,21 +2,20 @@ import { partitionOfKey } from '../../destinations/partitions/murmur2.ts'
 import type { SinkContext } from '../definition.ts'
 import { convert, type ElementConversion } from '../each.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from '../sink.ts'
+import { type Batches, bytesOfBatches, nextRequest } from './batches.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
-import { openFailure, mayBeTooLarge, sendFailure } from './failures.ts'
+import { type Address, nameOf } from './connections.ts'
+import { hasError, mayBeTooLarge, openFailure, sendFailure, sequenceErrors } from './failures.ts'
 import { FormerProducers } from './former-producers.ts'
-import { bytesOfRecords, describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+import { Throttles } from './throttles.ts'
 
 /** By default, Kafka refuses a batch above 1 MiB. */
 const requestBytes = 512 * 1024
-/** A request is encoded in one turn. */
-const requestRecords = 500
-/** The library encodes only 32 bits of the difference between two timestamps. */
-const requestSpanMs = 2 ** 30
 /** After this time, requests of the full size are tried again. */
 const reducedMs = 60_000
 
-/** Produces to one topic. Each partition has one open request, so it keeps its order. */
+/** Produces to one topic. Each leader has one open request for all its partitions, so they keep their order. */
 export class KafkaSink implements Sink {
   readonly window = 1
   readonly #settings: KafkaTarget & RecordSettings
@@ -25,7 +24,7 @@ export class KafkaSink implements Sink {
   readonly #stored = new Map<string, number>()
   /** The stream and generation of `#stored`. */
   #source = ''
-  readonly #known: KnownCluster = {}
+  readonly #known: KnownCluster
   /** The size of requests after one was too large. */
   #reduced = { bytes: requestBytes, untilMs: -Infinity }
   #client: KafkaClient | undefined
@@ -34,6 +33,11 @@ export class KafkaSink implements Sink {
   constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
     this.#settings = settings
     this.#context = context
+    this.#known = { throttles: new Throttles(context.host.clock) }
+  }
+
+  get warning(): string | undefined {
+    return this.#known.throttles.warning
   }
 
   open(done: (result: OpenResult) => void): void {
@@ -88,54 +92,84 @@ export class KafkaSink implements Sink {
     const { producer, clusterId } = this.#known
     if (producer && client === this.#client)
       await this.#former!.begin(`${clusterId}/${this.#settings.topic}`, String(producer.id))
-    const partitions = new Map<number, OutgoingRecord[]>()
+    const leaders = new Map<string, { leader: Address; waiting: Batches }>()
+    const failures: unknown[] = []
     for (const record of records) {
       if (this.#stored.has(record.id)) continue
       const partition = record.key === null ? record.offset % count : partitionOfKey(record.key, count)
-      if (!partitions.has(partition)) partitions.set(partition, [])
-      partitions.get(partition)!.push(record)
-    }
-    const sending = Array.from(partitions, ([partition, own]) => this.#produce(client, partition, own))
-    const failures = (await Promise.allSettled(sending)).filter((result) => result.status === 'rejected')
-    // A request that is too large can end the others on its connection.
-    const failed = failures.find(({ reason }) => mayBeTooLarge(reason)) ?? failures[0]
-    if (failed) {
-      client.forgetLeaders()
-      return sendFailure(failed.reason)
-    }
-    for (const [id, offset] of this.#stored) if (offset < end.offset) this.#stored.delete(id)
-    return { type: 'confirmed', isRemembered: partitions.size === 0 }
-  }
-
-  async #produce(client: KafkaClient, partition: number, records: OutgoingRecord[]): Promise<void> {
-    const { clock } = this.#context.host
-    let maxBytes = clock.now() < this.#reduced.untilMs ? this.#reduced.bytes : requestBytes
-    while (records.length > 0) {
-      if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
-      const taken = records.slice(0, requestLength(records, maxBytes))
-      const first = taken[0]!
-      if (this.#known.producer)
-        await this.#former!.fence(partition, first.offset, (id) => client.fence(id, partition, first))
-      try {
-        await client.produce(partition, taken)
-      } catch (error) {
-        if (taken.length === 1 || !mayBeTooLarge(error)) throw error
-        maxBytes = bytesOfRecords(taken) / 2
-        this.#reduced = { bytes: maxBytes, untilMs: clock.now() + reducedMs }
+      const leader = client.leaderOf(partition)
+      if (leader === undefined) {
+        failures[0] ??= new Error(`partition ${partition} has no leader`)
         continue
       }
-      records.splice(0, taken.length)
-      for (const { id, offset } of taken) this.#stored.set(id, offset)
+      const name = nameOf(leader)
+      if (!leaders.has(name)) leaders.set(name, { leader, waiting: new Map() })
+      const { waiting } = leaders.get(name)!
+      if (!waiting.has(partition)) waiting.set(partition, [])
+      waiting.get(partition)!.push(record)
+    }
+    const fail = (error: unknown): void => void failures.push(error)
+    await Promise.all(
+      Array.from(leaders.values(), ({ leader, waiting }) => this.#produce(client, leader, waiting, fail).catch(fail)),
+    )
+    if (failures.length > 0) {
+      client.forgetLeaders()
+      return sendFailure(failures.find(mayBeTooLarge) ?? failures[0])
+    }
+    for (const [id, offset] of this.#stored) if (offset < end.offset) this.#stored.delete(id)
+    return { type: 'confirmed', isRemembered: leaders.size === 0 }
+  }
+
+  /**
+   * Sends requests until nothing is `waiting`, or one has no answer.
+   * @param fail called for a partition that is given up, while the others continue
+   */
+  async #produce(client: KafkaClient, leader: Address, waiting: Batches, fail: (error: Error) => void): Promise<void> {
+    const { clock } = this.#context.host
+    const { producer } = this.#known
+    let maxBytes = clock.now() < this.#reduced.untilMs ? this.#reduced.bytes : requestBytes
+    /** False: smaller requests cannot help. */
+    const reduce = (error: unknown, batches: OutgoingRecord[][]): boolean => {
+      if (!mayBeTooLarge(error) || batches.flat().length === 1) return false
+      maxBytes = Math.min(maxBytes, bytesOfBatches(batches) / 2)
+      this.#reduced = { bytes: maxBytes, untilMs: clock.now() + reducedMs }
+      return true
+    }
+    /** The partitions whose last batch was refused for its numbers. */
+    const renumbered = new Set<number>()
+    while (waiting.size > 0) {
+      await client.whenReady(leader)
+      if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
+      const next = nextRequest(waiting, maxBytes)
+      const former = producer ? this.#former!.unfenced(next) : undefined
+      const batches = former?.batches ?? next
+      const request = former ? client.fence(leader, BigInt(former.id), batches) : client.produce(leader, batches)
+      const refusals = await request.catch((error: unknown) => {
+        if (!reduce(error, [...batches.values()])) throw error
+      })
+      if (!refusals) continue
+      for (const [partition, batch] of batches) {
+        const error = refusals.get(partition)
+        const isMisnumbered = producer && hasError(error, sequenceErrors)
+        if (error === undefined && former) this.#former!.fenced(former.id, partition)
+        else if (error === undefined) {
+          renumbered.delete(partition)
+          this.#confirm(waiting, partition, batch.length)
+        } else if (isMisnumbered && !renumbered.has(partition)) {
+          // A broker that has forgotten the producer accepts the next epoch.
+          renumbered.add(partition)
+        } else if (!reduce(error, [batch])) {
+          if (isMisnumbered) producer.isSpent = true
+          waiting.delete(partition)
+          fail(error)
+        }
+      }
     }
   }
-}
 
-function requestLength(records: readonly OutgoingRecord[], maxBytes: number): number {
-  let bytes = 0
-  for (const [at, record] of records.entries()) {
-    bytes += record.bytes
-    const spanMs = Math.abs(Number(record.timestamp - records[0]!.timestamp))
-    if (at === requestRecords || bytes > maxBytes || spanMs >= requestSpanMs) return Math.max(at, 1)
+  #confirm(waiting: Batches, partition: number, count: number): void {
+    const records = waiting.get(partition)!
+    for (const { id, offset } of records.splice(0, count)) this.#stored.set(id, offset)
+    if (records.length === 0) waiting.delete(partition)
   }
-  return records.length
 }
