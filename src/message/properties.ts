@@ -20,6 +20,8 @@ export const PropertyPlace = {
   disconnect: 0x4000,
   auth: 0x8000,
   will: 0x10000,
+  /** A PUBLISH from another broker, which may also have subscription identifiers. */
+  delivery: 0x20008,
 } as const
 export type PropertyPlace = (typeof PropertyPlace)[keyof typeof PropertyPlace]
 
@@ -85,6 +87,8 @@ export class CheckedProperties {
   messageExpirySeconds = -1
   /** 0: absent. */
   topicAlias = 0
+  /** 0: absent. -1: there are several. */
+  subscriptionId = 0
   willDelaySeconds = 0
   payloadIsText = false
   authenticationMethod: string | undefined = undefined
@@ -95,6 +99,7 @@ export class CheckedProperties {
     this.start = this.end = 0
     this.messageExpirySeconds = -1
     this.topicAlias = 0
+    this.subscriptionId = 0
     this.willDelaySeconds = 0
     this.payloadIsText = false
     this.authenticationMethod = undefined
@@ -140,7 +145,7 @@ export function checkProperties(
         throw new MqttError(Reason.quotaExceeded, 'MQTT-2.2.2.2', tooManyProperties)
       continue
     }
-    const bit = 1 << (id & 31)
+    const bit = id === 0x0b && place === PropertyPlace.delivery ? 0 : 1 << (id & 31)
     if ((id < 32 ? seenBelow32 : seenFrom32) & bit) throw protocolError('MQTT-2.2.2.2', `${names[id]} stands twice`)
     if (id < 32) seenBelow32 |= bit
     else seenFrom32 |= bit
@@ -188,7 +193,10 @@ function readValue(
     case 'varint': {
       if (place === PropertyPlace.publish)
         throw protocolError('MQTT-3.3.4-6', 'a client must not send a subscription identifier in PUBLISH')
-      if (reader.varint() === 0) throw protocolError('MQTT-3.8.2.1.2', 'subscription identifier 0')
+      const value = reader.varint()
+      if (value === 0) throw protocolError('MQTT-3.8.2.1.2', 'subscription identifier 0')
+      into.subscriptionId = into.subscriptionId === 0 ? value : -1
+      into.forwardWhole = false
       return
     }
     case 'text': {
@@ -210,7 +218,8 @@ function readValue(
 
 /**
  * Copies the properties of a PUBLISH or will that are forwarded unchanged and in order [MQTT-3.3.2-4, -15, -16, -17,
- * -18, -20]. These are all except message expiry, topic alias and will delay. Undefined when there are none.
+ * -18, -20]. These are all except message expiry, topic alias, will delay and subscription identifiers.
+ * Undefined when there are none.
  */
 export function forwardedProperties(bytes: Uint8Array, block: CheckedProperties): Uint8Array | undefined {
   if (block.start === block.end) return undefined
@@ -219,7 +228,7 @@ export function forwardedProperties(bytes: Uint8Array, block: CheckedProperties)
   for (let at = block.start; at < block.end;) {
     const id = bytes[at]!
     const next = at + 1 + valueLength(bytes, at + 1, kinds[id]!)
-    if (id !== 0x02 && id !== 0x23 && id !== 0x18) for (let i = at; i < next; i++) kept.push(bytes[i]!)
+    if (id !== 0x02 && id !== 0x23 && id !== 0x18 && id !== 0x0b) for (let i = at; i < next; i++) kept.push(bytes[i]!)
     at = next
   }
   return kept.length === 0 ? undefined : Uint8Array.from(kept)

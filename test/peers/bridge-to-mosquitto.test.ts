@@ -65,6 +65,33 @@ test.each(['5', '3.1.1'])('MQTT %s: a message above max_packet_size does not blo
   await eventually(() => [...new Set(there.got)]).toEqual(['a 0', 'a 1', 'a 2'])
 })
 
+test('messages arrive once while `in` changes to overlapping filters', async () => {
+  const remote = await startMosquitto('max_queued_messages 0')
+  const settings = (filters: string[]) => ({ url: remote.url, qos: 2, in: filters })
+  const local = await startSite(settings(['i/#']))
+  await local.connected()
+  const [here, there] = [await watch(local.port, 'i/#'), await watch(remote.port, 'none')]
+  const sent: string[] = []
+  const run = { isOver: false }
+  const publishing = (async () => {
+    while (!run.isOver) {
+      // Equal messages follow each other, and must not be taken for copies.
+      const payload = String(sent.length >> 2)
+      sent.push(`i/1 ${payload}`)
+      await there.client.publishAsync('i/1', payload, { qos: 2 })
+    }
+  })()
+  for (const filters of [['i/+'], ['i/1', 'i/2'], ['i/#']]) {
+    await local.configure(settings(filters))
+    await local.connected()
+  }
+  run.isOver = true
+  await publishing
+  await there.client.publishAsync('i/1', 'end', { qos: 2 })
+  await eventually(() => here.got.at(-1)).toBe('i/1 end')
+  expect(here.got).toEqual([...sent, 'i/1 end'])
+})
+
 test('TLS with a client certificate and a folder of authorities', async () => {
   const folder = temporary()
   const { cert, key, clientCert, clientKey } = await certificateFiles(folder)

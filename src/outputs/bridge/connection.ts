@@ -2,6 +2,7 @@ import type { SinkContext } from '../definition.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
 import type { Echoes } from './echoes.ts'
+import { FilterChanges } from './filter-changes.ts'
 import { ImportedMessages } from './imported.ts'
 import { BridgeIncoming } from './incoming.ts'
 import type { BridgeLink } from './link.ts'
@@ -62,12 +63,13 @@ export class BridgeConnection {
     echoes.connected(this.#wasSubscribed && accepted.isPlain, this.#sinceMs)
     const lull = (this.lull = new Lull(this.link))
     const imported = new ImportedMessages(settings.name, mark, context.broker!)
-    const subscriptions = (this.subscriptions = new BridgeSubscriptions(accepted, settings, state, context.host.log))
+    const changes = new FilterChanges(state)
+    const subscriptions = (this.subscriptions = new BridgeSubscriptions(accepted, parts, changes))
     const sync = (this.#sync = new RetainedSync(accepted, { ...parts, lull, imported, subscriptions }))
     subscriptions.events = sync
     const mayBeGodwit = accepted.isGodwit || this.link.version === 4
     if (this.#overlaps && mayBeGodwit && !accepted.isPlain) subscriptions.askForOwnRetained()
-    this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync })
+    this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync, changes })
   }
 
   get isCompared(): boolean {

@@ -22,6 +22,7 @@ import type { OutputState } from '../states.ts'
 import { withoutRetain } from '../superseded.ts'
 import type { BridgeParts } from './connection.ts'
 import type { AcceptedLink } from './connector.ts'
+import type { FilterChanges } from './filter-changes.ts'
 import type { ImportedMessages } from './imported.ts'
 import { type BridgeLink, First } from './link.ts'
 import { circling } from './loop-mark.ts'
@@ -37,6 +38,7 @@ interface IncomingParts extends Pick<BridgeParts, 'settings' | 'context' | 'mark
   readonly lull: Lull
   readonly imported: ImportedMessages
   readonly sync: RetainedSync
+  readonly changes: FilterChanges
 }
 
 interface MappedTopic {
@@ -256,7 +258,7 @@ export class BridgeIncoming {
     { remote, local, change, isFormer, isRepaired }: MappedTopic,
     packetBytes: number,
   ): Message | undefined {
-    const { mark, echoes, sync, imported } = this.#parts
+    const { mark, echoes, sync, imported, changes } = this.#parts
     const { limits } = this.#broker.parts
     const reader = this.#reader
     const source = reader.bytes
@@ -278,6 +280,8 @@ export class BridgeIncoming {
     const mayRepeat = isRepeated || (this.#link.version === 4 && !this.#hasNewQos2)
     if (qos === 2 && mayRepeat && this.#state.get(BridgeKey.incoming + packetId) === this.#checksum) return undefined
     if (qos === 2) this.#hasNewQos2 = true
+    if (block.subscriptionId > 0 && changes.isSecondCopy(block.subscriptionId, packetId, remote.name, message))
+      return undefined
     if (isRepaired)
       throw this.#keepAsLetter('output-rejected', message, retain, 'its topic is not valid here, and was changed')
     // The remote broker may have the state from `out`, or as the will.
@@ -304,7 +308,7 @@ export class BridgeIncoming {
     const reader = this.#reader
     const { bytes, at, end } = reader
     try {
-      checkProperties(reader, PropertyPlace.publish, limits, this.#properties)
+      checkProperties(reader, PropertyPlace.delivery, limits, this.#properties)
       if (this.#properties.payloadIsText) checkPayloadFormat(bytes.subarray(reader.at, end))
       return undefined
     } catch (error) {

@@ -26,7 +26,7 @@ export interface BridgeLinkEvents {
   incoming(chunk: Uint8Array, start: number, body: number, end: number): void
   /** PUBACK, PUBREC or PUBCOMP. */
   acknowledged(first: number, packetId: number, reason: number): void
-  /** SUBACK or UNSUBACK. */
+  /** SUBACK, with the highest of its codes, or UNSUBACK. */
   subscribed(reason: number): void
   /** @param count PINGRESP packets so far */
   pinged(count: number): void
@@ -190,7 +190,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
       if (seconds !== undefined) this.#keepAliveMs = seconds * 1000
       this.#events.connack({ ...packet, reasonCode })
     } else if (packet.cmd === 'pingresp') this.#events.pinged(++this.#pongs)
-    else if (packet.cmd === 'suback') this.#events.subscribed((packet.granted[0] ?? 0x80) as number)
+    else if (packet.cmd === 'suback') this.#events.subscribed(highestCode(packet.granted as number[]))
     else if (packet.cmd === 'unsuback') this.#events.subscribed(0)
     else if (packet.cmd === 'disconnect') {
       const hasTooMany = packet.properties?.reasonString === tooManyProperties
@@ -226,6 +226,10 @@ export class BridgeLink implements StreamEvents, FrameSink {
       }
     })
   }
+}
+
+function highestCode(codes: readonly number[]): number {
+  return codes.reduce((highest, code) => Math.max(highest, code), codes[0] ?? 0x80)
 }
 
 function decode(frame: Uint8Array, protocolVersion: 4 | 5): Packet {

@@ -13,6 +13,10 @@ export const BridgeKey = {
   subscribed: 'subscribed',
   /** Those of them that a SUBACK has granted. Earlier releases have not stored them. */
   granted: 'granted',
+  /** The latest changes of `in` to overlapping filters, see `FilterChanges`. */
+  filterChanges: 'filter-changes',
+  /** The last message of such a change, until its second copy comes. */
+  firstCopy: 'first-copy',
   /** `CopiedFilters` */
   retained: 'retained',
   /** `CopyBasis` */

@@ -2,8 +2,11 @@ import type { Log } from '../../host.ts'
 import { reasonName } from '../../message/reason.ts'
 import { type QoS, topicMatches } from '../../message/topic.ts'
 import { hideOwnRetainedFilter } from '../../routing/bridge-id.ts'
+import type { Store } from '../../store/port.ts'
+import type { SinkContext } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
+import type { FilterChanges } from './filter-changes.ts'
 import { noQos2 } from './in-flight.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
 import { type BridgeSettings, covers, mayOverlap } from './settings.ts'
@@ -38,6 +41,15 @@ interface RunningCheck {
   isEnded: boolean
 }
 
+/** A change to overlapping filters, see `FilterChanges`. */
+interface Replacement {
+  readonly added: readonly string[]
+  readonly removed: readonly string[]
+  /** The subscription identifier of the last SUBSCRIBE. */
+  id?: number
+  isSecondStep?: true
+}
+
 /**
  * Makes the subscriptions of the remote session those of the configuration, on one connection. It subscribes even if the session
  * is present: for the retained messages, and because the connection that created it may have ended before its SUBSCRIBE.
@@ -51,6 +63,12 @@ export class BridgeSubscriptions {
   readonly #mayDouble: boolean
   readonly #log: Log
   readonly #state: OutputState
+  readonly #store: Store
+  readonly #changes: FilterChanges
+  /** Its two SUBSCRIBE packets come before `#todo`. */
+  #replacement: Replacement | undefined = undefined
+  /** Its old filters count as granted until they are removed, so that the next connection can repeat it. */
+  readonly #replaced = new Set<string>()
   readonly #wanted = new Map<string, QoS>()
   /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */
   #todo: string[]
@@ -62,11 +80,18 @@ export class BridgeSubscriptions {
   #retryAtMs = 0
   #check: RunningCheck | undefined = undefined
 
-  constructor({ link, connack, isGodwit }: AcceptedLink, settings: BridgeSettings, state: OutputState, log: Log) {
+  constructor(
+    { link, connack, isGodwit }: AcceptedLink,
+    { settings, context }: { readonly settings: BridgeSettings; readonly context: SinkContext },
+    changes: FilterChanges,
+  ) {
+    const { state } = context.buffer!
     this.#link = link
     this.maxChecks = isGodwit ? maxChecks.godwit : maxChecks.other
     this.#mayDouble = link.version === 5 && !isGodwit
-    this.#log = log
+    this.#log = context.host.log
+    this.#store = context.broker!.parts.store
+    this.#changes = changes
     this.#state = state
     for (const { source, group, qos } of settings.in.toReversed())
       this.#wanted.set(group === undefined ? source : `$share/${group}/${source}`, qos)
@@ -74,6 +99,8 @@ export class BridgeSubscriptions {
     const stored = state.get<string[]>(BridgeKey.subscribed)
     const granted = connack.sessionPresent ? (state.get<string[]>(BridgeKey.granted) ?? stored ?? []) : []
     this.#active = new Set(granted.filter((filter) => this.#wanted.has(filter)))
+    if (this.#mayDouble && connack.properties?.subscriptionIdentifiersAvailable !== false)
+      this.#planReplacement(granted)
     this.#saveGranted()
     // ActiveMQ keeps subscriptions without reporting a session.
     const old = connack.sessionPresent || link.version === 4 ? (stored ?? []) : []
@@ -153,7 +180,9 @@ export class BridgeSubscriptions {
   answered(reason: number, nowMs: number): void {
     if (this.#check !== undefined) return this.#checkAnswered(this.#check, reason)
     if (this.#sentMs === undefined) return
+    if (this.#replacement !== undefined) return this.#replacementAnswered(this.#replacement, reason, nowMs)
     const filter = this.#todo.shift()!
+    this.#replaced.delete(filter)
     this.#sentMs = undefined
     this.#retryAtMs = nowMs + retryMs
     if (this.#wanted.has(filter)) this.events.subscribed(filter, reason < 0x80, false)
@@ -178,9 +207,45 @@ export class BridgeSubscriptions {
 
   /** Call it while no SUBSCRIBE waits for its answer. */
   #saveGranted(): void {
-    const granted = [...this.#active]
+    const granted = [...this.#active, ...this.#replaced]
     if (JSON.stringify(this.#state.get(BridgeKey.granted)) !== JSON.stringify(granted))
       this.#state.set(BridgeKey.granted, granted)
+  }
+
+  #planReplacement(granted: readonly string[]): void {
+    const wanted = [...this.#wanted.keys()]
+    const removed = granted.filter((old) => !this.#wanted.has(old) && wanted.some((filter) => overlap(filter, old)))
+    const added = wanted.filter((filter) => removed.some((old) => overlap(filter, old)))
+    if (removed.length === 0 || !this.#changes.mayBegin([...added, ...removed])) return
+    this.#replacement = { added, removed }
+    for (const filter of removed) this.#replaced.add(filter)
+  }
+
+  #sendReplacement(replacement: Replacement): void {
+    const { added, removed, id, isSecondStep } = replacement
+    const filters = isSecondStep ? added : [...added, ...removed]
+    const subscriptionIdentifier = (replacement.id = id === undefined ? this.#changes.begin(filters) : id + 1)
+    // Copies with different QoS may not stay next to each other.
+    const highest = added.reduce<number>((qos, filter) => Math.max(qos, this.#wanted.get(filter)!), 0) as QoS
+    const subscriptions = filters.map((topic) => ({
+      topic,
+      qos: this.#wanted.get(topic) ?? highest,
+      nl: true,
+      rap: true,
+      rh: 2,
+    }))
+    // After a crash, the identifier must still be known.
+    this.#link.delayOutput((then) => this.#store.whenDurable(this.#store.sync(), then))
+    this.#link.send({ cmd: 'subscribe', messageId: packetId, subscriptions, properties: { subscriptionIdentifier } })
+  }
+
+  #replacementAnswered(replacement: Replacement, reason: number, nowMs: number): void {
+    const isGranted = reason < 0x80
+    this.#changes.answered(isGranted)
+    if (!isGranted || replacement.isSecondStep) this.#replacement = undefined
+    if (isGranted && replacement.isSecondStep) this.#todo = [...new Set([...replacement.removed, ...this.#todo])]
+    replacement.isSecondStep = true
+    this.#sendNext(nowMs)
   }
 
   #checkAnswered(check: RunningCheck, reason: number): void {
@@ -219,9 +284,7 @@ export class BridgeSubscriptions {
       wanted.set(wide, Math.max(wanted.get(wide)!, wanted.get(narrow)!) as QoS)
       wanted.delete(narrow)
     }
-    const filters = plain().filter((one, _, all) =>
-      all.some((other) => other !== one && one.startsWith('$') === other.startsWith('$') && mayOverlap(one, other)),
-    )
+    const filters = plain().filter((one, _, all) => all.some((other) => other !== one && overlap(one, other)))
     if (this.#mayDouble && filters.length > 0)
       this.#log.warn({ filters }, 'entries of `in` overlap in part; the remote broker may send their messages twice')
   }
@@ -231,6 +294,7 @@ export class BridgeSubscriptions {
     if (topic === undefined) return
     const qos = this.#wanted.get(topic)
     this.#sentMs = nowMs
+    if (this.#replacement !== undefined) return this.#sendReplacement(this.#replacement)
     if (qos === undefined) return this.#link.send({ cmd: 'unsubscribe', messageId: packetId, unsubscriptions: [topic] })
     if (!this.#refused.has(topic)) this.#active.add(topic)
     // No Local is an error for a shared subscription [MQTT-3.8.3-4].
@@ -243,4 +307,10 @@ export class BridgeSubscriptions {
     const rh = topic.startsWith('$share/') ? 2 : 0
     this.#link.send({ cmd: 'subscribe', messageId, subscriptions: [{ topic, qos, nl, rap: true, rh }] })
   }
+}
+
+/** Whether a message can come once for each of two filters. That of a shared subscription may go to another member. */
+function overlap(one: string, other: string): boolean {
+  if (one.startsWith('$share/') || other.startsWith('$share/')) return false
+  return one.startsWith('$') === other.startsWith('$') && mayOverlap(one, other)
 }

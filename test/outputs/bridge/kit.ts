@@ -86,6 +86,9 @@ export async function scriptedRemote() {
     granted: (_filter: string): number => 1,
     send: (_: Packet): void => {},
     closesAt: undefined as Packet['cmd'] | undefined,
+    closes: (_: Packet): boolean => false,
+    /** Called after the answer to a packet. */
+    handled: (_: Packet): void => {},
     packets: [] as Packet[],
     accepted: [] as string[],
     of: <Cmd extends Packet['cmd']>(cmd: Cmd) =>
@@ -99,7 +102,7 @@ export async function scriptedRemote() {
     parser.on('packet', (packet: Packet) => {
       if (socket.writableEnded) return
       script.packets.push(packet)
-      if (packet.cmd === script.closesAt) return void socket.end()
+      if (packet.cmd === script.closesAt || script.closes(packet)) return void socket.end()
       const messageId = packet.messageId!
       if (packet.cmd === 'connect') {
         const connack = script.connack(packet)
@@ -116,6 +119,7 @@ export async function scriptedRemote() {
         send({ cmd: 'suback', messageId, granted: packet.subscriptions.map(({ topic }) => script.granted(topic)) })
       else if (packet.cmd === 'unsubscribe') send({ cmd: 'unsuback', messageId, granted: [0] })
       else if (packet.cmd === 'pingreq') send({ cmd: 'pingresp' })
+      script.handled(packet)
     })
   })
   return Object.assign(script, server)
