@@ -17,7 +17,10 @@ const wrappers = ['Double', 'Float', 'Int64', 'UInt64', 'Int32', 'UInt32', 'Bool
 const wellKnownTypes = new Map<string, (message: DecodedMap) => Decoded>([
   [
     'google.protobuf.Timestamp',
-    ({ seconds, nanos }) => dateOf(Number(seconds) * 1000 + Math.floor(Number(nanos) / 1e6), Number(nanos) % 1e6),
+    ({ seconds, nanos }) => {
+      const ms = Math.floor(Number(nanos) / 1e6)
+      return dateOf(Number(seconds) * 1000 + ms, Number(nanos) - ms * 1e6)
+    },
   ],
   ['google.protobuf.Duration', ({ seconds, nanos }) => Number(seconds) + Number(nanos) / 1e9],
   ['google.protobuf.Struct', onlyField],

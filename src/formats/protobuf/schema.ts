@@ -1,7 +1,9 @@
 import type * as Protobuf from 'protobufjs'
 import { loadPackage } from '../../platform/load-package.ts'
-import { type Decoded, exactInteger } from '../decoded.ts'
+import { type Decoded, quoted } from '../decoded.ts'
 import type { MessageType, ProtobufField } from './fields.ts'
+import { literalValue } from './literals.ts'
+import { adaptedSource, defaultTokens } from './source.ts'
 import { scalarTypes } from './wire.ts'
 
 const maxFiles = 1000
@@ -42,7 +44,7 @@ export class ProtobufSchema {
     if (this.#loaded.add(text).size > maxFiles) throw new Error(`${path}: more than ${maxFiles} files are imported`)
     let parsed: Protobuf.IParserResult
     try {
-      parsed = library().parse(text, this.#root, { keepCase: true })
+      parsed = library().parse(adaptedSource(text), this.#root, { keepCase: true })
     } catch (error) {
       throw new Error(`${path}: ${(error as Error).message}`, { cause: error })
     }
@@ -53,8 +55,9 @@ export class ProtobufSchema {
   #import(name: string, from: string): void {
     const bundled = bundledFile(name)
     if (bundled) {
-      if (!this.#loaded.has(name)) this.#root.addJSON(bundled.nested!)
-      return void this.#loaded.add(name)
+      // The library's copy of api.proto lacks a part of its import.
+      if (name === 'google/protobuf/api.proto') this.#import('google/protobuf/type.proto', name)
+      return this.#addBundled(bundled)
     }
     const folder = from.slice(0, from.lastIndexOf('/') + 1)
     let firstError: unknown
@@ -72,6 +75,14 @@ export class ProtobufSchema {
     throw new Error(`${from} imports ${name}: ${(firstError as Error).message}`)
   }
 
+  /** These files repeat types of their imports. */
+  #addBundled(file: Protobuf.INamespace): void {
+    const google = file.nested!['google'] as Protobuf.INamespace
+    const types = (google.nested!['protobuf'] as Protobuf.INamespace).nested!
+    const namespace = this.#root.define('google.protobuf')
+    for (const [name, type] of Object.entries(types)) if (!namespace.get(name)) namespace.addJSON({ [name]: type })
+  }
+
   #message(type: Protobuf.Type): MessageType {
     const known = this.#types.get(type)
     if (known) return known
@@ -85,13 +96,16 @@ export class ProtobufSchema {
   }
 
   #field(field: Protobuf.Field): ProtobufField {
-    const { name, resolvedType, repeated: isRepeated, required: isRequired } = field
-    const common = { name, isRepeated, isRequired, excludes: field.partOf?.oneof.filter((other) => other !== name) }
+    // In the bundled files, `name` is in camel case.
+    const { protoName: name, resolvedType, repeated: isRepeated, required: isRequired } = field
+    const excludes = field.partOf?.fieldsArray.filter((other) => other !== field).map((other) => other.protoName)
+    const common = { name, isRepeated, isRequired, excludes }
+    const declared = declaredDefault(field)
     if (resolvedType instanceof library().Type) return { ...common, type: this.#message(resolvedType) }
     const type = scalarTypes[resolvedType ? 'int32' : (field.type as keyof typeof scalarTypes)]
     const enumNames = resolvedType?.fullName === '.google.protobuf.NullValue' ? { 0: null } : resolvedType?.valuesById
     if (isRepeated || isRequired || field.partOf) return { ...common, type, enumNames }
-    return { ...common, type, enumNames, fallback: field.hasPresence ? declaredDefault(field) : type.zero }
+    return { ...common, type, enumNames, fallback: field.hasPresence ? declared : type.zero }
   }
 
   #mapField(field: Protobuf.Field): ProtobufField {
@@ -128,11 +142,18 @@ function typeIn(scope: Protobuf.Namespace, path: string): Protobuf.ReflectionObj
 
 /** `[default = …]` of proto2. */
 function declaredDefault(field: Protobuf.Field): Decoded | undefined {
-  const declared: unknown = field.options?.['default']
-  if (declared === undefined) return undefined
-  // The library reads a text as Base64 if it can.
-  if (field.bytes) return Buffer.from(declared as string)
-  return field.long ? exactInteger(BigInt(String(field.typeDefault))) : (field.typeDefault as Decoded)
+  const { options, resolvedType, type } = field
+  const tokens = defaultTokens(options)
+  // Only the bundled descriptor.proto has defaults that the library has read.
+  if (tokens === undefined) return options?.['default'] === undefined ? undefined : (field.typeDefault as Decoded)
+  const text = tokens.join(' ')
+  let value: Decoded | undefined
+  if (!resolvedType) value = literalValue(type, tokens)
+  else if (resolvedType instanceof library().Enum && Object.hasOwn(resolvedType.values, text))
+    value = resolvedType.values[text]
+  if (value === undefined)
+    throw new Error(`${field.fullName.slice(1)}: its default ${quoted(text)} is no valid ${type}`)
+  return value
 }
 
 function bundledFile(name: string): Protobuf.INamespace | null {
