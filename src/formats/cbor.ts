@@ -3,6 +3,7 @@
 import type { Token, Tokenizer } from 'cborg'
 import { asBuffer } from '../message/bytes.ts'
 import { loadModule } from '../platform/load-package.ts'
+import { parseTime } from '../platform/parse-time.ts'
 import type { Steps } from '../util/steps.ts'
 import {
   checkDepth,
@@ -22,6 +23,8 @@ import { heapCost } from './heap-cost.ts'
 const Initial = { byteChunks: 0x5f, textChunks: 0x7f, float32: 0xfa, end: 0xff } as const
 const Tag = { timeText: 0, unixTime: 1, bignum: 2, negativeBignum: 3, decimal: 4, selfDescribed: 55_799 } as const
 const maxBignumBytes = 64
+/** Of an integer with 64 bits. */
+const maxIntegerDigits = 20
 
 /** Loads the library. */
 export function cborDecoder(): (bytes: Buffer, budget: ValueBudget) => Steps<Decoded> {
@@ -130,9 +133,12 @@ function tagged(tag: number | bigint, value: Decoded): Decoded {
   switch (tag) {
     case Tag.selfDescribed:
       return value
-    case Tag.timeText:
+    case Tag.timeText: {
       if (typeof value !== 'string' || !/^\d{4}-\d\d-\d\dT[\d:.]{8,30}(Z|[+-]\d\d:\d\d)$/.test(value)) break
-      return dateOf(Date.parse(value), Number(/\.\d{3}(\d{1,6})/.exec(value)?.[1]!.padEnd(6, '0') ?? 0))
+      const time = parseTime(value)
+      if (time === undefined) break
+      return dateOf(time.ms, time.nanos)
+    }
     case Tag.unixTime: {
       if (typeof value !== 'number') break
       const micros = Math.round((value - Math.floor(value)) * 1e6)
@@ -146,11 +152,25 @@ function tagged(tag: number | bigint, value: Decoded): Decoded {
     }
     case Tag.decimal:
       if (!Array.isArray(value) || value.length !== 2 || !value.every(isInteger)) break
-      return Number(`${value[1]}e${value[0]}`)
+      return decimal(BigInt(value[1]!), BigInt(value[0]!))
     default:
       return { tag, value }
   }
   throw new FormatError(`the value of tag ${tag} is invalid or too large`)
+}
+
+/** A value that a double would change is an integer or a text, which a `numeric` column reads exactly. */
+function decimal(mantissa: bigint, exponent: bigint): number | bigint | string {
+  if (mantissa === 0n) return 0
+  const digits = String(mantissa < 0n ? -mantissa : mantissa)
+  const significant = digits.replace(/0+$/, '')
+  const wholeDigits = BigInt(digits.length) + exponent
+  if (wholeDigits >= significant.length && wholeDigits <= maxIntegerDigits)
+    return exactInteger((mantissa < 0n ? -1n : 1n) * BigInt(significant.padEnd(Number(wholeDigits), '0')))
+  const text = `${mantissa}e${exponent}`
+  const number = Number(text)
+  const [shortest] = Math.abs(number).toExponential().split('e')
+  return shortest!.replace('.', '') === significant ? number : text
 }
 
 /** Encoders also write a double in 32 bits if that is exact (RFC 8949, 4.1), so a short exact decimal is kept. */
