@@ -9,6 +9,12 @@ type FilterChange = readonly [id: number, filters: readonly string[], isAnswered
 /** A message whose second copy may come next. */
 type FirstCopy = readonly [subscriptionId: number, packetId: number, checksum: number]
 
+/**
+ * Subscription identifiers while a topic has its own subscription for the check of its retained message. The filter that includes it
+ * has one too, so a packet with only that of the topic is a second copy.
+ */
+export const CheckId = { filter: 1, topic: 2 } as const
+
 /** The copies of an earlier change may still wait in the remote session. */
 const maxChanges = 8
 /** A broker may disconnect at a SUBSCRIBE with several filters. */
@@ -48,7 +54,7 @@ export class FilterChanges {
 
   /** @returns x; y is the next number */
   begin(filters: readonly string[]): number {
-    const id = (this.#changes[0]?.[0] ?? -1) + 2
+    const id = (this.#changes[0]?.[0] ?? CheckId.filter) + 2
     this.#save([[id, filters], ...this.#changes.slice(0, maxChanges - 1)])
     return id
   }
@@ -61,6 +67,8 @@ export class FilterChanges {
 
   /** Call it once for each incoming message that has exactly one subscription identifier. */
   isSecondCopy(id: number, packetId: number, remoteTopic: string, message: Message): boolean {
+    // With the retain flag, it may be the result of the check.
+    if (id === CheckId.topic) return !message.retain
     const [x, filters] = this.#changes.find(([first]) => id === first || id === first + 1) ?? [0, []]
     if (filters.filter((filter) => topicMatches(filter, remoteTopic)).length < 2) return false
     const sum = incomingChecksum(message)

@@ -6,7 +6,7 @@ import type { Store } from '../../store/port.ts'
 import type { SinkContext } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import type { AcceptedLink } from './connector.ts'
-import type { FilterChanges } from './filter-changes.ts'
+import { CheckId, type FilterChanges } from './filter-changes.ts'
 import { noQos2 } from './in-flight.ts'
 import { type BridgeLink, maxMessageId } from './link.ts'
 import { type BridgeSettings, covers, mayOverlap } from './settings.ts'
@@ -15,7 +15,7 @@ import { BridgeKey } from './state.ts'
 /** The id before it is that of the state message. */
 const packetId = maxMessageId + 2
 const retryMs = 30_000
-/** Most topics in one check. AWS allows 50 subscriptions. Each needs two packet ids. */
+/** Most topics in one check. AWS allows 50 subscriptions. Each needs two packet ids, or four with `CheckId`. */
 const maxChecks = { godwit: 250, other: 32 }
 
 /** Told about the subscriptions that can cause retained messages. */
@@ -35,6 +35,8 @@ interface RunningCheck {
   readonly topics: readonly CheckSubscription[]
   /** By the index of the topic. */
   readonly granted: boolean[]
+  /** SUBACK packets that come before those of the topics. */
+  leading: number
   /** SUBACK and UNSUBACK packets that have not come. */
   awaited: number
   isRemoved: boolean
@@ -61,6 +63,7 @@ export class BridgeSubscriptions {
   readonly #link: BridgeLink
   /** The remote broker may send a message once for each subscription that matches, as Mosquitto does with MQTT 5. */
   readonly #mayDouble: boolean
+  readonly #usesIds: boolean
   readonly #log: Log
   readonly #state: OutputState
   readonly #store: Store
@@ -89,6 +92,7 @@ export class BridgeSubscriptions {
     this.#link = link
     this.maxChecks = isGodwit ? maxChecks.godwit : maxChecks.other
     this.#mayDouble = link.version === 5 && !isGodwit
+    this.#usesIds = this.#mayDouble && connack.properties?.subscriptionIdentifiersAvailable !== false
     this.#log = context.host.log
     this.#store = context.broker!.parts.store
     this.#changes = changes
@@ -99,13 +103,20 @@ export class BridgeSubscriptions {
     const stored = state.get<string[]>(BridgeKey.subscribed)
     const granted = connack.sessionPresent ? (state.get<string[]>(BridgeKey.granted) ?? stored ?? []) : []
     this.#active = new Set(granted.filter((filter) => this.#wanted.has(filter)))
-    if (this.#mayDouble && connack.properties?.subscriptionIdentifiersAvailable !== false)
-      this.#planReplacement(granted)
+    if (this.#usesIds) this.#planReplacement(granted)
     this.#saveGranted()
     // ActiveMQ keeps subscriptions without reporting a session.
     const old = connack.sessionPresent || link.version === 4 ? (stored ?? []) : []
+    // The topics of an interrupted check must go while their filters still have `CheckId.filter`.
+    const checked = old.filter(
+      (topic) =>
+        this.#usesIds &&
+        !this.#wanted.has(topic) &&
+        !granted.includes(topic) &&
+        granted.some((filter) => covers(filter, topic)),
+    )
     // Old filters are removed last, so that a topic of an old and a new one always has a subscription.
-    this.#todo = [...new Set([...this.#wanted.keys(), ...old])]
+    this.#todo = [...new Set([...checked, ...this.#wanted.keys(), ...old])]
     if (JSON.stringify(stored) !== JSON.stringify(this.#todo)) state.set(BridgeKey.subscribed, [...this.#todo])
   }
 
@@ -142,14 +153,29 @@ export class BridgeSubscriptions {
 
   /** Subscribes to topics that the filters include, to get their retained messages. Call `endCheck` when these have come. */
   check(topics: readonly CheckSubscription[]): void {
-    const check = (this.#check = { topics, granted: [], awaited: topics.length, isRemoved: false, isEnded: false })
+    const filterOf = (topic: string) =>
+      [...this.#active].find((filter) => filter !== topic && topicMatches(filter, topic))
+    const filters = this.#usesIds ? [...new Set(topics.flatMap(({ topic }) => filterOf(topic) ?? []))] : []
+    const awaited = topics.length + 2 * filters.length
+    const check = (this.#check = {
+      topics,
+      granted: [],
+      leading: filters.length,
+      awaited,
+      isRemoved: false,
+      isEnded: false,
+    })
     this.#state.set(BridgeKey.subscribed, [...new Set([...this.#wanted.keys(), ...topics.map(({ topic }) => topic)])])
+    for (const [at, filter] of filters.entries())
+      this.#setId(packetId + 2 * this.maxChecks + at, [filter], CheckId.filter)
     for (const [at, { topic, qos, nl }] of topics.entries()) {
+      const id = this.#usesIds && filterOf(topic) !== undefined ? CheckId.topic : undefined
       const wanted = this.#wanted.get(topic)
-      this.#subscribe(packetId + at, topic, wanted ?? qos, nl || (wanted !== undefined && this.#mayDouble))
+      this.#subscribe(packetId + at, topic, wanted ?? qos, nl || (wanted !== undefined && this.#mayDouble), id)
     }
     // Others may end the retained messages with the subscription.
     if (this.#mayDouble) this.#removeChecked(check)
+    for (const [at, filter] of filters.entries()) this.#setId(packetId + 3 * this.maxChecks + at, [filter], undefined)
   }
 
   /** @returns for each topic, whether its subscription was granted */
@@ -224,9 +250,16 @@ export class BridgeSubscriptions {
   #sendReplacement(replacement: Replacement): void {
     const { added, removed, id, isSecondStep } = replacement
     const filters = isSecondStep ? added : [...added, ...removed]
-    const subscriptionIdentifier = (replacement.id = id === undefined ? this.#changes.begin(filters) : id + 1)
-    // Copies with different QoS may not stay next to each other.
-    const highest = added.reduce<number>((qos, filter) => Math.max(qos, this.#wanted.get(filter)!), 0) as QoS
+    replacement.id = id === undefined ? this.#changes.begin(filters) : id + 1
+    // After a crash, the identifier must still be known.
+    this.#link.delayOutput((then) => this.#store.whenDurable(this.#store.sync(), then))
+    this.#setId(packetId, filters, replacement.id)
+  }
+
+  /** Subscribes without causing retained messages. */
+  #setId(messageId: number, filters: readonly string[], id: number | undefined): void {
+    // For old filters: copies with different QoS may not stay next to each other.
+    const highest = filters.reduce<number>((qos, filter) => Math.max(qos, this.#wanted.get(filter) ?? 0), 0) as QoS
     const subscriptions = filters.map((topic) => ({
       topic,
       qos: this.#wanted.get(topic) ?? highest,
@@ -234,9 +267,7 @@ export class BridgeSubscriptions {
       rap: true,
       rh: 2,
     }))
-    // After a crash, the identifier must still be known.
-    this.#link.delayOutput((then) => this.#store.whenDurable(this.#store.sync(), then))
-    this.#link.send({ cmd: 'subscribe', messageId: packetId, subscriptions, properties: { subscriptionIdentifier } })
+    this.#link.send({ cmd: 'subscribe', messageId, subscriptions, ...withId(id) })
   }
 
   #replacementAnswered(replacement: Replacement, reason: number, nowMs: number): void {
@@ -251,6 +282,7 @@ export class BridgeSubscriptions {
   #checkAnswered(check: RunningCheck, reason: number): void {
     const { topic } = check.topics[check.granted.length] ?? {}
     check.awaited--
+    if (check.leading-- > 0) return
     if (topic === undefined) return this.#finishCheck(check)
     check.granted.push(reason < 0x80)
     this.events.subscribed(topic, reason < 0x80, true)
@@ -301,11 +333,11 @@ export class BridgeSubscriptions {
     this.#subscribe(packetId, topic, qos, !topic.startsWith('$share/'))
   }
 
-  #subscribe(messageId: number, topic: string, qos: QoS, nl: boolean): void {
+  #subscribe(messageId: number, topic: string, qos: QoS, nl: boolean, id?: number): void {
     this.events.subscribing(topic)
     // Mosquitto 2.0.11 would send the retained messages to a shared subscription too.
     const rh = topic.startsWith('$share/') ? 2 : 0
-    this.#link.send({ cmd: 'subscribe', messageId, subscriptions: [{ topic, qos, nl, rap: true, rh }] })
+    this.#link.send({ cmd: 'subscribe', messageId, subscriptions: [{ topic, qos, nl, rap: true, rh }], ...withId(id) })
   }
 }
 
@@ -313,4 +345,8 @@ export class BridgeSubscriptions {
 function overlap(one: string, other: string): boolean {
   if (one.startsWith('$share/') || other.startsWith('$share/')) return false
   return one.startsWith('$') === other.startsWith('$') && mayOverlap(one, other)
+}
+
+function withId(subscriptionIdentifier: number | undefined): { properties?: { subscriptionIdentifier: number } } {
+  return subscriptionIdentifier === undefined ? {} : { properties: { subscriptionIdentifier } }
 }

@@ -49,16 +49,17 @@ async function start({ copies, counts }: Remote) {
     } else return
     for (let count = counts[step++ % counts.length]!; count > 0; count--, run.published++) publish('same')
   }
+  const hasOnly = (filter: string) => eventually(() => [...subscriptions]).toEqual([[filter, undefined]])
   const change = async (filter: string): Promise<void> => {
     await local.configure(settings(filter))
-    await eventually(() => [...subscriptions]).toEqual([[filter, undefined]])
+    await hasOnly(filter)
   }
   const expectEachOnce = async (): Promise<void> => {
     publish('end')
     await eventually(() => here.got.at(-1)).toBe('i/1 end')
     expect(here.got).toEqual([...Array.from({ length: run.published }, () => 'i/1 same'), 'i/1 end'])
   }
-  return { remote, run, change, expectEachOnce }
+  return { remote, local, run, hasOnly, change, expectEachOnce }
 }
 
 test.for<Remote>([
@@ -129,3 +130,24 @@ test('a second copy is recognised after a restart', async () => {
   await here.has(['i/1 a', 'i/1 b'])
   expect(here.packets.map((packet) => packet.properties?.subscriptionIdentifier)).toEqual([undefined, undefined])
 })
+
+test.for([
+  ['old first', false],
+  ['merged', false],
+  ['merged', true],
+] as const)(
+  'equal messages arrive once each during the check of a retained one: %s, cut %s',
+  async ([copies, cuts]) => {
+    const { remote, local, run, hasOnly, expectEachOnce } = await start({ copies, counts: [2] })
+    const flags = { qos: 0, dup: false, retain: true } as const
+    remote.send({ cmd: 'publish', topic: 'i/1', payload: 'same', ...flags })
+    run.published++
+    await eventually(() => local.retained('i/1')).toBe('same')
+    const { closes } = remote
+    remote.closes = (packet) => closes(packet) || (cuts && packet === remote.of('unsubscribe')[0])
+    remote.cut()
+    await eventually(() => remote.of('unsubscribe').length).toBeGreaterThan(cuts ? 2 : 0)
+    await hasOnly('i/#')
+    await expectEachOnce()
+  },
+)
