@@ -5,11 +5,17 @@ import type { Lsn, Store } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 
-interface BirthRow {
+/** Who has sent a birth. */
+export interface BirthSender {
+  readonly client?: string | undefined
+  /** Its number in the store. 0: it has none. Undefined: the sender is a bridge, an output or the operator. */
+  readonly session?: number | undefined
+}
+
+interface BirthRow extends BirthSender {
   readonly owner: string
   /** In Base64. */
   readonly payload: string
-  readonly client?: string | undefined
   /** `Store.filesId` */
   readonly files?: string | undefined
 }
@@ -44,8 +50,8 @@ export class BirthStore implements EdgeKeeper {
     this.#positions = store.table('sparkplug-seqs', numberCodec)
   }
 
-  /** Call it once, at the start. @param onEdge gets the client of each restored birth */
-  restore(onEdge: (edge: EdgeNode, client: string | undefined) => void): void {
+  /** Call it once, at the start. @param onEdge gets the sender of each restored birth */
+  restore(onEdge: (edge: EdgeNode, sender: BirthSender) => void): void {
     const store = this.#store
     for (const [key, row] of [...this.#rows]) {
       const [name, device] = key.split('\0') as [string, string]
@@ -55,7 +61,7 @@ export class BirthStore implements EdgeKeeper {
       if (position !== inDoubt && store.continues?.(row.files) !== false)
         this.edges.restore({ edge: name, device, kind: 'BIRTH' }, Buffer.from(payload, 'base64'), owner, position)
       const edge = this.edges.all.get(name)
-      if (edge) onEdge(edge, row.client)
+      if (edge) onEdge(edge, row)
       if (edge?.births.has(device)) {
         this.#quota.take(owner, payload.length)
         if (row.files !== store.filesId) this.#rows.set(key, { ...row, files: store.filesId })
@@ -65,14 +71,14 @@ export class BirthStore implements EdgeKeeper {
   }
 
   /** Stores the birth that `edges` has just taken. */
-  save(edge: EdgeNode, device: string, bytes: Uint8Array, client: string | undefined): void {
+  save(edge: EdgeNode, device: string, bytes: Uint8Array, sender: BirthSender): void {
     const key = rowKey(edge, device)
     if (!edge.births.has(device) || this.#rows.has(key)) return
     const payload = Buffer.from(bytes).toString('base64')
     if (this.#quota.refusal(edge.owner, payload.length) !== undefined) return
     this.#quota.take(edge.owner, payload.length)
     this.#positions.set(edge.name, edge.sequence.position ?? inDoubt)
-    this.changed.birth = this.#rows.set(key, { owner: edge.owner, payload, client, files: this.#store.filesId })
+    this.changed.birth = this.#rows.set(key, { owner: edge.owner, payload, ...sender, files: this.#store.filesId })
   }
 
   /** After each message of an edge node. */

@@ -29,6 +29,8 @@ interface BirthSource {
   /** Undefined: a bridge, an output or the operator. */
   readonly connection: WeakRef<Peer> | undefined
   readonly session: WeakRef<PeerSession> | undefined
+  /** `BirthSender.session`, for a birth from before the start. */
+  readonly storedSession: number | undefined
   readonly client: string | undefined
   /** That of the certificate of its NBIRTH. It changes when any node gets another one. */
   readonly stamp: string | undefined
@@ -57,7 +59,7 @@ export class SparkplugBirths {
     this.#parts = parts
     this.#store = new BirthStore(parts, (edge) => this.#connectionOf(edge)?.state === 'connected')
     this.#bridged = new BridgedBirths(parts, this.#store.edges)
-    this.#store.restore((edge, client) => this.#setSource(edge, undefined, client))
+    this.#store.restore((edge, { client, session }) => this.#setSource(edge, undefined, client, session))
     if (!parts.cluster.alone) this.#removeAll()
     this.configure()
   }
@@ -152,7 +154,7 @@ export class SparkplugBirths {
     const transport = { qos, retain, isDuplicate: this.#duplicates.has(message) }
     const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
     const before = edges.all.get(topic.edge)
-    if (before && !cluster.alone && topic.kind !== 'DEATH' && this.#mayHaveMoved(before, topic, connection, client)) {
+    if (before && topic.kind !== 'DEATH' && this.#mayHaveMissed(before, topic, connection, client)) {
       if (topic.kind === 'CMD') return JSON.stringify(moved)
       this.#reconnected(before, connection)
     }
@@ -173,7 +175,7 @@ export class SparkplugBirths {
     this.#setSource(edge, connection, client)
     // With QoS 0 or other nodes, a newer birth can go unnoticed while this node is down.
     if (message.qos > 0 && cluster.alone && store.hasDisk && !store.full)
-      this.#store.save(edge, topic.device, message.payload(), client)
+      this.#store.save(edge, topic.device, message.payload(), { client, session: connection?.session?.number })
     this.#store.advanced(edge)
     return undefined
   }
@@ -190,10 +192,11 @@ export class SparkplugBirths {
     changed.birth = changed.position = 0
   }
 
-  #setSource(edge: EdgeNode, connection: Peer | undefined, client: string | undefined): void {
+  #setSource(edge: EdgeNode, connection: Peer | undefined, client: string | undefined, storedSession?: number): void {
     this.#sources.set(edge, {
       connection: connection && new WeakRef(connection),
       session: connection?.session && new WeakRef(connection.session),
+      storedSession,
       client,
       stamp: this.#stampOf(edge),
     })
@@ -203,28 +206,36 @@ export class SparkplugBirths {
     return [...this.#store.edges.all.values()].filter((edge) => this.#sources.get(edge)?.client === client)
   }
 
-  /** Whether another node may have got a newer birth. While one connection lasts, all births come through it. */
-  #mayHaveMoved(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined, client?: string): boolean {
+  /** Whether the sender may have dropped a newer birth, or sent it to another node. While one connection lasts, all births come through it. */
+  #mayHaveMissed(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined, client?: string): boolean {
     const source = this.#sources.get(edge)!
     const own = this.#connectionOf(edge)
     if (kind !== 'CMD' && (connection ?? source.connection) !== undefined)
       return own === undefined || own !== connection
     if (kind !== 'CMD' && client !== source.client) return true
-    return (source.connection !== undefined && own?.state !== 'connected') || source.stamp !== this.#stampOf(edge)
+    if ((source.connection ?? source.storedSession) !== undefined && own?.state !== 'connected') return true
+    return !this.#parts.cluster.alone && source.stamp !== this.#stampOf(edge)
   }
 
-  /** A session that has stayed here has sent no birth to another node, unless that could not reach this one. */
+  /**
+   * A client that resumes its session repeats the births with QoS 1 or 2 that have not arrived. If the session has stayed here, it has
+   * sent none to another node, unless that could not reach this one.
+   */
   #reconnected(edge: EdgeNode, connection: Peer | undefined): void {
     const { cluster, retained } = this.#parts
     const { edges } = this.#store
-    const session = this.#sources.get(edge)!.session?.deref()
-    const hasStayed = session !== undefined && session === connection?.session
-    if (!hasStayed || !cluster.retained.hasAllOf(0)) return edges.doubt(edge, moved)
+    const source = this.#sources.get(edge)!
+    const session = connection?.session
+    if (connection === undefined || session === undefined) return edges.doubt(edge, moved)
+    const hasStayed = source.storedSession
+      ? source.storedSession === session.number
+      : source.session?.deref() === session
+    if (!hasStayed || !(cluster.alone || cluster.retained.hasAllOf(0))) return edges.doubt(edge, moved)
     const kept = new Set<object>()
     for (const [device, birth] of edge.births) {
-      const isCertified = certifiedBirth(retained, edge.name, device, birth.hash) !== undefined
-      if (!isCertified && device === '') return edges.doubt(edge, moved)
-      if (isCertified && birth.qos > 0) kept.add(birth)
+      const isLatest = cluster.alone || certifiedBirth(retained, edge.name, device, birth.hash) !== undefined
+      if (!isLatest && device === '') return edges.doubt(edge, moved)
+      if (isLatest && birth.qos > 0) kept.add(birth)
     }
     edges.doubt(edge, moved, (birth) => !kept.has(birth))
     this.#setSource(edge, connection, connection.clientId)

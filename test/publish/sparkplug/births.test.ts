@@ -48,7 +48,8 @@ async function start(options: TestBrokerOptions = {}) {
     limits: { payloadBytes: 1000, packetBytes: 4096 },
     ...options,
   })
-  const connect = () => RawClient.connect(broker, 5, { clientId: 'edge' })
+  const connect = () =>
+    RawClient.connect(broker, 5, { clientId: 'edge', clean: false, properties: { sessionExpiryInterval: 1000 } })
   /** @returns the last message in the explorer */
   const run = async (...steps: Step[]): Promise<string | undefined> => {
     const read = explore(broker.node.broker, topicOf(steps.at(-1)![0]))
@@ -135,7 +136,7 @@ test('a packet that is too large ends the births of its client', async () => {
 
 test('births outlast a reload, but not a time without the format', async () => {
   const broker = await start()
-  await broker.run(born)
+  await broker.run([born[0], born[1], { qos: 1, messageId: 1 }])
   await broker.reload()
   expect(await broker.run(first)).toContain(named('a'))
   await broker.reload(undefined, { formats: undefined })
@@ -202,7 +203,9 @@ describe('after a restart', () => {
     // It stands for the original, not for a backup.
     const continues = vi.spyOn(DiskStore.prototype, 'continues').mockReturnValue(true)
     onTestFinished(() => continues.mockRestore())
-    expect(await next(folder)).toContain(named('a'))
+    const { run } = await start({ data: folder })
+    // The birth in state-8 has no session that could continue it, so it names only commands.
+    expect(await run([name === 'state-8' ? 'NCMD' : 'NDATA', data(2)])).toContain(named('a'))
   })
 })
 

@@ -78,16 +78,16 @@ const networkConditions = { latencyMs: [1, 4], syncMs: [3, 6], spikeProbability:
 function namesOf(steps: string, options: TestClusterOptions = {}): string {
   const names = watchNames()
   const world = alone(options)
-  let client = world.client('a', 'edge')
-  for (const step of steps.split(' ')) {
-    if (step !== 'kill' && step !== 'power') {
-      publish(world, client, step)
-      continue
-    }
-    world.crash('a', step)
-    startAlone(world)
-    client = world.client('a', 'edge')
-  }
+  const connect = (id = 'edge', clean = false) => world.client('a', id, { clean, expirySeconds: 1000 })
+  let client = connect()
+  for (const step of steps.split(' '))
+    if (step === 'kill' || step === 'power') {
+      world.crash('a', step)
+      startAlone(world)
+      client = connect()
+    } else if (step === 'resume' || step === 'clean') client = connect('edge', step === 'clean')
+    else if (step === 'other') client = connect('other')
+    else publish(world, step[0] === 'c' ? connect('host') : client, step)
   return names()
 }
 
@@ -107,14 +107,15 @@ test.each(['reject', 'continue'] as const)('a restore from a replica ends births
   const names = watchNames()
   const world = new Deployment(['a'], { formats })
   world.settings = { ...world.settings, whenUnreachable }
-  const client = world.begin().client('a', 'edge')
+  const session = { clean: false, expirySeconds: 1000 }
+  const client = world.begin().client('a', 'edge', session)
   publish(world, client, 'N0=a')
   if (whenUnreachable === 'continue') world.database.cut.add('a')
   publish(world, client, 'N0=b@5')
   world.destroy('a')
   world.database.cut.clear()
   world.boot('a')
-  publish(world, world.client('a', 'edge'), 'n1@6')
+  publish(world, world.client('a', 'edge', session), 'n1@6')
   expect(names()).toBe('?')
 })
 
@@ -145,6 +146,18 @@ test.each([
   ['N0=a@10 n1@50 n2@60 n1@20 n2@21 n3@22 n4@70', 'aa????'],
   ['N0=a n1 n3 n2@12 n3@13 n4@14', 'a????'],
   ['N0=a n1 n3 kill n4', 'a??'],
+  // A client may have dropped a birth between two connections.
+  ['N0=a~ resume n1~', '?'],
+  ['N0=a~ n1~ resume n2@12~ n3@13~', 'a??'],
+  ['N0=a~ resume D1=x~ d2~ n3~', 'x?'],
+  ['N0=a~ c0 resume c0 N0=b@5~ c0 n1@6~', 'a?bb'],
+  ['N0=a D1=x~ resume d2 n3', '?a'],
+  ['N0=a resume n1 resume n2 kill n3', 'aaa'],
+  ['N0=a clean n1', '?'],
+  ['N0=a clean kill n1', '?'],
+  ['N0=a kill clean kill c0 n1', '??'],
+  ['N0=a other n1', '?'],
+  ['N0=a kill other n1', '?'],
   // Other orders.
   ['N0=a n1 n3 n2 n4', 'a?aa'],
   ['N0=a n3~ n2~ n1~ n4~', '??aa'],

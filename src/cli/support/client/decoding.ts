@@ -26,6 +26,8 @@ export class Decoding {
   readonly #filters: readonly string[]
   readonly #edges = new EdgeNodes({ resize: (_, bytes) => this.#resize(bytes) })
   #birthBytes = 0
+  /** Identifies the connection of the last message. */
+  #stream: unknown = undefined
   /** Of the last message. */
   #birthNote: string | undefined = undefined
 
@@ -38,6 +40,10 @@ export class Decoding {
   /** Births and sequence numbers count also in messages that are not shown. */
   following(receive: Receive): Receive {
     return (name, packet, client) => {
+      if (client.stream !== this.#stream)
+        for (const edge of this.#edges.all.values())
+          this.#edges.doubt(edge, 'the connection was lost, so a newer birth may be missed')
+      this.#stream = client.stream
       const topic = this.#format === sparkplugFormat ? parseSparkplugTopic(name) : undefined
       if (topic && packet.retain) this.#edges.miss(topic, 'was retained')
       this.#birthNote = topic && !packet.retain ? this.#edges.follow(topic, packet.payload as Buffer, '') : undefined
