@@ -7,6 +7,7 @@ import { type Decoded, FormatError, ValueBudget } from './decoded.ts'
 import { decodeProtobuf } from './protobuf/decode.ts'
 import { type SchemaField, schemaFields } from './protobuf/outline.ts'
 import type { ProtobufSchema } from './protobuf/schema.ts'
+import { mayBeCompressed, mostExpandedBytes } from './sparkplug/compression.ts'
 import { decodeSparkplug } from './sparkplug/decode.ts'
 import { certificatePrefix, isStateTopic, matchesEdge } from './sparkplug/topic.ts'
 
@@ -18,6 +19,8 @@ export interface PayloadFormat {
   readonly settings?: unknown
   /** Of its schema. */
   readonly fields?: SchemaField[]
+  /** The most bytes that a payload stands for, if that can be more than its length. */
+  contentBytes?(bytes: Uint8Array, birthNote?: string): number
   /**
    * @param bytes must not change while the result is in use
    * @param birthNote a result of `birthNoteOf`
@@ -33,7 +36,12 @@ export interface FormatRule {
   readonly format: PayloadFormat
 }
 
-export const sparkplugFormat: PayloadFormat = { name: 'sparkplug', decode: explained('Sparkplug B', decodeSparkplug) }
+export const sparkplugFormat: PayloadFormat = {
+  name: 'sparkplug',
+  contentBytes: (bytes, birthNote = '') =>
+    (mayBeCompressed(bytes) ? mostExpandedBytes(bytes.length) : bytes.length) + birthNote.length,
+  decode: explained('Sparkplug B', decodeSparkplug),
+}
 
 export function cborFormat(): PayloadFormat {
   return { name: 'cbor', decode: explained('CBOR', cborDecoder()) }

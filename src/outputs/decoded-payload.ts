@@ -13,6 +13,7 @@ export class DecodedPayload {
   readonly #format: PayloadFormat
   #steps: Steps<Value> | undefined = undefined
   #outcome: Value | RecordError | undefined = undefined
+  #contentBytes: number | undefined = undefined
 
   constructor(format: PayloadFormat) {
     this.#format = format
@@ -20,6 +21,11 @@ export class DecodedPayload {
 
   get hasFailed(): boolean {
     return this.#outcome instanceof RecordError
+  }
+
+  contentBytes({ message }: OutputRecord): number {
+    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), birthNoteOf(message.sender))
+    return this.#contentBytes ?? message.payloadLength
   }
 
   /** It can pause. @throws RecordError */
@@ -42,6 +48,10 @@ export class DecodedPayload {
     pauseIfDue()
   }
 }
+
+/** The size by which the work for a record is limited and divided. It is known before the payload is decoded. */
+export const contentBytesOf = (record: OutputRecord): number =>
+  record.decoded?.contentBytes(record) ?? record.message.payloadLength
 
 /** For `OutputRecord.decoded`. */
 export function decodedPayload(

@@ -2,6 +2,7 @@
 // all its parts, or none.
 
 import { isMap, typeName } from './cel/types.ts'
+import { contentBytesOf } from './decoded-payload.ts'
 import { type Expression, type Value, whyNoValue } from './expression.ts'
 import { keysIn, memberOf } from './large-object.ts'
 import { isList } from './json.ts'
@@ -72,7 +73,7 @@ export function convert<P>(record: OutputRecord, conversion: ElementConversion<P
 }
 
 /** Its expressions and its conversion need pauses. */
-export const isLarge = ({ message }: OutputRecord): boolean => message.payloadLength >= largeSize
+export const isLarge = (record: OutputRecord): boolean => contentBytesOf(record) >= largeSize
 
 function* convertWhole<P>(record: OutputRecord, conversion: ElementConversion<P>): Generator<void> {
   const part = yield* inTurns(() => conversion.part(record))

@@ -5,6 +5,7 @@ import { CostBudget } from './cel/cost.ts'
 import { checkTypes, ExpressionError, parse } from './cel/library.ts'
 import { keysOf } from './cel/operators.ts'
 import { CelDuration, isMap, Uint } from './cel/types.ts'
+import { contentBytesOf } from './decoded-payload.ts'
 import { isSmallPart, memberOf } from './large-object.ts'
 import { atOnce, canPause } from './pausable.ts'
 import { type OutputRecord, RecordError } from './sink.ts'
@@ -55,7 +56,7 @@ function compile(source: string, timezone: TimeZone | undefined): Expression {
     usesElement: compiler.used.has('item') || compiler.used.has('key'),
     evaluate(record) {
       try {
-        budget.reset(record.message.payloadLength)
+        budget.reset(contentBytesOf(record))
         const result = canPause() ? budget.inSteps(() => () => run(record)) : run(record)
         return isVariable || typeof result !== 'object' ? (result as Value | undefined) : checkedValue(result, budget)
       } catch (error) {

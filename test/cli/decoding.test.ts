@@ -20,7 +20,8 @@ test('a new connection ends the births, because a newer one may be missed', () =
     (topic, packet) => print({ topic, packet, payload: packet.payload } as never) === '',
   )
   const client = { stream: {} }
-  const send = (kind: string, payload: Buffer) => receive(`spBv1.0/g/${kind}/e`, { payload } as never, client as never)
+  const send = (kind: string, payload: Buffer) =>
+    void receive(`spBv1.0/g/${kind}/e`, { payload } as never, client as never)
   send('NBIRTH', birth(0, 'a'))
   send('NDATA', data(1))
   client.stream = {}

@@ -10,7 +10,9 @@ import { FormatError } from '../../src/formats/decoded.ts'
 import { cborFormat, Formats, type PayloadFormat, sparkplugFormat } from '../../src/formats/formats.ts'
 import { EdgeNodes } from '../../src/formats/sparkplug/edge-nodes.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'
-import { DecodedPayload } from '../../src/outputs/decoded-payload.ts'
+import { withBirthNote } from '../../src/message/sender-note.ts'
+import { DecodedPayload, decodedPayload } from '../../src/outputs/decoded-payload.ts'
+import { isLarge } from '../../src/outputs/each.ts'
 import { compileExpression } from '../../src/outputs/expression.ts'
 import { toJson } from '../../src/outputs/json.ts'
 import { inTurns } from '../../src/outputs/pausable.ts'
@@ -259,6 +261,65 @@ describe('Sparkplug', () => {
     ['expands to more than', gzipSync(Buffer.alloc(1_000_000))],
     ['compressed twice', gzipSync(envelope(gzipSync(birth(0, 'a'))))],
   ])('refusal: %s', (why, body) => expect(() => json(sparkplugFormat, envelope(body))).toThrow(why))
+
+  test.each([
+    ['compressed', 3000, 10, true],
+    ['compressed, with long names', 2000, 200, true],
+    ['with only aliases', 10_000, 30, false],
+  ])('an expression reads all metrics of a large message: %s', (_, count, nameLength, isCompressed) => {
+    const aliases = Array.from({ length: count }, (_, alias) => alias)
+    const names = aliases.map((alias) => String(alias).padStart(nameLength, 'x'))
+    const first = encoded({ metrics: aliases.map((alias) => ({ name: names[alias], alias, datatype: 11 })) })
+    const plain = encoded({ seq: 1, timestamp: 1e12, metrics: aliases.map((alias) => ({ alias, booleanValue: true })) })
+    const payload = isCompressed ? envelope(gzipSync(plain)) : plain
+    const edges = new EdgeNodes({ resize: () => true })
+    edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, first, '')
+    const sent = recordOf(payload)
+    sent.message.sender = withBirthNote(undefined, edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, ''))
+    const decoded = decodedPayload(new Formats([{ filter: '#', format: sparkplugFormat }]), sent.message)
+    const metrics = compileExpression('sparkplug.flatten(payload.metrics)').evaluate({ ...sent, decoded })
+    expect((metrics as { name: string }[]).map(({ name }) => name)).toEqual(names)
+    expect(isLarge({ ...sent, decoded })).toBe(true)
+  })
+
+  describe('types that only the birth has', () => {
+    const integer = (type?: number) => ({ type, intValue: 0xffff })
+    const set = (key: string, value: object) => ({ keys: [key], values: [value] })
+    const nested = (value: object) => set('range', { propertysetValue: set('low', value) })
+    const listed = (...values: object[]) =>
+      set('ranges', { propertysetsValue: { propertyset: values.map((value) => set('low', value)) } })
+    const motor = (datatype?: number, isDefinition = false) => ({
+      templateValue: { isDefinition, metrics: [{ name: 'rpm', datatype, intValue: 0xffff }] },
+    })
+    const parameter = (type?: number) => ({ templateValue: { parameters: [{ name: 'poles', ...integer(type) }] } })
+    const read = (born: object[], sent: object): string =>
+      after(encoded({ metrics: born.map((metric) => ({ name: 'm', datatype: 19, ...metric })) }), [
+        { name: 'm', datatype: 19, ...sent },
+      ])
+
+    test.each([
+      ['a property', [{ properties: set('low', integer(2)) }], { properties: set('low', integer()) }, '"low":-1'],
+      ['a nested property', [{ properties: nested(integer(6)) }], { properties: nested(integer()) }, '"low":65535'],
+      ['a list of properties', [{ properties: listed(integer(2)) }], { properties: listed(integer()) }, '"low":-1'],
+      ['a parameter', [parameter(2)], parameter(), '"poles","type":"Int16","value":-1'],
+      ['a repeated template', [motor(2), motor(2)], motor(), '"rpm","type":"Int16"'],
+      ['a template after its definition', [motor(6, true), motor(2)], motor(), '"rpm","type":"Int16"'],
+      ['a template before its definition', [motor(2), motor(6, true)], motor(), '"rpm","type":"Int16"'],
+    ])('%s', (_, born, sent, expected) => expect(read(born, sent)).toContain(expected))
+
+    test.each([
+      ['a property of another level', [{ properties: set('low', integer(2)) }], { properties: nested(integer()) }],
+      ['two types of a property', [{ properties: listed(integer(2), integer(6)) }], { properties: listed(integer()) }],
+      ['two types of a parameter', [parameter(2), parameter(6), parameter(2)], parameter()],
+      ['two types of a member', [motor(2), motor(6)], motor()],
+    ])('refusal: %s', (_, born, sent) => expect(() => read(born, sent)).toThrow('it has no data type'))
+
+    test('a birth with too many properties still gives names', () => {
+      const properties = { keys: Array<string>(70_000).fill('k'), values: Array<object>(70_000).fill(integer(2)) }
+      const first = encoded({ metrics: [{ name: 'm', alias: 1, datatype: 3, properties }] })
+      expect(after(first, [{ alias: 1, intValue: 1 }])).toContain('"name":"m"')
+    })
+  })
 
   test('long names cannot multiply a small message', () => {
     expect(() => after(birth(0, 'n'.repeat(4000)), Array<object>(100).fill({ alias: 1 }))).toThrow(

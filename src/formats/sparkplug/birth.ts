@@ -4,9 +4,10 @@ import { FormatError, ValueBudget } from '../decoded.ts'
 import { maxValueBytes } from '../heap-cost.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
-import { uncompressed } from './compression.ts'
+import { type Attribute, attributesOf, type AttributeTypes, lacksType, notedType } from './attributes.ts'
+import { mayBeCompressed, uncompressed } from './compression.ts'
 import type { MetricNotes } from './decode.ts'
-import { outlineType, type SentMetric, type SentPayload } from './schema.ts'
+import { dataTypes, outlineType, type SentMetric, type SentPayload, shortOutlineType } from './schema.ts'
 
 /** An outline is read without a pause. This is enough for about 40,000 metrics. */
 const maxOutlineFields = 250_000
@@ -14,6 +15,8 @@ const maxOutlineFields = 250_000
 const maxNameLength = 4096
 const bytesPerMetric = 200
 const bytesPerBirth = 600
+/** Of `AttributeTypes` as JSON. */
+const bytesPerTypeCharacter = 12
 /** Of the JSON around a name. */
 const charactersPerNote = 8
 
@@ -29,9 +32,15 @@ export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
   }
 }
 
-function outlineOf(bytes: Buffer): SentPayload {
-  const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
-  return finish(readFields(new ProtobufReader(bytes), outlineType, budget))
+function outlineOf(bytes: Buffer, type = outlineType): SentPayload {
+  try {
+    const budget = new ValueBudget(bytes.length, maxValueBytes, maxOutlineFields)
+    return finish(readFields(new ProtobufReader(bytes), type, budget))
+  } catch (error) {
+    // Too many or invalid properties must not cost the names.
+    if (error instanceof FormatError && type === outlineType) return outlineOf(bytes, shortOutlineType)
+    throw error
+  }
 }
 
 /** The number that the NBIRTH and the NDEATH of one session have in common. */
@@ -45,6 +54,7 @@ interface DefinedMetric {
   readonly type: number
   /** Of a template. */
   readonly members: Birth | undefined
+  readonly attributes: AttributeTypes
   readonly noteLength: number
 }
 
@@ -56,41 +66,78 @@ export class Birth {
   readonly #byAlias = new Map<string, DefinedMetric | null>()
   readonly #byName = new Map<string, DefinedMetric | null>()
 
-  constructor(metrics: readonly SentMetric[] = []) {
-    for (const { name = '', alias, type = 0, template } of metrics) {
-      const members = template && new Birth(template.metrics)
+  /** @param shared by their JSON, because most metrics have the same properties */
+  constructor(metrics: readonly SentMetric[] = [], shared = new Map<string, AttributeTypes>()) {
+    // A birth may have several values of one metric.
+    const groups = new Map<string, SentMetric[]>()
+    for (const sent of metrics) {
+      const { name = '', alias, type = 0, template } = sent
+      const key = `${template?.isDefinition === true} ${type} ${name}`
       const isNamed = name !== '' && name.length <= maxNameLength
-      const metric = isNamed ? { name, type, members, noteLength: Buffer.byteLength(JSON.stringify(name)) } : null
-      if (isNamed) define(this.#byName, name, metric)
-      if (alias !== undefined) define(this.#byAlias, `#${alias}`, metric)
-      this.bytes += bytesPerMetric + 2 * name.length + (members?.bytes ?? 0)
+      if (isNamed && groups.has(key)) groups.get(key)!.push(sent)
+      else if (isNamed) groups.set(key, [sent])
+      else if (alias !== undefined) this.#byAlias.set(`#${alias}`, null)
+      this.bytes += bytesPerMetric + 2 * name.length
     }
+    const definitions: DefinedMetric[] = []
+    for (const group of groups.values()) {
+      const { name = '', type = 0, template } = group[0]!
+      const sentMembers = group.flatMap((sent) => sent.template?.metrics ?? [])
+      const members = sentMembers.length > 0 ? new Birth(sentMembers, shared) : undefined
+      const own = integerTypes(group.flatMap(attributesOf))
+      const json = JSON.stringify(own)
+      const attributes = shared.get(json) ?? own
+      if (attributes === own && json.length <= maxNameLength) shared.set(json, own)
+      this.bytes += (members?.bytes ?? 0) + (attributes === own ? bytesPerTypeCharacter * json.length : 0)
+      const metric = { name, type, members, attributes, noteLength: Buffer.byteLength(JSON.stringify(name)) }
+      if (template?.isDefinition) definitions.push(metric)
+      else define(this.#byName, name, metric)
+      for (const { alias } of group) if (alias !== undefined) define(this.#byAlias, `#${alias}`, metric)
+    }
+    // An instance may have the name of its definition.
+    for (const metric of definitions) if (!this.#byName.has(metric.name)) this.#byName.set(metric.name, metric)
   }
 
   /** The birth note for the metrics of a later message. */
-  noteFor(metrics: readonly SentMetric[], payloadBytes: number): string {
-    const room = { left: Math.min(2 * maxNameLength + 32 * payloadBytes, 4 * 2 ** 20) }
+  noteFor(metrics: readonly SentMetric[], payload: Uint8Array): string {
+    // A metric with an alias has at least 6 bytes, or fewer than 2 if it is compressed.
+    const perByte = mayBeCompressed(payload) ? 256 : 32
+    const room = { left: Math.min(2 * maxNameLength + perByte * payload.length, 4 * 2 ** 20) }
     const notes = this.#notes(metrics, room)
     return JSON.stringify(room.left < 0 ? 'the names of the metrics are too long for a message of this size' : notes)
   }
 
   #notes(metrics: readonly SentMetric[], room: { left: number }): MetricNotes {
-    return metrics.map(({ name, alias, template }) => {
+    return metrics.map((sent) => {
+      const { name, alias, template } = sent
       const metric = name ? this.#byName.get(name) : this.#byAlias.get(`#${alias}`)
       if (!metric) return 0
       room.left -= charactersPerNote + (name ? 0 : metric.noteLength)
       const note = [name ? '' : metric.name, metric.type] as const
-      return metric.members && template?.metrics ? [...note, metric.members.#notes(template.metrics, room)] : note
+      const members = metric.members && template?.metrics && metric.members.#notes(template.metrics, room)
+      const untyped = attributesOf(sent).filter(lacksType)
+      if (untyped.length === 0) return members ? [...note, members] : note
+      const types = Object.fromEntries(untyped.map(([path]) => [path, notedType(metric.attributes, path)]))
+      room.left -= Buffer.byteLength(JSON.stringify(types))
+      return [...note, members ?? [], types]
     })
   }
 }
 
-function define(map: Map<string, DefinedMetric | null>, key: string, metric: DefinedMetric | null): void {
-  const earlier = map.get(key)
-  const isSame = earlier?.name === metric?.name && earlier?.type === metric?.type && !metric?.members
-  map.set(key, earlier === undefined || isSame ? metric : null)
+function define(map: Map<string, DefinedMetric | null>, key: string, metric: DefinedMetric): void {
+  map.set(key, !map.has(key) || map.get(key) === metric ? metric : null)
 }
 
-export function needsBirth(metrics: readonly SentMetric[] | undefined): boolean {
-  return metrics?.some(({ name, type, template }) => !name || !type || needsBirth(template?.metrics)) === true
+/** 0: it has two types. */
+function integerTypes(attributes: readonly Attribute[]): AttributeTypes {
+  const types: Record<string, number> = {}
+  for (const [path, { type = 0 }] of attributes)
+    if (/^(U?Int\d+|DateTime)$/.test(dataTypes[type] ?? '')) types[path] = (types[path] ?? type) === type ? type : 0
+  return types
+}
+
+export function needsBirth(metrics: readonly SentMetric[] = []): boolean {
+  return metrics.some(
+    (sent) => !sent.name || !sent.type || needsBirth(sent.template?.metrics) || attributesOf(sent).some(lacksType),
+  )
 }

@@ -1,3 +1,4 @@
+import { asBuffer } from '../../message/bytes.ts'
 import { unzip } from '../../platform/compression.ts'
 import { FormatError } from '../decoded.ts'
 import type { SentPayload } from './schema.ts'
@@ -5,11 +6,16 @@ import type { SentPayload } from './schema.ts'
 /** The `uuid` with which the libraries of Eclipse Tahu mark a payload whose `body` is the real one, with GZIP or DEFLATE. */
 const compressedMark = 'SPBV1.0_COMPRESSED'
 
+/** A message is expanded when it arrives, so the work must be in proportion to its size. */
+export const mostExpandedBytes = (bytes: number): number => Math.min(4 * 2 ** 20, 16 * 1024 + 100 * bytes)
+
+/** A test without decoding. False: the payload is not compressed. */
+export const mayBeCompressed = (payload: Uint8Array): boolean => asBuffer(payload).includes(compressedMark)
+
 /** Undefined: the payload is not compressed. @throws FormatError */
 export function uncompressed({ uuid, body = Buffer.alloc(0) }: SentPayload): Buffer | undefined {
   if (uuid !== compressedMark) return undefined
-  // This happens when a message arrives, so the work must be in proportion to its size.
-  const mostBytes = Math.min(4 * 2 ** 20, 16 * 1024 + 100 * body.length)
+  const mostBytes = mostExpandedBytes(body.length)
   const bytes = unzip(body, mostBytes)
   if (bytes === 'malformed') throw new FormatError('its compressed body is neither GZIP nor DEFLATE')
   if (bytes === 'too-large') throw new FormatError(`its compressed body expands to more than ${mostBytes} bytes`)

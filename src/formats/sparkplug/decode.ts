@@ -10,6 +10,7 @@ import {
 } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
+import { type AttributeTypes, notedType, parameterPath, propertyPath } from './attributes.ts'
 import { uncompressed } from './compression.ts'
 import {
   dataTypes,
@@ -24,7 +25,9 @@ import {
 import { arrayValue, plainValue } from './values.ts'
 
 /** What the birth says about each metric of a message, in their order. 0: nothing. The name is empty if the metric has its own. */
-export type MetricNotes = readonly (0 | readonly [name: string, type: number, members?: MetricNotes])[]
+export type MetricNotes = readonly (0 | MetricNote)[]
+
+type MetricNote = readonly [name: string, type: number, members?: MetricNotes, attributes?: AttributeTypes]
 
 /** @param birthNote JSON of `MetricNotes`, or of a text that says why there are none */
 export function* decodeSparkplug(
@@ -76,13 +79,13 @@ class MetricConverter {
       try {
         const type = this.#typeOf(sent.type || note?.[1], sent)
         const timestamp = timeOf(sent.timestamp) ?? time
-        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, note?.[2], timestamp) }
+        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, note, timestamp) }
         if (timestamp) metric['timestamp'] = timestamp
         if (sent.alias !== undefined) metric['alias'] = sent.alias
         if (sent.isHistorical) metric['isHistorical'] = true
         if (sent.isTransient) metric['isTransient'] = true
         if (sent.metadata) metric['metadata'] = sent.metadata
-        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties)
+        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties, note, '')
         metrics.push(metric)
       } catch (error) {
         throw error instanceof FormatError ? new FormatError(`metric ${quoted(name)}: ${error.message}`) : error
@@ -97,18 +100,19 @@ class MetricConverter {
     throw new FormatError(number ? `there is no data type ${number}` : `it has no data type: ${this.#whyUnknown}`)
   }
 
-  *#value(type: string, sent: SentValue, members?: MetricNotes, time?: Date): Steps<Decoded> {
+  /** @param path of a property */
+  *#value(type: string, sent: SentValue, note?: MetricNote, time?: Date, path = ''): Steps<Decoded> {
     if (this.#budget.spend()) yield
     if (sent.isNull) return null
     const plain = plainValue(type, sent)
     if (plain !== undefined) return plain
     if (sent.bytes && type.endsWith('Array')) return yield* arrayValue(type, sent.bytes, this.#budget)
     if (sent.dataSet && type === 'DataSet') return yield* this.#dataSet(sent.dataSet)
-    if (sent.template && type === 'Template') return yield* this.#template(sent.template, members, time)
-    if (sent.propertySet) return yield* this.#properties(sent.propertySet)
+    if (sent.template && type === 'Template') return yield* this.#template(sent.template, note, time)
+    if (sent.propertySet) return yield* this.#properties(sent.propertySet, note, path)
     if (sent.propertySets) {
       const sets: Decoded[] = []
-      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set))
+      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set, note, path))
       return sets
     }
     if (evidentType(sent) === 'Unknown') return null
@@ -128,21 +132,29 @@ class MetricConverter {
     return { columns, types, rows }
   }
 
-  *#template({ metrics, parameters, ...rest }: SentTemplate, members?: MetricNotes, time?: Date): Steps<Decoded> {
+  *#template({ metrics, parameters, ...rest }: SentTemplate, note?: MetricNote, time?: Date): Steps<Decoded> {
+    const types = parameters?.map(({ name }): MetricNote => ['', notedType(note?.[3], parameterPath(name))])
     return {
       ...rest,
-      metrics: yield* this.metrics(metrics, members, time),
-      parameters: yield* this.metrics(parameters),
+      metrics: yield* this.metrics(metrics, note?.[2], time),
+      parameters: yield* this.metrics(parameters, types),
     }
   }
 
-  *#properties({ keys = [], values = [] }: SentProperties): Steps<Decoded> {
+  *#properties(
+    { keys = [], values = [] }: SentProperties,
+    note: MetricNote | undefined,
+    parent: string,
+  ): Steps<Decoded> {
     if (keys.length !== values.length) throw new FormatError('its properties need one value for each key')
     checkKeyCount(keys.length)
     if (this.#budget.spend()) yield
     const properties = this.#budget.emptyMap()
-    for (const [at, sent] of values.entries())
-      this.#budget.set(properties, keys[at]!, yield* this.#value(this.#typeOf(sent.type, sent), sent))
+    for (const [at, sent] of values.entries()) {
+      const path = propertyPath(parent, keys[at]!)
+      const type = this.#typeOf(sent.type || notedType(note?.[3], path), sent)
+      this.#budget.set(properties, keys[at]!, yield* this.#value(type, sent, note, undefined, path))
+    }
     return properties
   }
 }

@@ -90,7 +90,7 @@ export class EdgeNodes {
     if (place === 'unknown' || place < birth.number)
       return JSON.stringify(`seq was ${mark.seq} in a repeated or older message, which may belong to an earlier birth`)
     return edge.sequence.connects(birth.number, place)
-      ? birth.metrics.noteFor(outline.metrics!, payload.length)
+      ? birth.metrics.noteFor(outline.metrics!, payload)
       : JSON.stringify(edge.doubt)
   }
 

@@ -120,15 +120,38 @@ export const payloadType = message('Payload', {
   body: bytes,
 })
 
-const outlineFields = new Set(['metrics', 'seq', 'uuid', 'body', 'name', 'alias', 'type', 'int', 'long', 'template'])
-const outlines = new Map([payloadType, metric, template].map((type) => [type, message(type.name)]))
-for (const [{ fields }, outline] of outlines)
-  for (const [number, field] of fields)
-    if (outlineFields.has(field.name) || (field.name === 'timestamp' && fields === payloadType.fields))
-      outline.fields.set(number, { ...field, type: outlines.get(field.type as MessageType) ?? field.type })
+/** The payload with only these fields. Of the timestamps, it has only its own. */
+function outlineWith(names: readonly string[]): MessageType {
+  const outlines = new Map<MessageType, MessageType>()
+  const outlineOf = (type: MessageType): MessageType => {
+    const known = outlines.get(type)
+    if (known) return known
+    const outline = message(type.name)
+    outlines.set(type, outline)
+    for (const [number, field] of type.fields)
+      if (names.includes(field.name) || (field.name === 'timestamp' && type === payloadType))
+        outline.fields.set(number, { ...field, type: 'fields' in field.type ? outlineOf(field.type) : field.type })
+    return outline
+  }
+  return outlineOf(payloadType)
+}
+
+const outlineFields = ['metrics', 'seq', 'uuid', 'body', 'name', 'alias', 'type', 'int', 'long', 'template']
+const attributeFields = [
+  'isDefinition',
+  'parameters',
+  'properties',
+  'keys',
+  'values',
+  'propertySet',
+  'propertySets',
+  'sets',
+]
 
 /** Only the fields that are needed when a message arrives. */
-export const outlineType = outlines.get(payloadType)!
+export const outlineType = outlineWith([...outlineFields, ...attributeFields])
+/** The same without properties and parameters. */
+export const shortOutlineType = outlineWith(outlineFields)
 
 const numberTypes = ['Int8', 'Int16', 'Int32', 'Int64', 'UInt8', 'UInt16', 'UInt32', 'UInt64', 'Float', 'Double']
 const elementTypes = [...numberTypes, 'Boolean', 'String', 'DateTime']
