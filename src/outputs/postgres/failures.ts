@@ -54,9 +54,11 @@ export function summaryOf(error: Error): string | undefined {
   return `the database has refused a row (SQLSTATE ${error.code})`
 }
 
-/** The server, the database or the user has no room for another connection. */
+const connectionLimit = /^(53300|08P01 (no more connections allowed|client connections exceeded))/
+
+/** The server, the database, the user or PgBouncer has no room for another connection. */
 export function isOverConnectionLimit(error: unknown): boolean {
-  if (error instanceof pg.DatabaseError) return error.code === '53300'
+  if (error instanceof pg.DatabaseError) return connectionLimit.test(`${error.code} ${error.message}`)
   if (error instanceof AggregateError) return error.errors.some(isOverConnectionLimit)
   return error instanceof Error && isOverConnectionLimit(error.cause)
 }

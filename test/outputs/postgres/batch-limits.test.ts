@@ -1,6 +1,6 @@
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { failureOf, isTooSlow } from '../../../src/outputs/postgres/failures.ts'
+import { failureOf, isOverConnectionLimit, isTooSlow } from '../../../src/outputs/postgres/failures.ts'
 
 test.each([
   ['53200', 'out of shared memory', true],
@@ -27,4 +27,14 @@ test.each([
 ])('"%s" from PgBouncer means %s', (text, type) => {
   const cause = Object.assign(new pg.DatabaseError(text, 0, 'error'), { code: '08P01' })
   expect(failureOf(new Error('no server', { cause })).type).toBe(type)
+})
+
+test.each([
+  ['53300', 'sorry, too many clients already', true],
+  ['08P01', 'no more connections allowed (max_client_conn)', true],
+  ['08P01', 'client connections exceeded (max_db_client_connections)', true],
+  ['08P01', 'query_wait_timeout', false],
+])('%s %s is a connection limit: %s', (code, text, isLimit) => {
+  const cause = Object.assign(new pg.DatabaseError(text, 0, 'error'), { code })
+  expect(isOverConnectionLimit(new Error('no connection', { cause }))).toBe(isLimit)
 })
