@@ -67,6 +67,9 @@ test('the check of a table finds missing rights and unsuitable columns', async (
   const columns = { k: 'payload.k', v: 'payload.v' }
   const update = { onConflict: 'update' }
   const keyed = 'k int primary key, v int, w int'
+  const secured = 'grant all on T to writer; alter table T enable row level security; create policy p on T'
+  const replacedBy = (relation: string) =>
+    `alter table T rename to base_T; create ${relation}; grant all on T to writer`
   const cases: [parts: string, setup: string, settings: object, problem: string | undefined][] = [
     ['id serial, k int, v int', '', {}, 'may not use the sequence'],
     ['id serial, k int, v int', 'grant usage on sequence T_id_seq to writer', {}, undefined],
@@ -76,6 +79,17 @@ test('the check of a table finds missing rights and unsuitable columns', async (
     [keyed, 'grant select (k, v), update (v) on T to writer', update, undefined],
     [keyed, 'alter table T enable row level security', {}, 'no policy'],
     [keyed, 'alter table T enable row level security; create policy p on T using (true)', {}, undefined],
+    [keyed, `${secured} for insert with check (true)`, update, 'lets the user of the connector read and update'],
+    [keyed, `${secured} using (true)`, update, undefined],
+    [keyed, replacedBy('materialized view T as select 1 k, 1 v'), {}, 'accepts no rows'],
+    [keyed, replacedBy('view T as select max(k) k, 1 v from base_T'), {}, 'accepts no rows'],
+    [keyed, replacedBy('view T as select * from base_T'), {}, undefined],
+    [keyed, replacedBy('table T (k int, v int) partition by list (k)'), {}, 'has no partitions'],
+    ['k int unique deferrable, v int', '', { onConflict: 'skip' }, 'deferrable'],
+    ['k int unique deferrable, v int', '', {}, undefined],
+    [keyed, 'create rule r as on update to T do instead nothing', { onConflict: 'skip' }, 'has a rule'],
+    ['k time', '', { columns: { k: 'time' } }, 'has the type time'],
+    ['k interval', '', { columns: { k: 'time' } }, 'has the type interval'],
     ['k int, v int generated always as (k) stored', '', {}, 'is generated'],
     ['k int, v int generated always as identity', '', { onConflict: 'skip' }, 'is generated'],
     ['k int', '', { columns: { k: 'time' } }, 'has the type integer'],

@@ -1,10 +1,17 @@
-// Why a table that exists would refuse every row of an output. It only reads the catalog, so it waits for no lock and fires no trigger.
+// Why a table that exists would refuse every row of an output. It only reads the catalog, so it fires no trigger, and waits for
+// a lock only with a view or a foreign table.
 
 import type pg from 'pg'
 import type { TableReport } from '../table-setup.ts'
 import type { TargetTable } from './table.ts'
 import type { RowShape } from './values.ts'
 
+/** @param command as in `pg_policy.polcmd` */
+const hasPolicy = (command: string): string => `(not row_security_active(c.oid) or exists (
+  select from pg_policy, unnest(polroles) one where polrelid = c.oid and polpermissive and polcmd in ('*', '${command}')
+    and case when one = 0 then true else pg_has_role(one, 'usage') end))`
+
+// 8 is the bit for INSERT. The rules of type 2 and 3 are for UPDATE and INSERT.
 // $3 has the filled columns, and $4 those that an update changes. COPY may fill an identity column, unlike INSERT.
 const selectFacts = `with filled as (select attname, attnum, attgenerated, attidentity, one = any ($4::text[]) as changes
     from unnest($3::text[]) one join pg_attribute on attrelid = $1::regclass and attname = (parse_ident(one))[1])
@@ -13,9 +20,13 @@ const selectFacts = `with filled as (select attname, attnum, attgenerated, attid
     (select bool_and(has_column_privilege(c.oid, attnum, 'select')) from filled) as "mayRead",
     coalesce((select bool_and(has_table_privilege(to_regclass($2), one)) from unnest(array['select', 'insert', 'update']) one),
       has_schema_privilege(relnamespace, 'create')) as "mayNote",
-    not row_security_active(c.oid) or exists (select from pg_policy, unnest(polroles) one
-      where polrelid = c.oid and polpermissive and polcmd in ('*', 'a')
-        and case when one = 0 then true else pg_has_role(one, 'usage') end) as "hasPolicy",
+    ${hasPolicy('a')} as "hasPolicy",
+    ${hasPolicy('r')} and ${hasPolicy('w')} as "hasUpdatePolicy",
+    case when relkind in ('v', 'f') then pg_relation_is_updatable(c.oid, true) & 8 > 0 else relkind in ('r', 'p') end as "takesRows",
+    relkind = 'p' and not exists (select from pg_inherits where inhparent = c.oid) as "lacksPartitions",
+    exists (select from pg_index where indrelid = c.oid and not indimmediate) as "hasDeferrableKey",
+    relkind <> 'v' and exists (select from pg_rewrite
+      where ev_class = c.oid and ev_type in ('2', '3') and ev_enabled in ('O', 'A')) as "hasRule",
     (select min(s.oid::regclass::text) from pg_attrdef d
         join pg_depend on (classid, objid, refclassid) = ('pg_attrdef'::regclass, d.oid, 'pg_class'::regclass)
         join pg_class s on s.oid = refobjid
@@ -25,6 +36,11 @@ const selectFacts = `with filled as (select attname, attnum, attgenerated, attid
   from pg_class c where c.oid = $1::regclass`
 
 interface TableFacts extends Record<'mayInsert' | 'mayUpdate' | 'mayRead' | 'mayNote' | 'hasPolicy', boolean> {
+  readonly hasUpdatePolicy: boolean
+  readonly takesRows: boolean
+  readonly lacksPartitions: boolean
+  readonly hasDeferrableKey: boolean
+  readonly hasRule: boolean
   readonly deniedSequence: string | null
   readonly generated: string | null
 }
@@ -40,12 +56,20 @@ export async function accessProblem(
   const values = [name, positions, columns, changed, table.takesCopy && !skipsConflicts && !key]
   const facts = (await client.query<TableFacts>(selectFacts, values)).rows[0]!
   const mayNot = 'the user of the connector may not'
+  if (!facts.takesRows) return `${name} accepts no rows: name a table or an updatable view`
+  if (facts.lacksPartitions) return `${name} is partitioned, and has no partitions`
+  if (skipsConflicts && !key && facts.hasDeferrableKey)
+    return `${name} has a deferrable constraint, which onConflict: skip cannot use`
+  if ((skipsConflicts || key) && facts.hasRule)
+    return `${name} has a rule for INSERT or UPDATE, which onConflict does not allow`
   if (!facts.mayInsert) return `${mayNot} write to ${name}`
   if (!facts.mayUpdate) return `${mayNot} update ${name}, which onConflict: update needs`
   if (key && !facts.mayRead) return `${mayNot} read ${name}, which onConflict: update needs`
   if (key && !table.allowsPlpgsql) return `${mayNot} use the language plpgsql, which onConflict: update needs`
   if (facts.deniedSequence !== null) return `${mayNot} use the sequence ${facts.deniedSequence}`
   if (!facts.hasPolicy) return `${name} has row-level security, and no policy lets the user of the connector insert`
+  if (changed.length > 0 && !facts.hasUpdatePolicy)
+    return `${name} has row-level security, and no policy lets the user of the connector read and update`
   if (facts.generated !== null) return `the column ${facts.generated} of ${name} is generated: remove it from columns`
   return facts.mayNote ? undefined : `${mayNot} create or change ${positions}`
 }
@@ -57,7 +81,7 @@ const scalars = named(number, time, 'boolean', 'uuid')
 
 /** By the type that a new column would get: the types that cannot read its values. Other texts and fields may hold anything. */
 const unsuitable: Readonly<Record<string, RegExp>> = {
-  timestamptz: named(number, 'boolean', 'uuid'),
+  timestamptz: named(number, 'boolean', 'uuid', 'time', 'interval'),
   boolean: named(number, time, 'uuid'),
   bigint: named('uuid'),
   numeric: named('uuid'),
