@@ -39,6 +39,8 @@ const maxOpen = { requests: 256, bytes: 8 * 1024 * 1024 }
 const readAheadBytes = 64 * 1024
 /** A request can hold a message of `limits.packetBytes`, or the default batch of a client, with its headers. */
 const requestBytes = { least: 1024 * 1024, headers: 64 * 1024 }
+/** Produce has a batch for each partition, so it may be this many times as large, up to a part of the memory for input. */
+const produceBytes = { factor: 8, inputShare: 1 / 4 }
 
 /** A request of this size can have enough items to use up a client's slice of a turn. */
 const longRequestBytes = 1024
@@ -229,10 +231,16 @@ export class KafkaConnection implements Peer, StreamEvents {
   }
 
   #beginRequests(hasTurn: boolean): void {
-    const { limits, pace, now } = this.#parts
+    const { limits, pace, now, turn } = this.#parts
     const sinceMs = now()
-    const maxBytes = Math.max(limits.packetBytes, requestBytes.least) + requestBytes.headers
+    const packetBytes = Math.max(limits.packetBytes, requestBytes.least)
+    const usualBytes = packetBytes + requestBytes.headers
+    const mostBytes = Math.min(
+      produceBytes.factor * packetBytes,
+      Math.floor(produceBytes.inputShare * turn.input.maxBytes),
+    )
     while (!this.#mustWait) {
+      const maxBytes = this.#frames.largeProduce(usualBytes, Infinity) ? Math.max(usualBytes, mostBytes) : usualBytes
       // Without SASL, the first request can be a full batch. The client is logged in before the rest of it is kept.
       const head = this.state === 'opened' && this.#frames.largeProduce(limits.packetBytesBeforeConnect, maxBytes)
       if (head) {

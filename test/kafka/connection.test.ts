@@ -53,8 +53,8 @@ test('a newer ApiVersions is refused in format 0, and the client can ask again',
 })
 
 test.each([
-  ['bytes; 2065536 are allowed', hex('7fffffff')],
-  ['bytes; 2065536 are allowed', hex('ffffffff')],
+  ['bytes; 2065536 are allowed', hex('00300000 0003')],
+  ['bytes; 16000000 are allowed', hex('ffffffff')],
   ['uses TLS', hex('16030102')],
   ['uses MQTT', hex('100c0004')],
   ['longer than the request', hex('00000000')],

@@ -108,6 +108,14 @@ describe('Produce', () => {
     expect(server.destination.messages).toBe(0)
   })
 
+  test('a request may have more than one packet, as those of Sarama and KafkaJS do', () => {
+    const { client, server } = start()
+    const batch = encodeBatch(Array.from({ length: 5 }, () => ({ value: 'v'.repeat(1e6) })))
+    expect([produced(client, batch).errorCode, server.destination.messages]).toEqual([ErrorCode.none, 5])
+    server.broker.parts.turn.input.maxBytes = 16e6
+    expect(() => produced(client, batch)).toThrow('closed')
+  })
+
   test('closes the connection if records expand too much', () => {
     const batch = encodeBatch(values(1), { attributes: 1, transform: () => gzipSync(Buffer.alloc(17e6), { level: 1 }) })
     expect(() => produced(start().client, batch)).toThrow('closed')
