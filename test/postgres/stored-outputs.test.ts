@@ -111,3 +111,16 @@ test('the check of a table finds missing rights and unsuitable columns', async (
     expect.soft(problem, `${parts}; ${setup}`).toEqual(expected && expect.stringContaining(expected))
   }
 })
+
+test('a request to create a table accepts one that is created at the same time', async () => {
+  const { url, query } = await startPostgres()
+  const { stored } = await outputNode({ connectors: { db: { to: url } } })
+  const other = new pg.Client(url).on('error', () => {})
+  await other.connect()
+  await other.query('begin; create table t (a int)')
+  const created = stored.createTable('out', { connector: 'db', filter: 't', table: 't', columns: { a: 'payload.a' } })
+  await eventually(() => query('select from pg_locks where not granted')).toHaveLength(1)
+  await other.query('commit')
+  expect(await created).toEqual({ exists: true, columns: [{ name: 'a', type: 'integer' }] })
+  await other.end()
+})

@@ -16,6 +16,8 @@ import type { RowShape } from './values.ts'
 const limitMs = 10_000
 const begin = `begin; set local lock_timeout = '2s'; set local statement_timeout = '5s';
   set local idle_in_transaction_session_timeout = '10s'`
+/** Another session may have created the table meanwhile. */
+const nameIsTaken = /^(23505|42P07|42710)$/
 const selectColumns = `select attname as name, format_type(atttypid, atttypmod) as type from pg_attribute
   where attrelid = coalesce(to_regclass($1), to_regclass(lower($1))) and attnum > 0 and not attisdropped order by attnum`
 
@@ -33,11 +35,23 @@ export async function setUpTable(
     await client.query(begin)
     const isMissing = (await read()).length === 0
     if (isMissing && !request.creates) return { exists: false, columns: [], statement }
-    if (isMissing) await client.query(statement)
+    const create = async (): Promise<boolean> => {
+      await client.query('savepoint creation')
+      try {
+        await client.query(statement)
+        return true
+      } catch (error) {
+        if (!(error instanceof pg.DatabaseError) || !nameIsTaken.test(error.code ?? '')) throw error
+        await client.query('rollback to creation')
+        if ((await read()).length === 0) throw error
+        return false
+      }
+    }
+    const isCreated = isMissing && (await create())
     const columns = await read()
     const report = { exists: true, columns, problem: await problemOf(client, name, settings, shape, columns) }
     // A table that the output cannot use would stand in the way of the next attempt.
-    if (isMissing && report.problem !== undefined) throw new Error(`nothing was created: ${report.problem}`)
+    if (isCreated && report.problem !== undefined) throw new Error(`nothing was created: ${report.problem}`)
     await client.query('commit')
     return report
   }
