@@ -133,7 +133,8 @@ export class EdgeNodes {
     const known = this.all.get(topic.edge)
     const current = known?.births.get(device)
     const isEqual = current?.hash === mark.hash && (mark.time > 0 || isDuplicate) && known!.owner === owner
-    if (isEqual && known!.sequence.position !== undefined) return known!.sequence.repeatBirth(mark, current.number)
+    if (isEqual && known!.sequence.position !== undefined)
+      return known!.sequence.repeatBirth(mark, current.number, device !== '')
     if (known && device !== '') {
       const { sequence } = known
       let number = sequence.fill(mark)

@@ -95,8 +95,11 @@ export class EdgeSequence {
   }
 
   /** Takes a birth that is equal to the current one with this number. */
-  repeatBirth({ seq }: MessageMark, birth: number): void {
-    this.#replay = { seq: (seq + 1) % seqCount, birth }
+  repeatBirth({ seq }: MessageMark, birth: number, isDevice: boolean): void {
+    const last = this.#replay ?? { seq: this.nextSeq, birth: this.#next }
+    // A DBIRTH that follows the last message without a gap ends none of the births before it.
+    const kept = isDevice && seq === last.seq ? Math.max(birth, last.birth) : birth
+    this.#replay = { seq: (seq + 1) % seqCount, birth: kept }
   }
 
   /** Returns to a replaced birth that has come again, because the messages after it follow. */

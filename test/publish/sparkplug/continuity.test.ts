@@ -133,6 +133,8 @@ test.each([
   ['N0=a n1 n2 kill n1 n2 n3', 'aaaaa'],
   ['N0=a D1=x d2 kill N0=a! D1=x! d2! d3', 'xxx'],
   ['N0=a n1 n2 N0=a n1@7 n2@8', 'aaaa'],
+  // Rebirths within one tick of the clock.
+  ['N0=a@0 D1=x@0 E2=u@0 d3@0 N0=a@0 D1=x@0 E2=u@0 e3@0 D4=y@0 N0=a@0 D1=x@0 E2=u@0 n3@0 d4 e5', 'xuaxu'],
   // A repetition never gets the names of a later birth.
   ['N0=a D1=x d2 D3=y d2! D3=y! d4', 'x?y'],
   ['N0=a D1=x d2 D3=y kill d2! D3=y! d4', 'x?y'],
