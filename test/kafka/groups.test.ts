@@ -77,8 +77,8 @@ class Consumer extends KafkaTestClient {
   }
 
   fetch() {
-    return this.call(offsetFetch, { ...this.claim, topics: [{ name: 's', partitions: [0] }] }, 7).topics[0]!
-      .partitions[0]!
+    const { errorCode, topics } = this.call(offsetFetch, { group: 'g', topics: [{ name: 's', partitions: [0] }] }, 7)
+    return { errorCode, offset: topics[0]?.partitions[0]!.offset }
   }
 
   delete(): number {
@@ -166,6 +166,27 @@ test('a commit is the position of the group, and survives a power failure, durin
   expect(client.fetch().offset).toBe(0)
   expect(client.call(listGroups, {}).groups).toMatchObject([{ group: 'g', state: 'Empty' }])
   expect([client.delete(), client.delete(), client.fetch().offset]).toEqual([0, ErrorCode.groupIdNotFound, -1])
+})
+
+test('only version 1 of a failed fetch lists the partitions', () => {
+  const cluster = start(nodes)
+  const client = new Consumer(cluster, first)
+  cluster.crash(host, 'power')
+  const asked = { group: 'g', topics: [{ name: 's', partitions: [0] }] }
+  const errorCode = ErrorCode.coordinatorLoadInProgress
+  expect(client.call(offsetFetch, asked, 1).topics).toMatchObject([{ partitions: [{ errorCode }] }])
+  for (const version of [2, 7])
+    expect(client.call(offsetFetch, asked, version)).toMatchObject({ errorCode, topics: [] })
+  expect(client.call(offsetFetch, { groups: [asked] }, 8).groups).toMatchObject([{ errorCode, topics: [] }])
+})
+
+test('each node answers a fetch with the last commit, and the members go on', () => {
+  const member = new Consumer(start(nodes), first).lead()
+  for (const [offset, node] of [second, host].entries()) {
+    expect(member.commit(offset)).toBe(ErrorCode.none)
+    expect(new Consumer(member.cluster, node).fetch()).toEqual({ errorCode: ErrorCode.none, offset })
+  }
+  expect(member.beat()).toBe(ErrorCode.none)
 })
 
 test.each([0, -3_600_000])(

@@ -68,6 +68,12 @@ export class Coordinator {
     return this.nodeOf(peer, name) === this.context.brokers.self ? undefined : ErrorCode.notCoordinator
   }
 
+  /** Any node reads committed offsets, because librdkafka does not repeat that request after NOT_COORDINATOR. */
+  fetchRefusal(peer: Peer, name: string): ErrorCode | undefined {
+    if (!isGroupName(name)) return ErrorCode.invalidGroupId
+    return this.nodeOf(peer, name) === undefined ? tryAgain.error : undefined
+  }
+
   /** Those of all users. */
   groups(peer: Peer, name: string): Group[] {
     return this.#groups.get(keyOf(peer, name))?.filter(isOccupied) ?? []

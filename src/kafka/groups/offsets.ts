@@ -93,7 +93,8 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(offsetCommit, (request, call) => commit(coordinator, request, call)),
     handler(offsetFetch, (request, { peer, version, respond }) => {
-      if (version < 8) return fetchGroup(coordinator, peer, request, respond)
+      if (version < 2) return fetchGroup(coordinator, peer, request, respond)
+      if (version < 8) return fetchGroup(coordinator, peer, request, (group) => respond(forRetry(group)))
       if (request.groups.length > maxFetchedGroups)
         return respond({
           groups: request.groups.map(({ group }) => ({ group, topics: [], errorCode: ErrorCode.invalidRequest })),
@@ -104,7 +105,7 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
         [...new Map(request.groups.map((asked) => [asked.group, asked])).values()],
         (asked, next) =>
           fetchGroup(coordinator, peer, asked, (group) => {
-            groups.push(group)
+            groups.push(forRetry(group))
             next()
           }),
         () => respond({ groups }),
@@ -158,7 +159,7 @@ function fetchGroup(
   then: (fetched: FetchedGroup) => void,
 ): void {
   const { context } = coordinator
-  const refusal = coordinator.refusal(peer, group)
+  const refusal = topics === null ? coordinator.refusal(peer, group) : coordinator.fetchRefusal(peer, group)
   if (topics === null && refusal === undefined) return fetchAll(coordinator, peer, group, then)
   const offsets = coordinator.offsetsOf(peer, group)
   const asked = withoutRepetitions(topics ?? [])
@@ -180,6 +181,15 @@ function fetchGroup(
       },
     ),
   )
+}
+
+/**
+ * As in Kafka, an answer with an error of the coordinator lists no partitions. librdkafka would give them up for good, even if the
+ * request is from before a rebalance.
+ */
+function forRetry(group: FetchedGroup): FetchedGroup {
+  const isTemporary = group.errorCode === tryAgain.error || group.errorCode === ErrorCode.notCoordinator
+  return isTemporary ? Object.assign(group, { topics: [] }) : group
 }
 
 function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fetched: FetchedGroup) => void): void {

@@ -70,7 +70,10 @@ export class StoredOffsets {
     if (call.type === 'list') return answer(this.#list(call.tenant, call.group))
     if (call.type === 'keep') return answer(this.#keep(new Set(call.keys)))
     const stream = this.#served(call.address)
-    if (!stream || this.#coordinatorOf(groupKey(tenantOf(stream), call.group)) !== from) return answer(tryAgain)
+    const coordinator = stream && this.#coordinatorOf(groupKey(tenantOf(stream), call.group))
+    // Without an epoch, a fetch fences nobody, so any node may send it.
+    const isAllowed = coordinator === from || (call.type === 'fetch' && call.epoch === undefined)
+    if (!stream || coordinator === undefined || !isAllowed) return answer(tryAgain)
     const result = this.#apply(stream, call)
     // Also for a fetch, which may have read a commit that is not durable yet.
     stream.whenRecorded(() => answer(result))

@@ -140,7 +140,7 @@ function* committedOffset(
   const response = yield* client.call(node, offsetFetch, {
     groups: [{ group, topics: [{ name: topic, partitions: [index] }] }],
   })
-  const result = response?.groups[0]!.topics[0]!.partitions[0]
+  const result = response?.groups[0]!.topics[0]?.partitions[0]
   if (result?.errorCode !== ErrorCode.none) return undefined
   check(index, result.offset, result.metadata)
   return Math.max(0, result.offset)
