@@ -180,6 +180,17 @@ test('only version 1 of a failed fetch lists the partitions', () => {
   expect(client.call(offsetFetch, { groups: [asked] }, 8).groups).toMatchObject([{ errorCode, topics: [] }])
 })
 
+test('a member that takes only stable offsets is told to ask again for an unreachable partition', () => {
+  const member = new Consumer(start(nodes), first).lead({ sessionMs: 600_000 })
+  member.cluster.crash(host, 'power')
+  const asked = { group: 'g', topics: [{ name: 's', partitions: [0] }] }
+  const partitions = [{ errorCode: ErrorCode.unstableOffsetCommit, offset: -1000 }]
+  const answer = { errorCode: ErrorCode.none, topics: [{ partitions }] }
+  expect(member.call(offsetFetch, { ...asked, requiresStable: true }, 7)).toMatchObject(answer)
+  expect(member.call(offsetFetch, { groups: [asked], requiresStable: true }, 8).groups).toMatchObject([answer])
+  expect(member.fetch().errorCode).toBe(ErrorCode.coordinatorLoadInProgress)
+})
+
 test('each node answers a fetch with the last commit, and the members go on', () => {
   const member = new Consumer(start(nodes), first).lead()
   for (const [offset, node] of [second, host].entries()) {

@@ -3,18 +3,7 @@ import { partitionIndex } from '../../destinations/address.ts'
 import { inOrder } from '../../util/in-order.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
-import {
-  array,
-  boolean,
-  int16,
-  int32,
-  int64,
-  nullableArray,
-  nullableString,
-  string,
-  struct,
-  type Written,
-} from '../wire/fields.ts'
+import { array, boolean, int16, int32, int64, nullableArray, nullableString, string, struct } from '../wire/fields.ts'
 import { type Coordinator, gather } from './coordinator.ts'
 import { claimOf } from './membership.ts'
 import { groupsReading } from './named-groups.ts'
@@ -82,9 +71,16 @@ interface Topic<Partition> {
 }
 
 type AskedGroup = RequestOf<typeof offsetFetch>['groups'][number]
-type FetchedGroup = Written<typeof fetchedGroup>
 type PartitionResult = Omit<OffsetResult, 'error'> & { readonly index: number; readonly errorCode: ErrorCode }
 
+interface FetchedGroup {
+  readonly group: string
+  readonly topics: Topic<PartitionResult>[]
+  readonly errorCode: ErrorCode
+}
+
+/** RD_KAFKA_OFFSET_STORED. With -1 for a partition that it asks for again, librdkafka would apply `auto.offset.reset`. */
+const storedOffset = -1000
 const maxMetadataChars = 4096
 /** Each can make all nodes visit their streams. */
 const maxFetchedGroups = 1000
@@ -93,8 +89,12 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(offsetCommit, (request, call) => commit(coordinator, request, call)),
     handler(offsetFetch, (request, { peer, version, respond }) => {
-      if (version < 2) return fetchGroup(coordinator, peer, request, respond)
-      if (version < 8) return fetchGroup(coordinator, peer, request, (group) => respond(forRetry(group)))
+      const fetch = (asked: AskedGroup, then: (group: FetchedGroup) => void): void =>
+        fetchGroup(coordinator, peer, asked, (group) => {
+          const mayBeUnstable = request.requiresStable && coordinator.group(peer, asked.group) !== undefined
+          then(version < 2 ? group : forRetry(group, mayBeUnstable))
+        })
+      if (version < 8) return fetch(request, respond)
       if (request.groups.length > maxFetchedGroups)
         return respond({
           groups: request.groups.map(({ group }) => ({ group, topics: [], errorCode: ErrorCode.invalidRequest })),
@@ -104,8 +104,8 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
       inOrder(
         [...new Map(request.groups.map((asked) => [asked.group, asked])).values()],
         (asked, next) =>
-          fetchGroup(coordinator, peer, asked, (group) => {
-            groups.push(forRetry(group))
+          fetch(asked, (group) => {
+            groups.push(group)
             next()
           }),
         () => respond({ groups }),
@@ -184,12 +184,23 @@ function fetchGroup(
 }
 
 /**
- * As in Kafka, an answer with an error of the coordinator lists no partitions. librdkafka would give them up for good, even if the
- * request is from before a rebalance.
+ * After a rebalance, librdkafka does not repeat an earlier request, and gives up the partitions that its failed answer lists. So that
+ * lists none, as in Kafka. A cooperative member also needs a new request for the partitions that it has kept, which only
+ * UNSTABLE_OFFSET_COMMIT causes.
  */
-function forRetry(group: FetchedGroup): FetchedGroup {
-  const isTemporary = group.errorCode === tryAgain.error || group.errorCode === ErrorCode.notCoordinator
-  return isTemporary ? Object.assign(group, { topics: [] }) : group
+function forRetry(answer: FetchedGroup, mayBeUnstable: boolean): FetchedGroup {
+  const { group, errorCode } = answer
+  if (errorCode !== tryAgain.error && errorCode !== ErrorCode.notCoordinator) return answer
+  const isUsable = ({ errorCode: error }: PartitionResult): boolean =>
+    error === ErrorCode.none || error === tryAgain.error
+  const all = answer.topics.flatMap(({ partitions }) => partitions)
+  if (!mayBeUnstable || all.length === 0 || !all.every(isUsable)) return { group, errorCode, topics: [] }
+  const unstable = { errorCode: ErrorCode.unstableOffsetCommit, offset: storedOffset }
+  const topics = answer.topics.map(({ name, partitions }) => ({
+    name,
+    partitions: partitions.map((result) => (result.errorCode === ErrorCode.none ? result : { ...result, ...unstable })),
+  }))
+  return { group, errorCode: ErrorCode.none, topics }
 }
 
 function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fetched: FetchedGroup) => void): void {

@@ -56,6 +56,7 @@ export const ErrorCode = {
   groupMaxSizeReached: 81,
   fencedInstanceId: 82,
   invalidRecord: 87,
+  unstableOffsetCommit: 88,
   unknownTopicId: 100,
 } as const
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode]
