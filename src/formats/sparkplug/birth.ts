@@ -44,9 +44,17 @@ function outlineOf(bytes: Buffer, type = outlineType): SentPayload {
 }
 
 /** The number that the NBIRTH and the NDEATH of one session have in common. */
-export function bdSeqOf({ metrics }: SentPayload): number | undefined {
-  const metric = metrics?.find(({ name }) => name === 'bdSeq')
-  return metric && Number(metric.long ?? metric.int ?? 0)
+export interface BdSeq {
+  readonly value: number
+  readonly alias: SentMetric['alias']
+}
+
+/** @param born that of the NBIRTH, because an NDEATH may have only its alias */
+export function bdSeqOf({ metrics }: SentPayload, born?: BdSeq): BdSeq | undefined {
+  const metric = metrics?.find(({ name, alias }) =>
+    name ? name === 'bdSeq' : alias !== undefined && alias === born?.alias,
+  )
+  return metric && { value: Number(metric.long ?? metric.int ?? 0), alias: metric.alias }
 }
 
 interface DefinedMetric {

@@ -3,7 +3,7 @@
 //   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births are in doubt
 
 import { FormatError } from '../decoded.ts'
-import { bdSeqOf, Birth, needsBirth, readOutline } from './birth.ts'
+import { type BdSeq, bdSeqOf, Birth, needsBirth, readOutline } from './birth.ts'
 import type { SentPayload } from './schema.ts'
 import {
   type EarlierPlace,
@@ -33,7 +33,7 @@ interface CurrentBirth extends MessageMark {
 export class EdgeNode {
   /** By device. Its own has the empty name. */
   readonly births = new Map<string, CurrentBirth>()
-  bdSeq: number | undefined = undefined
+  bdSeq: BdSeq | undefined = undefined
   /** Why a birth is missing. */
   doubt = noBirth
   bytes = 0
@@ -74,8 +74,8 @@ export class EdgeNodes {
     if (isUndated) this.miss(topic, 'was retained')
     else if (edge && kind === 'DEATH' && device === '') {
       // The will of an earlier connection can come after the birth of this one.
-      const bdSeq = bdSeqOf(outline)
-      if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq === edge.bdSeq) this.remove(edge)
+      const bdSeq = bdSeqOf(outline, edge.bdSeq)
+      if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq.value === edge.bdSeq.value) this.remove(edge)
     } else if (edge && kind !== 'CMD') {
       const { sequence } = edge
       place = sequence.fill(mark) ?? sequence.repeat(mark, transport) ?? this.#add(edge, outline, mark)
@@ -135,6 +135,11 @@ export class EdgeNodes {
     const isEqual = current?.hash === mark.hash && (mark.time > 0 || isDuplicate) && known!.owner === owner
     if (isEqual && known!.sequence.position !== undefined)
       return known!.sequence.repeatBirth(mark, current.number, device !== '')
+    // The bridge of another broker sends its retained messages at each connection. But the clock may also have been set back.
+    if (known && transport.retain && known.sequence.isOlder(mark)) {
+      const why = 'a retained birth was older than the last message, so the edge node must send a new one'
+      return this.doubt(known, why, (birth) => device === '' || birth === current)
+    }
     if (known && device !== '') {
       const { sequence } = known
       let number = sequence.fill(mark)

@@ -72,6 +72,11 @@ export class EdgeSequence {
     return this.#missing.length > 0 ? undefined : this.#lastTime * seqCount + this.nextSeq
   }
 
+  /** Whether its time is before that of the last message. */
+  isOlder({ time }: Pick<MessageMark, 'time'>): boolean {
+    return time > 0 && time < this.#lastTime
+  }
+
   /** Whether a message comes after a birth, and none between them is missing. */
   connects(birth: number, message: number): boolean {
     return birth < message && !this.#missing.some(({ number }) => number > birth && number < message)
@@ -154,7 +159,7 @@ export class EdgeSequence {
 
   /** For a message that has no hash here, because too many have followed, or a restart. */
   #olderPlace({ seq, time, hash }: MessageMark, { qos, isDuplicate, retain }: Transport): EarlierPlace | undefined {
-    const isOlder = time > 0 && time < this.#lastTime
+    const isOlder = this.isOlder({ time })
     if ((isDuplicate || isOlder) && this.#earlierHashes?.[seq] === hash) return 'unknown'
     if (qos === 0) return retain && isOlder ? 'unknown' : undefined
     const number = this.#lastNumberWith(seq)

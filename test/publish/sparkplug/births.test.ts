@@ -27,7 +27,7 @@ const topicOf = (kind: string): string =>
   kind.replace(/[ND][A-Z]+$/, (type) => `spBv1.0/g/${type}/n${type[0] === 'D' ? '/d' : ''}`)
 const named = (name: string): string => `{"name":"${name}","type":"Int32","value":-1`
 const large = encoded({ body: Buffer.alloc(2000) })
-const bdSeq = (longValue: number) => ({ name: 'bdSeq', datatype: 8, longValue })
+const bdSeq = (longValue: number) => ({ name: 'bdSeq', alias: 9, datatype: 8, longValue })
 
 /** @returns what reads the last message of a topic in the explorer */
 function explore(broker: Broker, topic: string): () => string | undefined {
@@ -84,6 +84,16 @@ test.each<[string, Step[], string]>([
   ['a DDEATH', [born, device, ['DDEATH', encoded({ seq: 2 })], ['DDATA', data(3)]], 'has ended'],
   ['an NDEATH', [session, ['NDEATH', encoded({ metrics: [bdSeq(2)] })], first], 'has ended'],
   ['the NDEATH of an earlier session', [session, ['NDEATH', encoded({ metrics: [bdSeq(1)] })], first], named('a')],
+  [
+    'the same with an alias',
+    [session, ['NDEATH', encoded({ metrics: [{ alias: 9, longValue: 1 }] })], first],
+    named('a'),
+  ],
+  [
+    'an NDEATH with an alias',
+    [session, ['NDEATH', encoded({ metrics: [{ alias: 9, longValue: 2 }] })], first],
+    'has ended',
+  ],
   ['an invalid birth', [born, ['NBIRTH', Buffer.of(0xff)], first], 'a newer birth cannot be decoded'],
   ['a refused birth', [born, ['NBIRTH', large], first], 'a newer birth was refused'],
   ['a refused DBIRTH', [born, device, ['DBIRTH', large], ['DDATA', data(3)]], 'a newer birth was refused'],

@@ -170,6 +170,10 @@ test.each([
   // Retained and compressed messages.
   ['N0=a n1^ n2^ n3', 'aaa'],
   ['N0=a n1^ N0=b@5 n1@4^~ n1@6', 'a?b'],
+  ['N0=a^ N0=b@5 N0=a^ n1@6', '?'],
+  ['N0=a^ N0=b@5 N0=a^ N0=a^ n1@6 N0=b@7 n1@8', '?b'],
+  ['N0=a D1=x^ D2=y D1=x^ d3 n4', '?a'],
+  ['N0=a^ n1 N0=a^ n2 N0=b@5^ n1@6', 'aab'],
   ['N0=az n1z n2 kill n3z', 'aaa'],
 ])('%s', (steps, names) => expect(namesOf(steps)).toBe(names))
 
