@@ -105,9 +105,9 @@ export class EdgeNodes {
   }
 
   /** Ends all births of an edge node, or some. */
-  doubt(edge: EdgeNode, why: string, isEnded = (_birth: CurrentBirth): boolean => true): void {
+  doubt(edge: EdgeNode, why: string, isEnded = (_birth: CurrentBirth, _device: string): boolean => true): void {
     for (const [device, birth] of edge.births) {
-      if (!isEnded(birth)) continue
+      if (!isEnded(birth, device)) continue
       edge.doubt = why
       this.#endBirth(edge, device)
     }

@@ -120,7 +120,7 @@ export class BridgeIncoming {
     if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
     broker.parts.births.bridgeConnected(
       bridgeClientId(settings.name),
-      connack.sessionPresent,
+      connack.sessionPresent ? settings.in.filter(({ qos }) => qos > 0).map(({ target }) => target) : [],
       this.#state.get(BridgeKey.births),
     )
     this.#state.set(BridgeKey.births, undefined)

@@ -6,10 +6,15 @@ import type { Peer, PeerSession } from '../../clients/peer.ts'
 import type { AckSender } from '../../durability/ack-gate.ts'
 import { sparkplugFormat } from '../../formats/formats.ts'
 import type { EdgeNode } from '../../formats/sparkplug/edge-nodes.ts'
-import { certificateTopic, parseSparkplugTopic, type SparkplugTopic } from '../../formats/sparkplug/topic.ts'
+import {
+  birthTopic,
+  certificateTopic,
+  parseSparkplugTopic,
+  type SparkplugTopic,
+} from '../../formats/sparkplug/topic.ts'
 import { Message } from '../../message/message.ts'
 import { allOutputs, birthNoteOf, parseSenderNote, withBirthNote } from '../../message/sender-note.ts'
-import { levelsOf, maxLevels, maxTopicBytes, type Topic } from '../../message/topic.ts'
+import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '../../message/topic.ts'
 import { defaultOwner, publishingOwner, relayedOwner } from '../../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
 import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
@@ -108,17 +113,25 @@ export class SparkplugBirths {
 
   /**
    * Call it before the first message of a bridge's connection.
-   * @param isResumed the remote broker has kept the session
+   * @param kept the local filters for which the remote broker has kept messages, and goes on keeping them
    * @param left the last result of `bridgeClosed`, on any node. It must not be used again
    */
-  bridgeConnected(client: string, isResumed: boolean, left: LeftBirths | undefined): void {
+  bridgeConnected(client: string, kept: readonly string[], left: LeftBirths | undefined): void {
     const own = this.#edgesOf(client)
+    const continues = (edge: string, device: string): boolean => {
+      const topic = birthTopic({ edge, device, kind: 'BIRTH' })
+      return kept.some((filter) => topicMatches(filter, topic))
+    }
     if (!this.#parts.cluster.alone) {
       this.#bridged.leave(client, own)
-      if (isResumed && left && this.isOn) this.#bridged.resume(client, left)
+      if (left && this.isOn) this.#bridged.resume(client, left, continues)
     } else
       for (const edge of own)
-        this.#store.edges.doubt(edge, 'its bridge may have missed a newer birth', ({ qos }) => !isResumed || qos === 0)
+        this.#store.edges.doubt(
+          edge,
+          'its bridge may have missed a newer birth',
+          ({ qos }, device) => qos === 0 || !continues(edge.name, device),
+        )
   }
 
   /** @returns what the state of the bridge must keep for `bridgeConnected` */

@@ -54,10 +54,14 @@ export class BridgedBirths {
     return edges.length > 0 ? { atMs: this.#parts.clock.wall(), edges } : undefined
   }
 
-  resume(client: string, { atMs, edges }: LeftBirths): void {
+  resume(client: string, { atMs, edges }: LeftBirths, continues: (edge: string, device: string) => boolean): void {
     // What is older than this process may be from a backup.
     if (atMs < this.#startMs) return
-    for (const edge of edges) if (!this.#edges.all.has(edge.name)) this.#waiting.set(edge.name, { ...edge, client })
+    for (const edge of edges) {
+      const births = edge.births.filter(([device]) => continues(edge.name, device))
+      if (births.length > 0 && !this.#edges.all.has(edge.name))
+        this.#waiting.set(edge.name, { ...edge, births, client })
+    }
   }
 
   /** Restores the births of an edge node that waits. @returns the client id of its bridge */

@@ -4,6 +4,7 @@ import type { Broker } from '../../../src/broker/broker.ts'
 import { sparkplugFormat } from '../../../src/formats/formats.ts'
 import { birthNoteOf } from '../../../src/message/sender-note.ts'
 import { Bridge } from '../../../src/outputs/bridge/bridge.ts'
+import type { BridgeRule } from '../../../src/outputs/bridge/settings.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
 import { Outputs } from '../../../src/outputs/outputs.ts'
 import { SparkplugBirths } from '../../../src/publish/sparkplug/births.ts'
@@ -188,7 +189,7 @@ test('a missing message is not awaited until its number returns', () => {
 function withBridge(nodes: string[]) {
   const names = watchNames()
   const outputs = new Map<string, Outputs>()
-  const settings = { ...bridgeSettings, in: [rule('spBv1.0/#')] }
+  const settings = { ...bridgeSettings, in: [rule('spBv1.0/#')] as BridgeRule[] }
   const definition: LoadedOutput = {
     ...bufferDefinition('cloud', { filters: ['out/#'], node: nodes.length > 1 ? 'a' : undefined }),
     ...{ kind: 'bridge', to: '', when: undefined, batch: 500, fingerprint: '' },
@@ -214,6 +215,9 @@ function withBridge(nodes: string[]) {
   const interruptions: Record<string, () => void> = {
     pause: () => pause(),
     cut: () => session()!.connection!.close(),
+    remove: () => pause(() => (settings.in = [rule('other/#')])),
+    lower: () => pause(() => (settings.in = [{ ...rule('spBv1.0/#'), qos: 0 }])),
+    add: () => pause(() => (settings.in = [rule('other/#'), rule('spBv1.0/#')])),
     forget: () => pause(() => remote.sessions.clear()),
     drain: () => onA(() => world.node('a').drain(1000, () => {})),
     partition: () => (world.partition(['a'], nodes.slice(1)), world.run(40_000), world.heal()),
@@ -244,6 +248,9 @@ test.each([
   ['a', 'N0=a D1=x d2 pause d3 cut d3! n4 restart n5', 'xxxaa'],
   ['a', 'N0=a~ pause n1~', '?'],
   ['a', 'N0=a forget n1', '?'],
+  ['a', 'N0=a add n1 remove add n2', 'a?'],
+  ['a', 'N0=a lower n1~', '?'],
+  ['abc', 'N0=a add n1 remove add n2', 'a?'],
   ['abc', 'N0=a D1=x d2 pause pause d3 cut d3! n4', 'xxxa'],
   ['abc', 'N0=a D1=x d2 partition d3', 'xx'],
   ['abc', 'N0=a D1=x d2 drain d2! d3 n4', 'xxxa'],
