@@ -42,14 +42,17 @@ function explore(broker: Broker, topic: string): () => string | undefined {
 
 type Step = readonly [kind: string, payload: Buffer, options?: Record<string, unknown>]
 
+/** The session in a golden store must not expire. */
+const never = 0xffff_ffff
+
 async function start(options: TestBrokerOptions = {}) {
   const broker = await startBroker({
     config: { formats },
-    limits: { payloadBytes: 1000, packetBytes: 4096 },
+    limits: { payloadBytes: 1000, packetBytes: 4096, sessionExpirySeconds: never },
     ...options,
   })
   const connect = () =>
-    RawClient.connect(broker, 5, { clientId: 'edge', clean: false, properties: { sessionExpiryInterval: 1000 } })
+    RawClient.connect(broker, 5, { clientId: 'edge', clean: false, properties: { sessionExpiryInterval: never } })
   /** @returns the last message in the explorer */
   const run = async (...steps: Step[]): Promise<string | undefined> => {
     const read = explore(broker.node.broker, topicOf(steps.at(-1)![0]))
@@ -213,9 +216,7 @@ describe('after a restart', () => {
     // It stands for the original, not for a backup.
     const continues = vi.spyOn(DiskStore.prototype, 'continues').mockReturnValue(true)
     onTestFinished(() => continues.mockRestore())
-    const { run } = await start({ data: folder })
-    // The birth in state-8 has no session that could continue it, so it names only commands.
-    expect(await run([name === 'state-8' ? 'NCMD' : 'NDATA', data(2)])).toContain(named('a'))
+    expect(await next(folder)).toContain(named('a'))
   })
 })
 
