@@ -24,7 +24,7 @@ export interface Trace {
 }
 
 /** How often the broker is killed and restarted, in scripts. */
-const restartsEvery = 10
+const restartsEvery = 2
 
 /**
  * A broker in this process, with simulated streams and clock. After each script, all clients disconnect and all state must be gone, so that
