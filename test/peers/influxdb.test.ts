@@ -21,7 +21,8 @@ test('messages of one millisecond are points of their own, a retry adds none, an
   )
   expect([await send(sink, ...records), await send(sink, ...records.slice(1))]).toEqual([confirmed, confirmed])
   const rows = await server.query('select * from "out"')
-  expect(rows.map(({ v }) => v)).toEqual([20, 20.5, 1e21, -1e-7, Number(12345678901234567890n)])
+  expect(rows.map(({ v }) => v)).toEqual([20, 20.5, 1e21, -1e-7, undefined])
+  expect(rows[4]).toMatchObject({ v_text: '12345678901234567890' })
   expect(rows[1]).toEqual({
     _: 'out',
     time: '2023-11-14T22:13:20.123000001Z',
@@ -30,7 +31,7 @@ test('messages of one millisecond are points of their own, a retry adds none, an
     payload_time: 7,
   })
   const types = await server.query('show field keys')
-  expect(types.map(({ fieldType }) => fieldType)).toEqual(['integer', 'float', 'float'])
+  expect(types.map(({ fieldType }) => fieldType)).toEqual(['integer', 'float', 'float', 'string'])
 })
 
 const seed = givenSeed ?? 1
