@@ -53,6 +53,9 @@ async function start({ copies, counts }: Remote) {
   const change = async (filter: string): Promise<void> => {
     await local.configure(settings(filter))
     await hasOnly(filter)
+    // The next change closes the connection, and this remote broker does not repeat what is in flight.
+    publish('same')
+    await eventually(() => here.got.length).toBe(++run.published)
   }
   const expectEachOnce = async (): Promise<void> => {
     publish('end')
