@@ -70,7 +70,7 @@ export class BridgeSubscriptions {
   readonly #changes: FilterChanges
   /** Its two SUBSCRIBE packets come before `#todo`. */
   #replacement: Replacement | undefined = undefined
-  /** Its old filters count as granted until they are removed, so that the next connection can repeat it. */
+  /** Its filters count as granted until their own step, so that the next connection can repeat it or begin another. */
   readonly #replaced = new Set<string>()
   readonly #wanted = new Map<string, QoS>()
   /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */
@@ -233,7 +233,7 @@ export class BridgeSubscriptions {
 
   /** Call it while no SUBSCRIBE waits for its answer. */
   #saveGranted(): void {
-    const granted = [...this.#active, ...this.#replaced]
+    const granted = [...new Set([...this.#active, ...this.#replaced])]
     if (JSON.stringify(this.#state.get(BridgeKey.granted)) !== JSON.stringify(granted))
       this.#state.set(BridgeKey.granted, granted)
   }
@@ -274,7 +274,10 @@ export class BridgeSubscriptions {
     const isGranted = reason < 0x80
     this.#changes.answered(isGranted)
     if (!isGranted || replacement.isSecondStep) this.#replacement = undefined
-    if (isGranted && replacement.isSecondStep) this.#todo = [...new Set([...replacement.removed, ...this.#todo])]
+    if (isGranted && replacement.isSecondStep) {
+      this.#todo = [...new Set([...replacement.removed, ...this.#todo])]
+      for (const filter of replacement.added) this.#replaced.add(filter)
+    }
     replacement.isSecondStep = true
     this.#sendNext(nowMs)
   }

@@ -101,6 +101,17 @@ test('a filter changes also if the remote broker disconnects at a SUBSCRIBE with
   expect(remote.of('subscribe').filter(remote.closes)).toHaveLength(2)
 })
 
+test('a change that follows one without its last SUBACK doubles nothing', async () => {
+  const { remote, local, change, expectEachOnce } = await start({ copies: 'old first', counts: [1] })
+  const isLast = (packet: Packet): boolean =>
+    packet.cmd === 'subscribe' && packet.subscriptions[0]!.topic === 'i/+' && !packet.properties?.subscriptionIdentifier
+  remote.closes = isLast
+  await local.configure({ url: remote.url, in: 'i/+', qos: 2 })
+  await eventually(() => remote.packets.some(isLast)).toBe(true)
+  await change('i/#')
+  await expectEachOnce()
+})
+
 test('a second copy is recognised after a restart', async () => {
   const remote = await scriptedRemote()
   const settings = (filter: string) => ({ url: remote.url, in: filter, qos: 2 })
