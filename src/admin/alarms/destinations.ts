@@ -89,7 +89,7 @@ export class DestinationAlarms {
         names: { source, ...(node !== undefined && { node }) },
         text:
           host === undefined
-            ? `${source} ${where}: its messages are not stored`
+            ? `${source} ${where}: its QoS 1 and 2 messages are refused`
             : `${source} is on node ${host}, which is not reachable: its consumers get no messages`,
         remedy: 'start that node with the same definition, or correct the key node in the configuration and reload',
       }

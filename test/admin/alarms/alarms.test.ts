@@ -174,6 +174,8 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
   await expect.poll(check, patient).toContain('dropped on b: 1 acknowledged message dropped for client lamp')
 
   await offline(b.broker, 'sleeper', 't')
+  const { directory } = a.broker.node.broker.destinations
+  await expect.poll(() => directory.nodesOf('$queue/jobs'), patient).toEqual(['b'])
   await b.broker.node.close()
   await vi.waitFor(async () => {
     pass(0.5)
