@@ -39,20 +39,25 @@ export class RestoredDestinations {
     if (mark === undefined) return
     const { clock, cluster, store, host } = this.#parts
     const wallMs = clock.wall()
-    const offset = offsetAfterRestore(wallMs, this.#ranges.floor)
-    this.#ranges.floor = offset
+    const { streamGap } = mark
+    const offsetAfter = (end: number): number =>
+      streamGap === undefined ? offsetAfterRestore(wallMs, end) : end + streamGap
+    this.#ranges.floor = offsetAfter(this.#ranges.highestStart)
     for (const hosted of all) {
       if (hosted === undefined || hosted.state.definition.kind === 'buffer') continue
       if (!cluster.alone) hosted.update({ isRestored: true })
       if (!(hosted.destination instanceof MessageStream)) continue
       const { log } = hosted.destination
-      const gap = [log.end, offsetAfterRestore(wallMs, log.end)] as const
+      const gap = [log.end, offsetAfter(log.end)] as const
       log.closeTail()
       log.skipTo(gap[1])
       hosted.update({ gaps: [...log.gaps, gap] })
     }
     const waits = cluster.alone ? '' : ', and serve Kafka clients once all nodes are reachable'
-    host.log.info({ offset }, `the store was restored: its streams continue at higher offsets${waits}`)
+    host.log.info(
+      { offset: this.#ranges.floor, streamGap },
+      `the store was restored: its streams continue at higher offsets${waits}`,
+    )
     store.whenDurable(store.sync(), () => mark.remove())
   }
 

@@ -90,6 +90,15 @@ test.each([1, 2, 3, 4, 5])('a stopped store of format %i is restored byte for by
   expect(contentOf(data)).toEqual(contentOf(source))
 })
 
+test('--stream-gap is stored for the first start', async () => {
+  const data = temporaryFolder()
+  const args = ['restore', await backUp(golden()), '--data', data, '--stream-gap']
+  expect((await godwit([...args, '0'])).code).toBe(2)
+  expect((await godwit([...args, '5000'])).code).toBe(0)
+  const { node } = await startBroker({ data })
+  expect(node.broker.destinations.restored.mark?.streamGap).toBe(5000)
+})
+
 test('ls lists backups in order, and names incomplete ones', async () => {
   const directory = temporaryFolder()
   const backups = [await backUp(golden(), directory), await backUp(golden(), directory)]

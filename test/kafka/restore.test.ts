@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { groupSummaryOf } from '../../src/admin/destinations/stats.ts'
 import { storedValues } from '../../src/admin/topics/values.ts'
 import { streamDefaults, type StreamDefinition } from '../../src/destinations/definition.ts'
+import type { Destinations } from '../../src/destinations/destinations.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import { offsetCommit, offsetFetch } from '../../src/kafka/groups/offsets.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
@@ -19,8 +20,8 @@ function start(nodes: string, settings?: Partial<StreamDefinition>) {
   const backUp = (node: string) => {
     const restore = cluster.machine(node).backUp()
     cluster.run(5000)
-    return (): void => {
-      restore()
+    return (mark?: string): void => {
+      restore(mark)
       cluster.restart(node)
       cluster.run(8000)
     }
@@ -63,6 +64,58 @@ test('a stream that the backup lacks does not reuse its offsets', () => {
   restore()
   cluster.send('a', numbers(3, 8))
   expect(read('a', 3)).toEqual(numbers(3, 8))
+})
+
+test.for([
+  ['stream-gap=3\n', true],
+  ...['1\n', 'stream-gap=0\n', 'stream-gap=3', 'Tue Dec 29 2026\n'].map((mark) => [mark, false] as const),
+] as const)('the mark %j chooses the gap: %s', ([mark, isChosen]) => {
+  const { cluster, backUp, read, from, hosted } = start('a', {})
+  cluster.send('a', numbers(0, 3))
+  const restore = backUp('a')
+  cluster.send('a', numbers(3, 6))
+  restore(mark)
+  cluster.send('a', ['x', 'y'])
+  cluster.powerCycle('a')
+  const { end } = hosted().log
+  expect(end > 1e14 ? 'by the clock' : end).toBe(isChosen ? 8 : 'by the clock')
+  for (const position of [3, 4, 6]) expect([...read('a', position), ...from(position)]).toEqual(['x', 'y', 'x', 'y'])
+  expect(read('a', 0)).toEqual([...numbers(0, 3), 'x', 'y'])
+})
+
+test('a chosen gap follows the offsets of a stream that was deleted before the backup', () => {
+  const { cluster, backUp, read, hosted } = start('a')
+  const destinations = (change: (all: Destinations) => unknown): void => {
+    const { broker, process } = cluster.machine('a')
+    process.enter(() => change(broker.destinations))
+    cluster.run(3000)
+  }
+  const declare = () => destinations((all) => all.declare(stream, { ...streamDefaults, filter: 't/#' }, 'api'))
+  declare()
+  cluster.send('a', numbers(0, 9))
+  destinations((all) => all.delete(stream))
+  const restore = backUp('a')
+  declare()
+  cluster.send('a', numbers(9, 11))
+  restore('stream-gap=2\n')
+  declare()
+  cluster.send('a', ['x', 'y', 'z'])
+  expect([read('a', 11), hosted().log.end]).toEqual([['x', 'y', 'z'], 14])
+})
+
+test('a gap that is too small loses no new message of a stream that has moved', () => {
+  const { cluster, backUp, read } = start('abc', { node: 'a' })
+  cluster.send('a', ['0'])
+  const restore = backUp('a')
+  cluster.send('a', numbers(1, 6))
+  cluster.configure(stream, { node: 'b' }).configure(stream, {}, 0)
+  cluster.partition(['a'], ['b', 'c'])
+  restore('stream-gap=1\n')
+  cluster.run(10_000)
+  expect(cluster.send('a', ['new'])).toEqual([0])
+  cluster.heal()
+  cluster.run(20_000)
+  expect(read('b', 0)).toEqual([...numbers(0, 6), 'new'])
 })
 
 test('times, counts and moves are not affected by the gap', async () => {

@@ -1,11 +1,12 @@
 import { Command } from 'commander'
 import { locatingOption } from '../support/config-option.ts'
-import { dataHelp, commandGroup, type CommonFlags } from '../support/flags.ts'
+import { dataHelp, commandGroup, integer, type CommonFlags } from '../support/flags.ts'
 import { showFlags, type ShowFlags } from '../support/output.ts'
 import type { Io } from '../support/io.ts'
 
 export interface RestoreFlags extends CommonFlags {
   readonly replace?: true
+  readonly streamGap?: number
 }
 
 /** `godwit backup`: copies of a data directory. */
@@ -60,6 +61,11 @@ export function restoreCommand(io: Io): Command {
     .addOption(locatingOption())
     .option('--data <directory>', dataHelp)
     .option('--replace', 'replace an existing store; it is moved to replaced-TIME in the data directory')
+    .option(
+      '--stream-gap <offsets>',
+      'offsets that each stream skips; at least as many as any has used since the backup, or readers miss messages (default: up to a 15-digit offset)',
+      integer(1, 100_000_000),
+    )
     .option('--dry-run', 'check the backup and the data directory, and change nothing')
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', '\nStored users, rules and bans are restored together with sessions and messages.')

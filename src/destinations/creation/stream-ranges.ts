@@ -48,6 +48,11 @@ export class StreamRanges {
     this.#rows.set(floorRow, { generation: 0, end, isDeleted: false })
   }
 
+  /** The highest offset at which a new stream, or one that was deleted, would begin. */
+  get highestStart(): number {
+    return this.rows.reduce((most, [, { end, isDeleted }]) => (isDeleted ? Math.max(most, end) : most), this.floor)
+  }
+
   of(address: string): StreamRange | undefined {
     return this.#rows.get(address)
   }

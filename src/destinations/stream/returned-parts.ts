@@ -103,7 +103,9 @@ export class ReturnedParts {
     if (!(destination instanceof MessageStream) || !state.isRetired || state.id !== id) return
     const { log } = destination
     const [lostFrom = end] = gaps.find(([, to]) => !log.gaps.some((own) => own[1] === to)) ?? []
-    destination.trim(Math.min(end, lostFrom))
+    // After a gap that the operator chose too small, new messages have offsets that the current part has used too.
+    const [newFrom = end] = (state.isRestored && log.gaps.at(-1)) || []
+    destination.trim(Math.min(end, lostFrom, newFrom))
     destination.flush()
     if (log.messages > 0) hosted.update({ id: `${id}/${this.#destinations.self}/${log.end}` })
   }

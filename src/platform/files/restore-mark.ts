@@ -1,2 +1,13 @@
-/** An empty file in the data directory: see `Recovered.restoreMark`. */
+/** A file in the data directory: see `Recovered.restoreMark`. */
 export const restoreMarkName = 'restored'
+
+/** The content of the file. It is empty unless the operator has chosen the gap. */
+export function restoreMarkText(streamGap: number | undefined): string {
+  return streamGap === undefined ? '' : `stream-gap=${streamGap}\n`
+}
+
+/** Operators also create the file by hand. Any other content, such as a date, must not make the gap small. */
+export function streamGapIn(text: string): number | undefined {
+  const digits = /^stream-gap=([1-9]\d{0,8})\n$/.exec(text)?.[1]
+  return digits === undefined ? undefined : Number(digits)
+}

@@ -1,4 +1,5 @@
-import { restoreMarkName } from '../../platform/files/restore-mark.ts'
+import type { DiskFile } from '../../host.ts'
+import { restoreMarkName, streamGapIn } from '../../platform/files/restore-mark.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
 import { keyOf } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
@@ -65,7 +66,22 @@ function markOf({ disk, log }: DiskStoreOptions): Recovered['restoreMark'] {
       )
     }
   }
-  return disk.list('').includes(restoreMarkName) ? { remove } : undefined
+  if (!disk.list('').includes(restoreMarkName)) return undefined
+  return { streamGap: streamGapIn(markText(disk)), remove }
+}
+
+function markText(disk: DiskStoreOptions['disk']): string {
+  const start = Buffer.alloc(64)
+  let file: DiskFile | undefined
+  try {
+    file = disk.open(restoreMarkName, false)
+    return start.toString('latin1', 0, file.readNow(start, 0))
+  } catch {
+    // A file that root has created by hand may not be accessible. The default gap is always safe.
+    return ''
+  } finally {
+    file?.close()
+  }
 }
 
 /** Counts the recipients that need each segment, and removes messages whose segment is missing from the queues. */

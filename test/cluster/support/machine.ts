@@ -151,13 +151,13 @@ export class Machine {
   /** Copies the disk during a restart. @returns stops the node, and gives it the copy */
   backUp(
     restart = (): void => (this.testCluster.crash(this.name), void this.testCluster.restart(this.name)),
-  ): () => void {
+  ): (mark?: string) => void {
     const before = this.#disk
     restart()
-    return () => {
+    return (mark = '') => {
       this.testCluster.crash(this.name)
       this.#disk = before.kill(this.testCluster.random, this.later())
-      this.#disk.put('restored', new Uint8Array())
+      this.#disk.put('restored', Buffer.from(mark))
     }
   }
 

@@ -5,7 +5,7 @@ import { identityOf } from '../../../platform/files/data-folder.ts'
 import { stateEntries } from '../../../platform/files/data-snapshot.ts'
 import { createFolder, namesIn, rename, sync } from '../../../platform/files/file-system.ts'
 import { FolderLock, LockedError } from '../../../platform/files/folder-lock.ts'
-import { restoreMarkName } from '../../../platform/files/restore-mark.ts'
+import { restoreMarkName, restoreMarkText } from '../../../platform/files/restore-mark.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
@@ -42,7 +42,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)
     // Checked again, because a broker may have run before the lock was taken.
     try {
-      await install(backup, manifest, data, checkTarget(data, replaces), io)
+      await install(backup, manifest, data, checkTarget(data, replaces), flags.streamGap, io)
     } finally {
       lock.release()
     }
@@ -74,14 +74,21 @@ async function readBackup(backup: string, manifest: Manifest, target: string | u
   identityOf(join(backup, 'data'))
 }
 
-async function install(backup: string, manifest: Manifest, data: string, replaces: boolean, io: Io): Promise<void> {
+async function install(
+  backup: string,
+  manifest: Manifest,
+  data: string,
+  replaces: boolean,
+  streamGap: number | undefined,
+  io: Io,
+): Promise<void> {
   const partial = join(data, partialName)
   const removePartial = (): void => rmSync(partial, { recursive: true, force: true })
   removePartial()
   try {
     adoptOwner(data, join(data, 'lock'))
     await readBackup(backup, manifest, partial, io)
-    writeFileSync(join(partial, restoreMarkName), '', { mode: 0o600, flush: true })
+    writeFileSync(join(partial, restoreMarkName), restoreMarkText(streamGap), { mode: 0o600, flush: true })
     adoptOwner(data, partial)
   } catch (error) {
     removePartial()
