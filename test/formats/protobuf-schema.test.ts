@@ -83,14 +83,19 @@ test.each([['api'], ['api', 'type'], ['any', 'type', 'source_context', 'api'], [
   },
 )
 
-test('a group in a oneof is refused with an alternative that reads the same bytes', () => {
-  expect(() => decoded('message M { oneof o { group G = 1 { optional int32 y = 2; } } }')).toThrow(
-    'm.proto: the group G is in a oneof; declare it as a message',
-  )
-  expect(decoded('message M { message G { optional int32 y = 2; } oneof o { G g = 1; } }', '0b10050c')).toBe(
-    '{"g":{"y":5}}',
-  )
-})
+const group = 'group G = 1 { optional int32 y = 2 [default = 7]; }'
+test.each([
+  [`oneof o { ${group} int32 n = 3; }`, '18010b10050c', '{"g":{"y":5}}'],
+  [`oneof o { ${group} int32 n = 3; }`, '0b0c1801', '{"n":1}'],
+  [`oneof o { group H = 2 { oneof p { ${group} } } ${group} }`, '130b0c14', '{"h":{"g":{"y":7}}}'],
+  [`repeated group H = 2 { oneof p { ${group} } }`, '130b0c141314', '{"h":[{"g":{"y":7}},{}]}'],
+  ['oneof o { group MyGroup = 1 [(a) = { b: 1 }] {} } optional MyGroup m = 2;', '0b0c1200', '{"myGroup":{},"m":{}}'],
+  [
+    `optional N n = 2; message N { extensions 1; } extend N { optional ${group} }`,
+    '12020b0c',
+    '{"n":{".M.g":{"y":7}}}',
+  ],
+])('groups: %s, %s', (fields, hex, value) => expect(decoded(`message M { ${fields} }`, hex)).toBe(value))
 
 test('a Timestamp with negative nanoseconds is before its second', () => {
   const source = `${imports('timestamp')} message M { optional google.protobuf.Timestamp t = 1; }`
