@@ -189,7 +189,20 @@ describe('Sparkplug', () => {
     [16, { datasetValue: dataSet }, '{"columns":["a"],"types":["Int8"],"rows":[[-1]]}'],
     [23, { bytesValue: hex('d08a3075') }, '[-30000,30000]'],
     [32, { bytesValue: hex('0300000020') }, '[false,false,true]'],
+    // The example of the specification, whose padding may have any value, and the same from Tahu's Python packer.
+    ...['34d0', '34df', '2c0b'].map((bits): [number, object, string] => [
+      32,
+      { bytesValue: hex(`0c000000${bits}`) },
+      '[false,false,true,true,false,true,false,false,true,true,false,true]',
+    ]),
+    [32, { bytesValue: hex('0300000001') }, '[true,false,false]'],
+    // Both orders are possible.
+    [32, { bytesValue: hex('0700000002') }, '[false,false,false,false,false,false,true]'],
+    [32, { bytesValue: hex('0800000001') }, '[false,false,false,false,false,false,false,true]'],
     [33, { bytesValue: hex('4100004200') }, '["A","","B"]'],
+    [33, { bytesValue: hex('b04300c2b04300') }, '["°C","°C"]'],
+    [13, { longValue: '1800000000123456' }, '"2027-01-15T08:00:00.123456Z"'],
+    [34, { bytesValue: Buffer.from(BigInt64Array.of(18n * 10n ** 17n).buffer) }, '["2027-01-15T08:00:00.000Z"]'],
   ])('type %i: %j', (datatype, value, text) => {
     const payload = encoded({ timestamp: 1e12, metrics: [{ name: 'm', datatype, ...value }] })
     expect(json(sparkplugFormat, payload)).toContain(`"value":${text},"timestamp":"2001-09-09T01:46:40.000Z"`)
@@ -200,6 +213,8 @@ describe('Sparkplug', () => {
     [{ datatype: 5, intValue: 300 }, '300 is no UInt8'],
     [{ datatype: 3, stringValue: '1' }, 'its value is no Int32'],
     [{ intValue: 1 }, 'it has no data type'],
+    // Ticks of .NET, which would be in 1990 as nanoseconds.
+    [{ timestamp: '639000000000000000' }, 'a time is not in the years'],
     [{ datatype: 32, bytesValue: hex('ffffffff') }, 'its BooleanArray ends inside'],
   ])('refusal of %j', (metric, why) =>
     expect(() => json(sparkplugFormat, encoded({ metrics: [{ name: 'm', ...metric }] }))).toThrow(`metric "m": ${why}`),
@@ -209,7 +224,10 @@ describe('Sparkplug', () => {
     [1_800_000_000, 0, '2027-01-15T08:00:00.000Z'],
     [0, 1_800_000_000_001, '2027-01-15T08:00:00.001Z'],
     [86_400_000, 0, undefined],
-  ])('the timestamps %i of a metric and %i of its payload give %s', (own, timestamp, time) => {
+    ['1800000000123456', 0, '2027-01-15T08:00:00.123456Z'],
+    [0, '1800000000123456789', '2027-01-15T08:00:00.123456789Z'],
+    ['18446744073709551615', 1_800_000_000_001, '2027-01-15T08:00:00.001Z'],
+  ])('the timestamps %s of a metric and %s of its payload give %s', (own, timestamp, time) => {
     const text = json(sparkplugFormat, encoded({ timestamp, metrics: [{ name: 'm', timestamp: own }] }))
     expect(text).toContain(JSON.stringify({ name: 'm', type: 'Unknown', value: null, timestamp: time }))
   })
@@ -220,6 +238,29 @@ describe('Sparkplug', () => {
     edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, first, '')
     return json(sparkplugFormat, payload, edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, ''))
   }
+
+  /** Puts bytes in place of each `??`. */
+  const withBytes = (bytes: string, metric: object): Buffer =>
+    Buffer.from(
+      encoded({ metrics: [metric] })
+        .toString('latin1')
+        .replaceAll('??', bytes),
+      'latin1',
+    )
+
+  test('texts and names may be in Latin-1', () => {
+    const properties = { keys: ['??'], values: [{ type: 12, stringValue: '??' }] }
+    const first = withBytes('\xb0C', { name: 'in ??', alias: 1, datatype: 12, stringValue: '??', properties })
+    expect(json(sparkplugFormat, first)).toContain('"value":"°C","alias":1,"properties":{"°C":"°C"}')
+    expect(after(first, [{ alias: 1, stringValue: '' }])).toContain('"name":"in °C"')
+  })
+
+  test.each([
+    ['UTF-8 that is cut off', 'ü??', 'a\xc3'],
+    ['Shift JIS', '??', '\x82\xa0'],
+  ])('%s is not read as Latin-1', (_, stringValue, bytes) =>
+    expect(() => json(sparkplugFormat, withBytes(bytes, { name: 'm', stringValue }))).toThrow('neither UTF-8 nor'),
+  )
 
   test('the members of a template have the types from the birth', () => {
     const first = encoded({

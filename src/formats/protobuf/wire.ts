@@ -51,8 +51,8 @@ export class ProtobufReader {
     return this.buffer.readDoubleLE(this.take(8))
   }
 
-  text(): string {
-    return utf8Of(this.buffer, this.#block(), this.at)
+  text(decode: (bytes: Buffer, start: number, end: number) => string = utf8Of): string {
+    return decode(this.buffer, this.#block(), this.at)
   }
 
   bytes(): Buffer {

@@ -1,13 +1,5 @@
 import type { Steps } from '../../util/steps.ts'
-import {
-  checkKeyCount,
-  dateOf,
-  type Decoded,
-  type DecodedMap,
-  FormatError,
-  quoted,
-  type ValueBudget,
-} from '../decoded.ts'
+import { checkKeyCount, type Decoded, type DecodedMap, FormatError, quoted, type ValueBudget } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
 import { type AttributeTypes, notedType, parameterPath, propertyPath } from './attributes.ts'
@@ -22,6 +14,7 @@ import {
   type SentTemplate,
   type SentValue,
 } from './schema.ts'
+import { timeOf } from './times.ts'
 import { arrayValue, plainValue } from './values.ts'
 
 /** What the birth says about each metric of a message, in their order. 0: nothing. The name is empty if the metric has its own. */
@@ -157,14 +150,6 @@ class MetricConverter {
     }
     return properties
   }
-}
-
-const firstTimeMs = Date.UTC(1978, 0)
-
-/** Some firmware sends seconds. Undefined: it is missing, or from a clock that was not set. */
-function timeOf(timestamp: number | bigint = 0): Date | undefined {
-  if (timestamp >= firstTimeMs) return dateOf(timestamp)
-  return timestamp >= 1e9 && timestamp < 2 ** 32 ? dateOf(Number(timestamp) * 1000) : undefined
 }
 
 /** `Unknown`: there is no value. Undefined: it depends on the type, as the sign of an integer does. */

@@ -1,7 +1,9 @@
 import type { Steps } from '../../util/steps.ts'
-import { dateOf, type Decoded, exactInteger, FormatError, shortFloat, utf8Of, type ValueBudget } from '../decoded.ts'
+import { type Decoded, exactInteger, FormatError, shortFloat, type ValueBudget } from '../decoded.ts'
 import { signed64 } from '../protobuf/wire.ts'
 import type { SentValue } from './schema.ts'
+import { textOf } from './texts.ts'
+import { dateTimeOf } from './times.ts'
 
 /** Undefined: the field for this type is missing. */
 export function plainValue(type: string, sent: SentValue): Decoded | undefined {
@@ -25,7 +27,7 @@ export function plainValue(type: string, sent: SentValue): Decoded | undefined {
     case 'UInt64':
       return integer
     case 'DateTime':
-      return sent.long === undefined ? undefined : dateOf(signed64(sent.long))
+      return sent.long === undefined ? undefined : dateTimeOf(signed64(sent.long))
     case 'Float':
     case 'Double':
       return sent.float ?? sent.double
@@ -69,7 +71,7 @@ const elements = new Map<string, readonly [bytes: number, read: (bytes: Buffer, 
   ['UInt64Array', [8, (bytes, at) => exactInteger(bytes.readBigUInt64LE(at))]],
   ['FloatArray', [4, (bytes, at) => shortFloat(bytes.readFloatLE(at))]],
   ['DoubleArray', [8, (bytes, at) => bytes.readDoubleLE(at)]],
-  ['DateTimeArray', [8, (bytes, at) => dateOf(bytes.readBigInt64LE(at))]],
+  ['DateTimeArray', [8, (bytes, at) => dateTimeOf(bytes.readBigInt64LE(at))]],
 ])
 
 export function* arrayValue(type: string, bytes: Buffer, budget: ValueBudget): Steps<Decoded[]> {
@@ -88,13 +90,24 @@ function* elementsIn(type: string, bytes: Buffer): Generator<Decoded> {
   if (type === 'BooleanArray') {
     const count = bytes.length < 4 ? Infinity : bytes.readUInt32LE(0)
     check(count <= 8 * (bytes.length - 4))
-    for (let at = 0; at < count; at++) yield (bytes[4 + (at >> 3)]! & (0x80 >> (at & 7))) !== 0
+    const reversal = beginsAtLowestBit(bytes, count) ? 7 : 0
+    for (let at = 0; at < count; at++) yield (bytes[4 + (at >> 3)]! & (0x80 >> ((at & 7) ^ reversal))) !== 0
   } else if (type === 'StringArray') {
     check(bytes.at(-1) === 0)
-    for (let at = 0; at < bytes.length; at++) yield utf8Of(bytes, at, (at = bytes.indexOf(0, at)))
+    for (let at = 0; at < bytes.length; at++) yield textOf(bytes, at, (at = bytes.indexOf(0, at)))
   } else {
     const [size, read] = elements.get(type)!
     check(bytes.length % size === 0)
     for (let at = 0; at < bytes.length; at += size) yield read(bytes, at)
   }
+}
+
+/**
+ * The specification begins at the highest bit, and Tahu's Python packer at the lowest. Tahu fills the last byte with zeros in both
+ * orders, so that byte may fit only one of them. False: it does not show the order of Python.
+ */
+function beginsAtLowestBit(bytes: Buffer, count: number): boolean {
+  const used = count % 8
+  const last = used === 0 ? 0 : bytes[4 + (count >> 3)]!
+  return (last & (0xff >> used)) !== 0 && last >> used === 0
 }
