@@ -47,3 +47,16 @@ test.each([0.002, 0.05])('repetitions and restarts end no birth, and give no wro
     }
   }
 })
+
+test.each([
+  [3, true, false],
+  [1, true, true],
+  [3, false, true],
+])('the NDEATH of session %i after the birth of 2; interrupted: %s, the birth stays: %s', (died, isCut, stays) => {
+  const edges = new EdgeNodes({ resize: () => true })
+  const session = (longValue: number) => encoded({ timestamp: 1e12, metrics: [{ name: 'bdSeq', longValue }] })
+  edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, session(2), '')
+  if (isCut) edges.all.get('e')!.interrupt(0)
+  edges.follow({ edge: 'e', device: '', kind: 'DEATH' }, session(died), '')
+  expect(edges.all.has('e')).toBe(stays)
+})

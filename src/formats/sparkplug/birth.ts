@@ -106,6 +106,15 @@ export class Birth {
     for (const metric of definitions) if (!this.#byName.has(metric.name)) this.#byName.set(metric.name, metric)
   }
 
+  /** Whether a later message has an alias that is unknown here, or that has another name or type. */
+  isContradictedBy(metrics: readonly SentMetric[] = []): boolean {
+    return metrics.some(({ name, alias, type }) => {
+      const metric = alias === undefined ? null : this.#byAlias.get(`#${alias}`)
+      if (!metric) return metric === undefined && !name
+      return name ? name !== metric.name : Boolean(type && metric.type) && type !== metric.type
+    })
+  }
+
   /** The birth note for the metrics of a later message. */
   noteFor(metrics: readonly SentMetric[], payload: Uint8Array): string {
     // A metric with an alias has at least 6 bytes, or fewer than 2 if it is compressed.

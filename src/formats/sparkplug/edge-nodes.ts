@@ -1,4 +1,4 @@
-// Follows the messages of each edge node in their order, and tells what its births say about each. No clock takes part.
+// Follows the messages of each edge node in their order, and tells what its births say about each.
 //
 //   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births are in doubt
 
@@ -14,11 +14,15 @@ import {
   seqCount,
   type Transport,
 } from './sequence.ts'
+import { EdgeTimeline } from './timeline.ts'
+import { millisecondsOf } from './times.ts'
 import type { SparkplugTopic } from './topic.ts'
 
-const bytesPerEdge = 1500 + 8 * seqCount
+const bytesPerEdge = 1600 + 8 * seqCount
 const noBirth =
   'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
+const contradicted =
+  'its sender has reconnected, and data did not fit its birth, so a newer one may be lost; the edge node must send it again'
 
 const unreliable: Transport = { qos: 0, isDuplicate: false, retain: false }
 
@@ -33,6 +37,7 @@ interface CurrentBirth extends MessageMark {
 export class EdgeNode {
   /** By device. Its own has the empty name. */
   readonly births = new Map<string, CurrentBirth>()
+  readonly timeline = new EdgeTimeline()
   bdSeq: BdSeq | undefined = undefined
   /** Why a birth is missing. */
   doubt = noBirth
@@ -43,6 +48,11 @@ export class EdgeNode {
     readonly owner: string,
     readonly sequence: EdgeSequence,
   ) {}
+
+  /** Its births continue on a new connection, although the sender may have dropped messages. */
+  interrupt(nowMs: number): void {
+    if (this.births.size > 0) this.timeline.interrupt(nowMs)
+  }
 }
 
 /** Limits the memory, and learns of changes. */
@@ -73,14 +83,16 @@ export class EdgeNodes {
     let place: EarlierPlace = Infinity
     if (isUndated) this.miss(topic, 'was retained')
     else if (edge && kind === 'DEATH' && device === '') {
-      // The will of an earlier connection can come after the birth of this one.
-      const bdSeq = bdSeqOf(outline, edge.bdSeq)
-      if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq.value === edge.bdSeq.value) this.remove(edge)
+      if (endsSession(edge, outline, transport)) this.remove(edge)
     } else if (edge && kind !== 'CMD') {
       const { sequence } = edge
-      place = sequence.fill(mark) ?? sequence.repeat(mark, transport) ?? this.#add(edge, outline, mark)
-      const born = edge.births.get(device)?.number ?? Infinity
-      if (kind === 'DEATH' && typeof place === 'number' && born < place) this.#endBirth(edge, device)
+      place = sequence.fill(mark) ?? sequence.repeat(mark, transport) ?? this.#add(edge, outline, mark, transport)
+      const born = edge.births.get(device)
+      if (born && typeof place === 'number' && born.number < place) {
+        if (kind === 'DEATH') this.#endBirth(edge, device)
+        else if (edge.timeline.wasInterrupted && born.metrics.isContradictedBy(outline.metrics))
+          this.doubt(edge, contradicted)
+      }
     }
     if (!needsBirth(outline.metrics)) return undefined
     if (isUndated) return JSON.stringify('the message was retained, so it may belong to an earlier birth')
@@ -124,7 +136,11 @@ export class EdgeNodes {
     const outline = readOutline(payload)
     if (outline instanceof FormatError) return
     const edge = this.all.get(topic.edge) ?? this.#create(topic, owner, EdgeSequence.at(position))
-    if (edge) this.#define(edge, topic, outline, { ...markOf(topic, outline, payload), number: 0, qos: 1 })
+    if (edge === undefined) return
+    const mark = markOf(topic, outline, payload)
+    // The pauses are not stored, but none was longer than this.
+    if (mark.time > 0) edge.timeline.allow(edge.sequence.lastTime - mark.time)
+    this.#define(edge, topic, outline, { ...mark, number: 0, qos: 1 })
   }
 
   #born(topic: SparkplugTopic, outline: SentPayload, mark: MessageMark, owner: string, transport: Transport): void {
@@ -133,10 +149,12 @@ export class EdgeNodes {
     const known = this.all.get(topic.edge)
     const current = known?.births.get(device)
     const isEqual = current?.hash === mark.hash && (mark.time > 0 || isDuplicate) && known!.owner === owner
-    if (isEqual && known!.sequence.position !== undefined)
-      return known!.sequence.repeatBirth(mark, current.number, device !== '')
     // The bridge of another broker sends its retained messages at each connection. But the clock may also have been set back.
-    if (known && transport.retain && known.sequence.isOlder(mark)) {
+    const isOldCopy = known !== undefined && transport.retain && known.sequence.isOlder(mark)
+    // A copy does not show that the edge node has begun anew.
+    if (isEqual && known!.sequence.position !== undefined)
+      return isOldCopy ? undefined : known!.sequence.repeatBirth(mark, current.number, device !== '')
+    if (isOldCopy) {
       const why = 'a retained birth was older than the last message, so the edge node must send a new one'
       return this.doubt(known, why, (birth) => device === '' || birth === current)
     }
@@ -144,7 +162,8 @@ export class EdgeNodes {
       const { sequence } = known
       let number = sequence.fill(mark)
       if (number === undefined) sequence.rewindTo(mark, transport, this.#ending(known, 'an earlier birth was repeated'))
-      number ??= this.#add(known, outline, mark)
+      number ??= this.#add(known, outline, mark, transport)
+      if (transport.retain) known.timeline.addRetainedBirth(mark.time, transport)
       if (current && current.number > number && known.births.has(device))
         return this.doubt(known, 'two births of a device have arrived in the wrong order')
       if (known.owner === owner) return this.#define(known, topic, outline, { ...mark, number, qos })
@@ -156,7 +175,9 @@ export class EdgeNodes {
     }
     if (known) this.remove(known)
     const edge = this.#create(topic, owner, EdgeSequence.startingWith(mark, known?.sequence))
-    if (edge) this.#define(edge, topic, outline, { ...mark, number: this.#add(edge, outline, mark), qos })
+    if (edge === undefined) return
+    this.#define(edge, topic, outline, { ...mark, number: this.#add(edge, outline, mark, transport), qos })
+    if (transport.retain) edge.timeline.addRetainedBirth(mark.time, transport)
   }
 
   #create({ edge: name }: SparkplugTopic, owner: string, sequence: EdgeSequence): EdgeNode | undefined {
@@ -175,8 +196,10 @@ export class EdgeNodes {
   }
 
   /** @returns the number of a new message */
-  #add(edge: EdgeNode, outline: SentPayload, mark: MessageMark): number {
+  #add(edge: EdgeNode, outline: SentPayload, mark: MessageMark, transport: Transport): number {
     const { sequence } = edge
+    const doubt = edge.timeline.add(sequence.lastTime, mark.time, transport)
+    if (doubt) this.doubt(edge, doubt)
     if (mark.seq === sequence.nextSeq || edge.births.size === 0)
       return sequence.add(mark, this.#ending(edge, edge.doubt))
     const gap = `seq was ${outline.seq ?? 'missing'} instead of ${sequence.nextSeq}, so a birth may be lost; the edge node must send it again`
@@ -204,8 +227,20 @@ export class EdgeNodes {
   }
 }
 
+/**
+ * The will of an earlier connection can come after the birth of this one. A higher bdSeq may also be earlier, because a restart resets
+ * it. But after an interruption, it is more likely that of a session whose birth is lost.
+ */
+function endsSession(edge: EdgeNode, death: SentPayload, { retain }: Transport): boolean {
+  const bdSeq = bdSeqOf(death, edge.bdSeq)
+  if (bdSeq === undefined || edge.bdSeq === undefined || bdSeq.value === edge.bdSeq.value) return true
+  const ahead = (bdSeq.value - edge.bdSeq.value) & (seqCount - 1)
+  return edge.timeline.wasInterrupted && !retain && ahead < seqCount / 2
+}
+
 function markOf(topic: SparkplugTopic, { seq = 0, timestamp = 0 }: SentPayload, payload: Uint8Array): MessageMark {
-  const time = timestamp >= 1e9 && timestamp < maxTime ? Number(timestamp) : 0
+  const timeMs = millisecondsOf(timestamp)
+  const time = timeMs >= 1e9 && timeMs < maxTime ? timeMs : 0
   return { seq: Number(seq) % seqCount, time, hash: hashOf(topic, payload) }
 }
 

@@ -6,7 +6,7 @@
 /** What identifies a message. */
 export interface MessageMark {
   readonly seq: number
-  /** The timestamp of its payload, in the unit of the sender. 0: it has none, or the clock is not set. */
+  /** The timestamp of its payload, in milliseconds. 0: it has none, or the clock is not set. */
   readonly time: number
   readonly hash: number
 }
@@ -17,6 +17,8 @@ export interface Transport {
   /** The DUP flag. */
   readonly isDuplicate: boolean
   readonly retain: boolean
+  /** In Unix milliseconds. */
+  readonly arrivalMs?: number
 }
 
 /** The number of a message that was sent before the last one, or what else is known about its place. */
@@ -65,6 +67,10 @@ export class EdgeSequence {
 
   get nextSeq(): number {
     return this.#next % seqCount
+  }
+
+  get lastTime(): number {
+    return this.#lastTime
   }
 
   /** For `at`. Undefined: a message is missing. */

@@ -126,12 +126,14 @@ export class SparkplugBirths {
       this.#bridged.leave(client, own)
       if (left && this.isOn) this.#bridged.resume(client, left, continues)
     } else
-      for (const edge of own)
+      for (const edge of own) {
         this.#store.edges.doubt(
           edge,
           'its bridge may have missed a newer birth',
           ({ qos }, device) => qos === 0 || !continues(edge.name, device),
         )
+        edge.interrupt(this.#parts.clock.wall())
+      }
   }
 
   /** @returns what the state of the bridge must keep for `bridgeConnected` */
@@ -161,10 +163,10 @@ export class SparkplugBirths {
   }
 
   #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined): string | undefined {
-    const { cluster, store, sessions } = this.#parts
+    const { cluster, store, sessions, clock } = this.#parts
     const { edges } = this.#store
     const { qos, retain } = message
-    const transport = { qos, retain, isDuplicate: this.#duplicates.has(message) }
+    const transport = { qos, retain, isDuplicate: this.#duplicates.has(message), arrivalMs: clock.wall() }
     const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
     const before = edges.all.get(topic.edge)
     if (before && topic.kind !== 'DEATH' && this.#mayHaveMissed(before, topic, connection, client)) {
@@ -231,8 +233,8 @@ export class SparkplugBirths {
   }
 
   /**
-   * A client that resumes its session repeats the births with QoS 1 or 2 that have not arrived. If the session has stayed here, it has
-   * sent none to another node, unless that could not reach this one.
+   * A client that resumes its session repeats the births with QoS 1 or 2 that have not arrived, unless it has dropped them. If the session
+   * has stayed here, it has sent none to another node, unless that could not reach this one.
    */
   #reconnected(edge: EdgeNode, connection: Peer | undefined): void {
     const { cluster, retained } = this.#parts
@@ -251,6 +253,7 @@ export class SparkplugBirths {
       if (isLatest && birth.qos > 0) kept.add(birth)
     }
     edges.doubt(edge, moved, (birth) => !kept.has(birth))
+    edge.interrupt(this.#parts.clock.wall())
     this.#setSource(edge, connection, connection.clientId)
   }
 
@@ -304,7 +307,10 @@ export class SparkplugBirths {
     const topic = name.includes('spBv1.0/') ? parseSparkplugTopic(name) : undefined
     const bridge = topic && this.#bridged.take(topic.edge)
     const resumed = bridge && this.#store.edges.all.get(topic.edge)
-    if (resumed) this.#setSource(resumed, undefined, bridge)
+    if (resumed) {
+      this.#setSource(resumed, undefined, bridge)
+      resumed.interrupt(this.#parts.clock.wall())
+    }
     return topic
   }
 

@@ -21,8 +21,11 @@ import { Deployment } from '../../sim/replica/deployment.ts'
 //
 //   KIND    N, n: NBIRTH and NDATA. D, d and E, e: the same for two devices. c: NCMD
 //   NAME    of alias 1
-//   TIME    default: SEQ
-//   FLAGS   ! DUP   ~ QoS 0   ^ retained   - no timestamp   z compressed
+//   TIME    in milliseconds, or seconds with an s; default: SEQ
+//   FLAGS   ! DUP   ~ QoS 0   ^ retained   - no timestamp   z compressed   u in microseconds   w by the clock of the broker
+//           + also alias 2   * another type   & with the name q
+//
+// A number lets so many seconds pass.
 
 const formats = [{ filter: 'spBv1.0/#', format: sparkplugFormat }]
 const kinds: Record<string, string> = {
@@ -30,10 +33,15 @@ const kinds: Record<string, string> = {
   ...{ n: 'NDATA/n', d: 'DDATA/n/d', e: 'DDATA/n/e', c: 'NCMD/n' },
 }
 
-function packetOf(step: string) {
-  const [, kind, seq, name, time = seq, flags] = /^(\w)(\d+)(?:=(\w))?(?:@(\d+))?(.*)$/.exec(step)!
-  const metrics = [{ alias: 1, intValue: 0, ...(name && { name, datatype: 3 }) }]
-  const timestamp = flags!.includes('-') ? undefined : 1e12 + Number(time)
+function packetOf(step: string, wallStartMs = 0) {
+  const [, kind, seq, name, time = seq, unit, flags] = /^(\w)(\d+)(?:=(\w))?(?:@(\d+)(s)?)?(.*)$/.exec(step)!
+  const metrics: object[] = [
+    { alias: 1, intValue: 0, ...(name && { name, datatype: 3 }), ...(flags!.includes('*') && { datatype: 7 }) },
+  ]
+  if (flags!.includes('+')) metrics.push({ alias: 2, intValue: 0 })
+  if (flags!.includes('&')) metrics.push({ alias: 1, name: 'q', intValue: 0 })
+  const timeMs = (flags!.includes('w') ? wallStartMs : 1e12) + Number(time) * (unit ? 1000 : 1)
+  const timestamp = flags!.includes('-') ? undefined : timeMs * (flags!.includes('u') ? 1000 : 1)
   const plain = encoded({ timestamp, seq: Number(seq) % 256, metrics })
   return {
     topic: `spBv1.0/g/${kinds[kind!]}`,
@@ -55,8 +63,8 @@ function watchNames(): () => string {
       .join('')
 }
 
-function publish(world: TestCluster, client: TestClient, step: string): void {
-  const { topic, payload, qos, ...flags } = packetOf(step)
+function publish(world: TestCluster, client: TestClient, step: string, wallStartMs?: number): void {
+  const { topic, payload, qos, ...flags } = packetOf(step, wallStartMs)
   const id = client.publish(topic, payload as never, qos, flags)
   if (qos === 0) world.run(5)
   else world.until(() => client.hasAck(id))
@@ -81,6 +89,7 @@ function namesOf(steps: string, options: TestClusterOptions = {}): string {
   const world = alone(options)
   const connect = (id = 'edge', clean = false) => world.client('a', id, { clean, expirySeconds: 1000 })
   let client = connect()
+  const wallStartMs = Math.floor(world.machine('a').process.wall())
   for (const step of steps.split(' '))
     if (step === 'kill' || step === 'power') {
       world.crash('a', step)
@@ -88,7 +97,8 @@ function namesOf(steps: string, options: TestClusterOptions = {}): string {
       client = connect()
     } else if (step === 'resume' || step === 'clean') client = connect('edge', step === 'clean')
     else if (step === 'other') client = connect('other')
-    else publish(world, step[0] === 'c' ? connect('host') : client, step)
+    else if (Number(step) > 0) world.run(1000 * Number(step))
+    else publish(world, step[0] === 'c' ? connect('host') : client, step, wallStartMs)
   return names()
 }
 
@@ -161,6 +171,34 @@ test.each([
   ['N0=a kill clean kill c0 n1', '??'],
   ['N0=a other n1', '?'],
   ['N0=a kill other n1', '?'],
+  // Also one with QoS 1, although seq continues.
+  ['N0=a D1=x resume d2@60s n3@61s N0=b@62s n1@99s', '??b'],
+  ['N0=a kill n1@60s', '?'],
+  ['N0=a n1@10s n2@20s resume n2@20s! n3@60s', 'aaa?'],
+  ['N0=a n1@10s n2@20s kill n3@90s', 'aa?'],
+  ['N0=a@90s n1@91s resume n2@10s', 'a?'],
+  ['N0=a resume D1=x@60s d2@60s n3@60s', 'x?'],
+  ['N0=a- resume n1-', '?'],
+  ['N0=aw n1@1sw 30 resume n2@2sw n3@3sw n4@30sw', 'aaa?'],
+  ['N0=a n1 resume n2* n3', 'a??'],
+  ['N0=a n1 resume n2 n3+ n4', 'aa??'],
+  ['N0=a D1=x resume n2& d3', '??'],
+  // The usual pauses and faults of an edge node are no sign of that.
+  ['N0=a n1@900s n2@900s* n3@900s+ n4@900s', 'aaaa'],
+  ['N0=a n1@10s n2@20s resume n3@31s n4@900s', 'aaaa'],
+  ['N0=au n1@10su n2@20su kill n3@31su n4@900su', 'aaaa'],
+  ['N0=aw n1@10sw 40 resume n2@20sw n3@30sw n4@40sw n5@900sw', 'aaaaa'],
+  ['N0=aw resume n1w 30 n2@30sw', 'aa'],
+  ['N0=a~ resume D1=x@60s~ d2@900s~+ d3@900s~', 'xx'],
+  // A retained birth may be the stored copy of an old one.
+  ['N0=a^ n1@60s n2@61s', '??'],
+  ['N0=a^ D1=x^ 10 d2@60s n3@61s', '??'],
+  ['N0=a^ n1^ n2@60s', 'a?'],
+  ['N0=a^ D1=x@60s d2@60s n3@60s', 'x?'],
+  ['N0=a^ n1 n2 N0=a^ n1@60s', 'aa?'],
+  ['N0=a^- n1-', '?'],
+  ['N0=a^ D1=x^ 30 d2@30s n3@900s', 'xa'],
+  ['N0=a^ n1 n2 N0=a^! n1! n2! n3', 'aaaaa'],
   // Other orders.
   ['N0=a n1 n3 n2 n4', 'a?aa'],
   ['N0=a n3~ n2~ n1~ n4~', '??aa'],
@@ -248,6 +286,11 @@ test.each([
   ['a', 'N0=a D1=x d2 pause d3 cut d3! n4 restart n5', 'xxxaa'],
   ['a', 'N0=a~ pause n1~', '?'],
   ['a', 'N0=a forget n1', '?'],
+  ['a', 'N0=a cut n1@60s', '?'],
+  ['a', 'N0=a^ n1@60s', '?'],
+  ['a', 'N0=a n1@60s cut n2@120s', 'aa'],
+  ['abc', 'N0=a drain n1@60s', '?'],
+  ['abc', 'N0=a n1@60s drain n2@120s', 'aa'],
   ['a', 'N0=a add n1 remove add n2', 'a?'],
   ['a', 'N0=a lower n1~', '?'],
   ['abc', 'N0=a add n1 remove add n2', 'a?'],
