@@ -97,7 +97,7 @@ export class MockKafka {
       const batch = reader.readBytes(false)
       const id = Number(batch.readBigInt64BE(BatchField.producerId))
       this.numbers.push([id, batch.readInt16BE(BatchField.producerEpoch), batch.readInt32BE(BatchField.baseSequence)])
-      const error = this.judge(batch, partition)
+      const error = this.judge(batch, partition) || (partition < this.leaders.length ? 0 : 3)
       if (error === 'close') return undefined
       if (error === 0) this.records.push(...decodeBatch(batch).records)
       out.appendInt32(partition).appendInt16(error).append(Buffer.alloc(24))

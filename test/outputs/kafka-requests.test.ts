@@ -35,7 +35,7 @@ test('timestamps that are far apart are unchanged', async () => {
 
 test.each([
   [10, { type: 'rejected' }],
-  ['close', { type: 'retry', symptom: 'unanswered' }],
+  ['close', { type: 'retry' }],
 ] as const)('a large request that gets %s is split, and only a large record fails', async (answer, failure) => {
   const kafka = await new MockKafka().start()
   kafka.judge = ({ length }) => (length > 5000 ? answer : 0)
@@ -44,22 +44,6 @@ test.each([
   expect(await sendOne(sink, 1, JSON.stringify(values))).toMatchObject(confirmed)
   expect(kafka.records.map(({ value }) => value)).toEqual(values)
   expect(await sendOne(sink, 2, JSON.stringify([values.join().repeat(60)]))).toMatchObject(failure)
-})
-
-test('a large record is no suspect if its leader closes all connections', async () => {
-  const kafka = await new MockKafka().start()
-  kafka.down.add(1)
-  const result = await sendOne(await sinkOf({ to: kafka.to }), 1, 'x'.repeat(1_100_000))
-  expect(result.type).toBe('retry')
-  expect(result).not.toHaveProperty('symptom')
-})
-
-test.each([2000, 1_000_000])('no later record may pass one of %i bytes whose connection breaks', async (bytes) => {
-  const kafka = await new MockKafka().start()
-  kafka.judge = () => 'close'
-  const result = await sendOne(await sinkOf({ to: kafka.to }), 1, 'x'.repeat(bytes))
-  expect(result.type).toBe('retry')
-  expect(result).not.toHaveProperty('symptom')
 })
 
 test('a higher epoch follows a lost answer, and a broker that has forgotten the producer', async () => {

@@ -6,13 +6,16 @@ import {
   NumericMap,
   ProtocolError,
   protocolErrorsCodesById,
+  type Writer,
 } from '@platformatic/kafka'
 import type { Clock } from '../../host.ts'
 import { type Batches, bytesOfBatches } from './batches.ts'
 import { type Address, BrokerConnections, type ConnectionSettings, nameOf } from './connections.ts'
 import { DroppedRequest, hasError, sequenceErrors } from './failures.ts'
 import { type BatchNumbers, fencingEpoch, IdempotentProducer } from './producer.ts'
+import type { OutgoingRecord } from './records.ts'
 import { apiVersionsV0, initProducerIdV1, produceV7 } from './requests.ts'
+import type { SizeTrials } from './size-trials.ts'
 import type { Throttles } from './throttles.ts'
 
 export interface KafkaTarget extends ConnectionSettings {
@@ -33,13 +36,20 @@ export interface KnownCluster {
   /** Null: the cluster gives no id to this user. */
   producer?: IdempotentProducer | null
   readonly throttles: Throttles
+  readonly sizeTrials: SizeTrials
 }
 
 /** By partition: why its batch is not confirmed. */
 type Refusals = Map<number, Error>
+/** Kafka's error code by partition. */
+type Codes = Map<number, number>
 
 /** No broker is expected to close a connection for the size of a smaller request. */
 const safeRequestBytes = 1024
+/** Kafka's default `message.max.bytes`. A smaller record is never given up, and waits for a connection that holds. */
+const usualBatchBytes = 1_048_588
+/** No topic has it. A broker reads the whole request, and answers UNKNOWN_TOPIC_OR_PARTITION. */
+const absentPartition = 2 ** 31 - 1
 
 /** After this time, new partitions are noticed. */
 const leadersMaxAgeMs = 60_000
@@ -122,33 +132,71 @@ export class KafkaClient {
     batches: Batches,
     numbersOf: (partition: number) => BatchNumbers | undefined,
   ): Promise<Refusals> {
-    const { topic, timeoutMs, compression } = this.#target
-    const encoded = Array.from(batches, ([partition, records]) => {
-      const { sequence = 0, ...numbers } = numbersOf(partition) ?? {}
-      const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
-      // The library also writes null, which its types leave out.
-      const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
-      return [partition, createRecordsBatch(placed, { compression, sequences, ...numbers })] as const
-    })
-    const send = (connection: Connection) =>
-      produceV7.async(connection, topic, timeoutMs, encoded).catch(async (error: unknown) => {
-        const bytes = bytesOfBatches(batches.values())
-        if (!connection.socket.destroyed || bytes < safeRequestBytes) throw error
-        // In an outage, this fails too.
-        await this.#metadataFrom(leader)
-        throw new DroppedRequest(bytes)
-      })
-    const { codes, throttleMs } = await this.#connections.use(leader, send).catch((error: unknown) => {
+    const encoded = Array.from(
+      batches,
+      ([partition, records]) => [partition, this.#encode(partition, records, numbersOf(partition))] as const,
+    )
+    const bytes = bytesOfBatches(batches.values())
+    const { sizeTrials } = this.#known
+    let codes: Codes | undefined
+    try {
+      codes = await this.#exchange(leader, encoded, bytes >= safeRequestBytes)
+      if (codes === undefined) throw await this.#explainDrop(leader, batches, encoded[0]![1])
+    } catch (error) {
       this.#known.failing = nameOf(leader)
+      if (!(error instanceof DroppedRequest)) sizeTrials.contradicted(nameOf(leader), bytes)
       throw error
-    })
-    this.#known.throttles.begin(nameOf(leader), throttleMs)
+    }
+    sizeTrials.contradicted(nameOf(leader), bytes)
     const refusals: Refusals = new Map()
     for (const partition of batches.keys()) {
       const code = codes.get(partition)
       if (code !== 0) refusals.set(partition, refusalOf(partition, code))
     }
     return refusals
+  }
+
+  #encode(partition: number, records: readonly OutgoingRecord[], given?: BatchNumbers): Writer {
+    const { topic, compression } = this.#target
+    const { sequence = 0, ...numbers } = given ?? {}
+    const sequences = new NumericMap([[`${topic}:${partition}`, sequence]])
+    // The library also writes null, which its types leave out.
+    const placed = records.map((record) => ({ ...record, topic, partition }) as MessageRecord)
+    return createRecordsBatch(placed, { compression, sequences, ...numbers })
+  }
+
+  /** @param mayDrop if the broker closes the connection, the result is undefined and no error */
+  #exchange(leader: Address, encoded: (readonly [number, Writer])[], mayDrop: boolean): Promise<Codes | undefined> {
+    const { topic, timeoutMs } = this.#target
+    return this.#connections.use(leader, async (connection) => {
+      try {
+        const { codes, throttleMs } = await produceV7.async(connection, topic, timeoutMs, encoded)
+        this.#known.throttles.begin(nameOf(leader), throttleMs)
+        return codes
+      } catch (error) {
+        if (mayDrop && connection.socket.destroyed) return undefined
+        throw error
+      }
+    })
+  }
+
+  /**
+   * Tests a large record with requests that store nothing, because a later record that is stored first would break the order of its key.
+   * The size is the cause if the same batch is dropped again, between two small ones that are answered.
+   * @throws in an outage
+   */
+  async #explainDrop(leader: Address, batches: Batches, batch: Writer): Promise<Error> {
+    await this.#metadataFrom(leader)
+    const bytes = bytesOfBatches(batches.values())
+    const [record, second] = [...batches.values()].flat() as [OutgoingRecord, OutgoingRecord?]
+    if (second !== undefined || bytes <= usualBatchBytes) return new DroppedRequest(bytes, false)
+    const small = this.#encode(absentPartition, [{ ...record, key: null, value: null, headers: new Map() }])
+    for (const probe of [small, batch, small]) {
+      await this.whenReady(leader)
+      const codes = await this.#exchange(leader, [[absentPartition, probe]], probe === batch)
+      if (probe === batch && codes !== undefined) return new Error('the broker has closed the connection')
+    }
+    return new DroppedRequest(bytes, this.#known.sizeTrials.dropped(nameOf(leader), record.id, bytes))
   }
 
   async #metadata(): Promise<metadataV9.MetadataResponse> {

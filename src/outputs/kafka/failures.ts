@@ -13,16 +13,14 @@ const sizeErrors = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE']
 const contentErrors = [...sizeErrors, 'INVALID_RECORD', 'INVALID_TIMESTAMP']
 export const sequenceErrors = ['UNKNOWN_PRODUCER_ID', 'OUT_OF_ORDER_SEQUENCE_NUMBER', 'INVALID_PRODUCER_EPOCH']
 
-/** Kafka's default `message.max.bytes`. A suspect is passed by later records, so a smaller record waits for a connection that holds. */
-const suspectBytes = 1_048_588
-
 /** A working broker has closed the connection, which is its only answer to a request above its limit. */
 export class DroppedRequest extends Error {
-  readonly bytes: number
+  readonly isTooLarge: boolean
 
-  constructor(bytes: number) {
-    super(`the broker has closed the connection at a request with ${bytes} bytes, which may be above its limit`)
-    this.bytes = bytes
+  constructor(bytes: number, isTooLarge: boolean) {
+    const verb = isTooLarge ? 'is' : 'may be'
+    super(`the broker has closed the connection at a request with ${bytes} bytes, which ${verb} above its limit`)
+    this.isTooLarge = isTooLarge
   }
 }
 
@@ -52,8 +50,8 @@ export function openFailure(error: unknown): Retry | Blocked {
 
 export function sendFailure(error: unknown): SendResult {
   const failure = connectionFailure(error)
-  if (error instanceof DroppedRequest && error.bytes > suspectBytes) return { ...failure, symptom: 'unanswered' }
-  return hasError(error, contentErrors) ? { type: 'rejected', why: failure.why } : failure
+  const isBad = error instanceof DroppedRequest ? error.isTooLarge : hasError(error, contentErrors)
+  return isBad ? { type: 'rejected', why: failure.why } : failure
 }
 
 function needsOperator({ apiId, canRetry, code = '' }: Cause): boolean {

@@ -8,6 +8,7 @@ import { type Address, nameOf } from './connections.ts'
 import { hasError, mayBeTooLarge, openFailure, sendFailure, sequenceErrors } from './failures.ts'
 import { FormerProducers } from './former-producers.ts'
 import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
+import { SizeTrials } from './size-trials.ts'
 import { Throttles } from './throttles.ts'
 
 /** By default, Kafka refuses a batch above 1 MiB. */
@@ -18,6 +19,7 @@ const reducedMs = 60_000
 /** Produces to one topic. Each leader has one open request for all its partitions, so they keep their order. */
 export class KafkaSink implements Sink {
   readonly window = 1
+  readonly strictOrder = true
   readonly #settings: KafkaTarget & RecordSettings
   readonly #context: SinkContext
   /** Offsets by id of the stored records of failed batches. While one partition fails, each attempt would repeat them. */
@@ -33,7 +35,8 @@ export class KafkaSink implements Sink {
   constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
     this.#settings = settings
     this.#context = context
-    this.#known = { throttles: new Throttles(context.host.clock) }
+    const { clock } = context.host
+    this.#known = { throttles: new Throttles(clock), sizeTrials: new SizeTrials(clock) }
   }
 
   get warning(): string | undefined {
