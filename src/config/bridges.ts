@@ -156,6 +156,7 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
     ),
     kind: 'bridge',
     bridged: [...out.map(({ source }) => source), ...incoming.map(({ target }) => target)],
+    bridge: { urls, protocol: values.protocol, out, in: incoming, localStateTopic: settings.localStateTopic },
     to: urls.join(', '),
     when: undefined,
     batch: 500,

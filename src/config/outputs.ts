@@ -126,8 +126,7 @@ export function outputWarnings({
   store,
   listeners,
 }: Config): [string[], string][] {
-  const series = outputs.map(seriesOf)
-  return outputs.flatMap(({ name, kind, stream, tenant, to, filters }, at) => {
+  return outputs.flatMap(({ name, kind, stream, tenant, to, filters, warning }) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
     if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
@@ -139,12 +138,7 @@ export function outputWarnings({
       warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])
     const missed = missedStream(filters)
     if (missed !== undefined) warnings.push([path, missed])
-    const first = series.indexOf(series[at])
-    if (series[at] !== undefined && first < at)
-      warnings.push([
-        path,
-        `it has the measurement and tags of ${outputs[first]!.name}, so points with the same time can replace each other; add a tag`,
-      ])
+    if (warning !== undefined) warnings.push([path, warning])
     return warnings
   })
 }
@@ -153,19 +147,6 @@ export function outputWarnings({
 export function missedStream(filters: readonly string[]): string | undefined {
   return filters.some((filter) => /^(\$tenant\/[^/]+\/)?\$stream\//.test(filter))
     ? 'a filter with $stream/ does not read the stream, so it misses the records of Kafka producers: use an output of the configuration with the key stream'
-    : undefined
-}
-
-/** Equal for two outputs to InfluxDB whose settings give the same series. */
-function seriesOf({ kind, name, to, settings }: OutputDefinition): string | undefined {
-  const {
-    measurement = JSON.stringify(name),
-    tags,
-    lines,
-    retentionPolicy,
-  } = { ...settings } as Record<string, unknown>
-  return kind === 'influxdb' && lines === undefined
-    ? JSON.stringify([to, retentionPolicy, measurement, tags])
     : undefined
 }
 

@@ -10,6 +10,7 @@ import type { Collection, Collections } from '../collections/collections.ts'
 import type { Config } from '../config/config.ts'
 import { type Connectors, storedOutputOf } from '../config/connectors.ts'
 import { filterWarnings } from '../config/filter-warnings.ts'
+import { loopProblem } from '../config/outputs/conflicts.ts'
 import { type BufferDefinition, type LoadedOutput, loadOutputs, type OutputDefinition } from '../outputs/definition.ts'
 import type { Outputs } from '../outputs/outputs.ts'
 import { waitingOutput } from '../outputs/waiting.ts'
@@ -24,7 +25,7 @@ interface StoredOutputRow {
 }
 
 interface LoadedRow {
-  /** The row, its connector, and the bridge that has the connector. */
+  /** The row, its connector, the bridge that has the connector, and its loop. */
   readonly madeFrom: string
   readonly output: LoadedOutput
   readonly problem?: string
@@ -141,17 +142,43 @@ export class NodeStoredOutputs implements OutputStore {
    * both would return each other's messages without end.
    */
   #bridgeOn(connector: string | undefined): string | undefined {
+    return this.#bridgeRows().find(([, { definition }]) => definition.connector === connector)?.[0]
+  }
+
+  /** The oldest first. */
+  #bridgeRows(): [string, StoredOutputRow][] {
     const age = (name: string): string => `${this.#rows.incarnationOf(name)} ${name}`
     return [...this.#rows.entries()]
-      .flatMap(([name, { kind, definition }]) => (kind === 'bridge' && definition.connector === connector ? name : []))
-      .sort((a, b) => (age(a) < age(b) ? -1 : 1))[0]
+      .filter(([, { kind }]) => kind === 'bridge')
+      .sort(([a], [b]) => (age(a) < age(b) ? -1 : 1))
+  }
+
+  loopProblemOf(output: OutputDefinition): string | undefined {
+    const stored = Array.from(this.#loaded.values(), (row) => row.output).filter(({ name }) => !this.isInFile(name))
+    const others = [...this.#inFile, ...stored].filter(({ name }) => name !== output.name)
+    return loopProblem(output, others)
+  }
+
+  /** By name: why a stored bridge must not run beside those of the file and the older ones, as after a reload or two changes at once. */
+  #loops(inFile: readonly Pick<LoadedOutput, 'name' | 'bridge'>[], connectors?: Connectors): Map<string, string> {
+    const running = [...inFile]
+    const problems = new Map<string, string>()
+    for (const [name, row] of this.#bridgeRows()) {
+      const output = this.#compileRow(name, row, connectors)
+      if (typeof output === 'string' || inFile.some((one) => one.name === name)) continue
+      const problem = loopProblem(output, running)
+      if (problem === undefined) running.push(output)
+      else problems.set(name, problem)
+    }
+    return problems
   }
 
   /** A line for each stored output that does not run with this configuration. */
   problemsWith({ outputs = [], connectors = new Map() }: Config): string[] {
+    const loops = this.#loops(outputs, connectors)
     return [...this.#rows.entries()].flatMap(([name, row]) => {
       if (outputs.some((one) => one.name === name)) return `output ${name}: ${hiddenProblem}`
-      const output = this.#compileRow(name, row, connectors)
+      const output = loops.get(name) ?? this.#compileRow(name, row, connectors)
       return typeof output === 'string' ? `the stored output ${name} is blocked: ${output}` : []
     })
   }
@@ -197,7 +224,8 @@ export class NodeStoredOutputs implements OutputStore {
       const loaded = new Map<string, LoadedRow>()
       const rows = [...this.#rows.entries()]
       const hash = revisionsHash(rows.map(([name, row]) => name + this.#revisionOf(name, row)))
-      for (const [name, row] of rows) loaded.set(name, await this.#load(name, row))
+      const loops = this.#loops(this.#inFile, this.#connectors)
+      for (const [name, row] of rows) loaded.set(name, await this.#load(name, row, loops.get(name)))
       this.#loaded = loaded
       this.#hash = hash
       this.#apply()
@@ -205,7 +233,7 @@ export class NodeStoredOutputs implements OutputStore {
   }
 
   /** Never fails, because a stored output must prevent neither a start nor a reload. */
-  async #load(name: string, row: StoredOutputRow): Promise<LoadedRow> {
+  async #load(name: string, row: StoredOutputRow, loop: string | undefined): Promise<LoadedRow> {
     const { definition, kind, buffer } = row
     const { lineage = '' } = buffer
     const connector = this.#connectors?.get(definition.connector ?? '')
@@ -213,6 +241,7 @@ export class NodeStoredOutputs implements OutputStore {
       row,
       connector?.fingerprint,
       kind === 'bridge' && this.#bridgeOn(definition.connector),
+      loop,
     ])
     const known = this.#loaded.get(name)
     if (known?.madeFrom === madeFrom && known.problem === undefined) return known
@@ -222,7 +251,7 @@ export class NodeStoredOutputs implements OutputStore {
       output: waitingOutput({ ...buffer, lineage }, kind, problem),
     })
     try {
-      const output = this.#compileRow(name, row, this.#connectors)
+      const output = loop ?? this.#compileRow(name, row, this.#connectors)
       if (typeof output === 'string') return blocked(output)
       return { madeFrom, output: (await loadOutputs([{ ...output, lineage }]))[0]! }
     } catch (error) {
@@ -245,7 +274,10 @@ export class NodeStoredOutputs implements OutputStore {
     const all = new Map(this.#planned)
     for (const [name, { output }] of this.#loaded) all.set(name, { ...output, isStored: true })
     for (const one of this.#inFile)
-      all.set(one.name, this.#loaded.has(one.name) ? { ...one, warning: hiddenProblem } : one)
+      all.set(
+        one.name,
+        this.#loaded.has(one.name) ? { ...one, warning: [one.warning ?? [], hiddenProblem].flat().join('; ') } : one,
+      )
     this.#outputs?.configure([...all.values()])
     this.#channel.announce(appliedKey, this.#hash)
   }

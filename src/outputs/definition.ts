@@ -1,5 +1,6 @@
 import type { Broker } from '../broker/broker.ts'
 import type { Clock, Host } from '../host.ts'
+import type { BridgeSettings } from './bridge/settings.ts'
 import type { OutputBuffer } from './buffer.ts'
 import type { Expression } from './expression.ts'
 import type { Sink } from './sink.ts'
@@ -57,6 +58,9 @@ export interface OutputDefinition extends BufferDefinition {
   readonly when: Expression | undefined
   /** Of a bridge: its local filters in both directions, with the prefix of the tenant. */
   readonly bridged?: readonly string[]
+  readonly bridge?: Pick<BridgeSettings, 'urls' | 'protocol' | 'out' | 'in' | 'localStateTopic'>
+  /** As in `Sink`. */
+  readonly warning?: string
   /** Most messages in a batch. */
   readonly batch: number
   /** A reload restarts the output if this differs. It contains secrets. */
@@ -75,8 +79,6 @@ export interface LoadedOutput extends Omit<OutputDefinition, 'loadSink'> {
   readonly createSink: CreateSink
   /** It is from the store, not from the configuration. */
   readonly isStored?: boolean
-  /** As in `Sink`. */
-  readonly warning?: string
 }
 
 export function loadOutputs(definitions: readonly OutputDefinition[] = []): Promise<LoadedOutput[]> {

@@ -182,7 +182,7 @@ test('the commands warn about doubtful filters and keys, and list conditions', a
 
 test('a connector serves one bridge, also if two were stored', async () => {
   const remote = await outputNode({})
-  const far = { to: remote.node.listeners[0]!.url }
+  const far = { to: remote.node.listeners[0]!.url, protocol: 5 }
   const { stored, outputs, node } = await outputNode({ connectors: { far, other: far } })
   const [first, second] = ['far', 'other'].map((connector) => ({ connector, both: 't/#' }))
   await stored.create('z', first!)
@@ -241,6 +241,15 @@ test('stored outputs with one measurement write to different series', async () =
   expect(await seriesOf('b', { measurement: 'a' })).toBe('a,godwit_output=b')
   expect(await seriesOf('c', { lines: 'text' }, 'a v=1')).toBe('a,godwit_output=c')
   expect(await seriesOf('c', { lines: 'text' }, 'a v=1 1700000000000000000')).toBe('a')
+})
+
+test('configured outputs with one series start, and raise an alarm until one has another', async () => {
+  const a = { to: 'influxdb://127.0.0.1:1/d', filter: 't', measurement: 'm' }
+  const { node, reload } = await outputNode({ outputs: { a, b: a } })
+  const alarms = async () => JSON.stringify(await node.api.call('GET', '/v1/status', undefined))
+  await eventually(alarms).toContain('it has the measurement and tags of a')
+  await reload({ outputs: { a, b: { ...a, measurement: 'n' } } })
+  await eventually(alarms).not.toContain('it has the measurement and tags of a')
 })
 
 test('the commands and defs create, change and remove outputs', async () => {

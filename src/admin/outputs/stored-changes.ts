@@ -182,6 +182,8 @@ export class StoredOutputChanges {
     }
     const output = this.#store.compile(name, definition)
     if (typeof output === 'string') throw malformed(output)
+    const loop = this.#store.loopProblemOf(output)
+    if (loop !== undefined) throw malformed(`definition: ${loop}`)
     const refusal = output.tenant && this.#broker.parts.tenants.refusal(output.tenant)
     if (refusal) throw malformed(`definition.tenant: ${refusal}`)
     const left = this.#store.get(name) ? [] : states.flatMap(({ lineage }) => lineage ?? [])

@@ -5,6 +5,7 @@ import type { ReadFile } from '../files.ts'
 import { optionPrefix } from '../options.ts'
 import { outputsOf } from '../outputs.ts'
 import type { Problem } from '../problem.ts'
+import { withConflictWarnings } from './conflicts.ts'
 import type { OutputSections } from './sections.ts'
 
 /** Adds the outputs of a program to those of the file, and replaces those with the same name. */
@@ -14,9 +15,9 @@ export function withGivenOutputs(
   readFile: ReadFile,
   problems: Problem[],
 ): readonly OutputDefinition[] {
-  if (sections?.outputs === undefined && sections?.bridges === undefined) return inFile
+  if (sections?.outputs === undefined && sections?.bridges === undefined) return withConflictWarnings(inFile)
   const given = readGiven({ outputs: sections.outputs, bridges: sections.bridges }, outputsOf, readFile, problems)
-  return [...new Map([...inFile, ...given].map((output) => [output.name, output])).values()]
+  return withConflictWarnings([...new Map([...inFile, ...given].map((output) => [output.name, output])).values()])
 }
 
 export function givenConnectors(

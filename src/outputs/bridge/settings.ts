@@ -106,6 +106,16 @@ export function mayOverlap(one: string, other: string): boolean {
   return true
 }
 
+/** As `mayOverlap`, but exact also for filters of different lengths, and for topics with `$`. */
+export function filtersOverlap(one: string, other: string): boolean {
+  if (one.startsWith('$') !== other.startsWith('$') || !mayOverlap(one, other)) return false
+  const [shorter, longer] = [one.split('/'), other.split('/')].sort((a, b) => a.length - b.length) as [
+    string[],
+    string[],
+  ]
+  return shorter.length === longer.length || shorter.at(-1) === '#' || longer[shorter.length] === '#'
+}
+
 /** Whether the filter `wide` matches each topic that `narrow` matches. */
 export function covers(wide: string, narrow: string): boolean {
   if (!topicMatches(wide, narrow)) return false

@@ -217,3 +217,23 @@ test('two outputs of the configuration with the same series get a warning', () =
   const warnings = outputWarnings(load({ file: JSON.stringify({ data: 'data', outputs }) }))
   expect(warnings).toEqual([[['outputs', 'c'], expect.stringContaining('the measurement and tags of a')]])
 })
+
+test.each<[object, object, boolean]>([
+  [{}, {}, true],
+  [{ filter: 'a/+' }, { filter: ['c', '+/b'] }, true],
+  [{ filter: 'a' }, { filter: undefined, stream: 's' }, true],
+  [{ filter: 'a' }, { filter: 'a', tenant: 'north' }, true],
+  [{ filter: 'a', tags: {} }, { filter: 'b', tags: {} }, true],
+  [{}, { tags: { topic: 'topic' } }, true],
+  [{ tags: { x: 'client', y: 'user' } }, { tags: { y: 'user', x: 'client' } }, true],
+  [{ fields: { x: '1' } }, { fields: { x: '2', y: '2' } }, true],
+  [{ filter: 'a' }, { filter: 'b' }, false],
+  [{ filter: 'a', tags: { t: 'topic' } }, { filter: 'b', tags: { t: 'topic' } }, false],
+  [{ fields: { x: '1' } }, { fields: { y: '2' } }, false],
+  [{ org: 'x' }, { org: 'y' }, false],
+])('the outputs %j and %j have a warning in their status, which raises an alarm: %s', (first, second, isShown) => {
+  const common = { filter: '#', to: 'influxdb://127.0.0.1/iot', measurement: 'm' }
+  const outputs = { a: { ...common, ...first }, b: { ...common, ...second } }
+  const warnings = load({ file: JSON.stringify({ outputs }) }).outputs!.map(({ warning }) => warning)
+  expect(warnings).toEqual([undefined, isShown ? expect.stringContaining('tags of a') : undefined])
+})

@@ -1,0 +1,121 @@
+import { type BridgeRule, filtersOverlap } from '../../outputs/bridge/settings.ts'
+import type { OutputDefinition } from '../../outputs/definition.ts'
+import { defaultPorts } from '../../platform/net/default-ports.ts'
+
+// Outputs that are valid alone, and do harm together.
+
+/** One rule of a bridge. */
+interface Hop extends BridgeRule {
+  readonly bridge: string
+  readonly isOut: boolean
+  readonly remotes: readonly string[]
+  /** It may use MQTT 3.1.1, which has no room for a `LoopMark`. */
+  readonly losesMarks: boolean
+}
+
+type NamedBridge = Pick<OutputDefinition, 'name' | 'bridge'>
+
+interface SeriesSettings {
+  readonly measurement?: string
+  readonly tags?: Record<string, string>
+  readonly fields?: Record<string, string>
+  readonly lines?: string
+  readonly org?: string
+  readonly retentionPolicy?: string
+}
+
+/** Gives a `warning` to each output that conflicts with an earlier one. It still runs, because earlier releases have accepted it. */
+export function withConflictWarnings(outputs: readonly OutputDefinition[]): OutputDefinition[] {
+  return outputs.map((output, at) => {
+    const earlier = outputs.slice(0, at)
+    // With `auto`, the alarm would be false for each remote broker that has MQTT 5.
+    const warning = loopProblem(output, earlier, ['3.1.1']) ?? seriesProblem(output, earlier)
+    return warning === undefined ? output : { ...output, warning }
+  })
+}
+
+/**
+ * Why messages could circle for ever between a bridge and others. A single bridge recognises its own messages.
+ * @param unsafe the values of `protocol` that count as MQTT 3.1.1
+ */
+export function loopProblem(
+  output: NamedBridge,
+  others: readonly NamedBridge[],
+  unsafe: readonly string[] = ['3.1.1', 'auto'],
+): string | undefined {
+  const own = hopsOf(output, unsafe)
+  if (own.length === 0) return undefined
+  const all = [...own, ...others.flatMap((other) => hopsOf(other, unsafe))]
+  if (!all.some(({ losesMarks }) => losesMarks)) return undefined
+  const successors = new Map<Hop, Hop[]>()
+  for (const start of own) {
+    // The hops that a message reaches with its marks, and without them.
+    const reached = [new Set<Hop>(), new Set<Hop>()] as const
+    const paths: [Hop, boolean][] = [[start, start.losesMarks]]
+    for (const [hop, isUnmarked] of paths) {
+      const following = successors.get(hop) ?? all.filter((next) => leadsTo(hop, next))
+      successors.set(hop, following)
+      if (isUnmarked && following.includes(start))
+        return `with MQTT 3.1.1, it and the bridge ${hop.bridge} can return each other's messages without end: use one bridge, other topics, or protocol: 5 for all bridges of the loop`
+      for (const next of following) {
+        const losesMarks = isUnmarked || next.losesMarks
+        const known = reached[losesMarks ? 1 : 0]
+        if (!known.has(next)) paths.push([next, losesMarks])
+        known.add(next)
+      }
+    }
+  }
+  return undefined
+}
+
+function hopsOf({ name, bridge }: NamedBridge, unsafe: readonly string[]): Hop[] {
+  if (bridge === undefined) return []
+  const common = { bridge: name, remotes: bridge.urls.map(remoteOf), losesMarks: unsafe.includes(bridge.protocol) }
+  return [
+    ...bridge.out.map((rule) => ({ ...rule, ...common, isOut: true })),
+    ...bridge.in.map((rule) => ({ ...rule, ...common, isOut: false })),
+  ]
+}
+
+function leadsTo(hop: Hop, next: Hop): boolean {
+  if (hop.bridge === next.bridge || hop.isOut === next.isOut) return false
+  if (hop.isOut && !hop.remotes.some((remote) => next.remotes.includes(remote))) return false
+  return filtersOverlap(hop.target, next.source)
+}
+
+/** The default ports of a host are taken for one broker, and each other port for another. */
+function remoteOf(url: string): string {
+  const { hostname, port } = new URL(url)
+  const host = ['127.0.0.1', '[::1]'].includes(hostname) ? 'localhost' : hostname.toLowerCase()
+  return port === '' || Object.values(defaultPorts).includes(Number(port)) ? host : `${host}:${port}`
+}
+
+/** InfluxDB replaces the fields of a point that has the same series and time. */
+function seriesProblem(output: OutputDefinition, others: readonly OutputDefinition[]): string | undefined {
+  const series = seriesOf(output)
+  const other = series && others.find((one) => seriesOf(one) === series && mayShareFields(one, output))
+  return other
+    ? `it has the measurement and tags of ${other.name}, so points with the same time can replace each other; add a tag`
+    : undefined
+}
+
+const defaultTags = { topic: 'topic' }
+
+/** Equal for two outputs to InfluxDB whose settings give the same series. */
+function seriesOf({ kind, name, to, settings }: OutputDefinition): string | undefined {
+  const { measurement, tags = defaultTags, lines, org, retentionPolicy }: SeriesSettings = { ...settings }
+  if (kind !== 'influxdb' || lines !== undefined) return undefined
+  const sorted = Object.entries(tags).sort(([a], [b]) => (a < b ? -1 : 1))
+  return JSON.stringify([to, org, retentionPolicy, measurement ?? JSON.stringify(name), sorted])
+}
+
+/** For two outputs with the same `seriesOf`. */
+function mayShareFields(one: OutputDefinition, other: OutputDefinition): boolean {
+  const { tags = defaultTags, fields }: SeriesSettings = { ...one.settings }
+  const { fields: otherFields }: SeriesSettings = { ...other.settings }
+  if (fields && otherFields && !Object.keys(fields).some((name) => Object.hasOwn(otherFields, name))) return false
+  if (!Object.values(tags).includes('topic') || (one.stream ?? other.stream) !== undefined) return true
+  // The tag has the topic without its tenant.
+  const shown = (filter: string): string => filter.replace(/^\$tenant\/[^/]+\//, '')
+  return one.filters.some((a) => other.filters.some((b) => filtersOverlap(shown(a), shown(b))))
+}
