@@ -6,6 +6,7 @@ import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { BufferStream } from '../destinations/output/buffer-stream.ts'
 import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './bridge/state.ts'
+import { StateTopics } from './bridge/state-topics.ts'
 import { type OtherSources, OutputBuffer } from './buffer.ts'
 import { ConversionRoom } from './conversion-room.ts'
 import type { BufferDefinition } from './definition.ts'
@@ -47,6 +48,7 @@ export interface BufferListener {
  */
 export class OutputBuffers {
   readonly conversionRoom = new ConversionRoom()
+  readonly stateTopics: StateTopics
   /** Why the outputs of this node are stopped. */
   stoppedBy: string | undefined = undefined
   readonly #broker: Broker
@@ -81,6 +83,7 @@ export class OutputBuffers {
     this.#destinations = broker.destinations
     this.#listener = listener
     this.#states = new OutputStates(broker.parts)
+    this.stateTopics = new StateTopics(broker, this.#states)
     const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
     this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
     this.#destinations.formerFilters.sourceInUse = (address) => this.#sourceInUse(outputOfAddress(address))
@@ -211,6 +214,7 @@ export class OutputBuffers {
         this.#start(this.#bufferOf(name, hosted))
     }
     for (const buffer of this.#running.values()) this.#sharePause(buffer)
+    if (isSafe) this.stateTopics.tick(this.#running)
     if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
     if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
   }

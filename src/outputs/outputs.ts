@@ -57,6 +57,7 @@ export class Outputs implements OutputControl {
       bridged ? [[destinationKey(bufferAddress(name)), bridged] as const] : [],
     )
     this.#broker.parts.mesh.configure(new Map(bridges))
+    this.#buffers.stateTopics.configure(definitions)
     // This stops those that are removed, or have another stream now.
     this.#buffers.configure(definitions)
     for (const [name, output] of this.#outputs) output.configure(this.configured.get(outputOfInstance(name)))

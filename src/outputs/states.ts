@@ -68,7 +68,7 @@ export class OutputStates {
       linked: (node) => {
         this.#flush()
         this.#linked.add(node)
-        for (const name of this.#names()) this.#sendWhole(name, [node])
+        for (const name of this.names()) this.#sendWhole(name, [node])
       },
       unlinked: (node) => void this.#linked.delete(node),
     })
@@ -80,6 +80,11 @@ export class OutputStates {
     return nodes.every((node) => node === self || this.#channel.nodes().includes(node))
   }
 
+  /** The outputs of which this node has a copy. */
+  names(): string[] {
+    return [...this.#rows.keys()].filter((key) => key.indexOf('/') === key.length - 1).map((key) => key.slice(0, -1))
+  }
+
   /** From the copy of this node, wherever the output runs. */
   get<T>(name: string, key: string): T | undefined {
     return this.#rows.get(`${name}/${key}`) as T | undefined
@@ -89,11 +94,16 @@ export class OutputStates {
   forget(isGone: (name: string) => boolean, keys: readonly string[]): void {
     const isNeeded = ([key]: [string, unknown]): boolean =>
       key !== versionKey && !keys.some((one) => key.startsWith(one))
-    for (const name of this.#names()) {
+    for (const name of this.names()) {
       if (!isGone(name) || this.#under(`${name}/`).some(isNeeded)) continue
       this.#changed.delete(name)
       this.#parts.store.atomically(() => this.#clear(name))
     }
+  }
+
+  /** Deletes a row from the copy of this node. Only for an output that no node has. */
+  forgetKey(name: string, key: string): void {
+    if (this.get(name, key) !== undefined) this.#write(name, key, undefined)
   }
 
   /** The output starts on this node, which writes its state from now on. @param stream as in `Position` */
@@ -171,10 +181,6 @@ export class OutputStates {
 
   #versionOf(name: string): StateVersion | undefined {
     return this.#rows.get(`${name}/${versionKey}`) as StateVersion | undefined
-  }
-
-  #names(): string[] {
-    return [...this.#rows.keys()].filter((key) => key.indexOf('/') === key.length - 1).map((key) => key.slice(0, -1))
   }
 
   #under(prefix: string): [string, unknown][] {

@@ -17,6 +17,7 @@ import { RetainedCopy } from './retained-copy.ts'
 import { RetainedMemory } from './retained-memory.ts'
 import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
+import { noteStateTopic } from './state-topics.ts'
 import { MqttError } from '../../message/reason.ts'
 
 const tickMs = 50
@@ -201,6 +202,7 @@ export class Bridge implements Sink {
   #publishState(state: '0' | '1'): void {
     const topic = this.#settings.localStateTopic
     if (topic === undefined || state === this.#state) return
+    noteStateTopic(this.#context.buffer!.state, topic)
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, Buffer.from(state))
     // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
     const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)

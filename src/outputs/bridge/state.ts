@@ -45,6 +45,8 @@ export const BridgeKey = {
   replaying: 'replaying',
   /** `RemoteSession` */
   session: 'session',
+  /** The local topics at which it may have retained the state of its connection. */
+  stateTopics: 'state-topics',
   /** `LeftBirths` of Sparkplug, while there is no connection. */
   births: 'births',
 } as const
