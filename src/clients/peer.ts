@@ -24,6 +24,8 @@ export interface Peer {
   readonly durability: Durability
   /** The version of MQTT. Other protocols have 5: below that, a receipt cannot carry a refusal. */
   readonly version: ClientInfo['version']
+  /** It has told that it is a bridge of another broker. */
+  readonly bridge?: boolean
 
   clientId: string
   /** What the client claims, until the log-in replaces it. */

@@ -50,8 +50,8 @@ export class EdgeNode {
   ) {}
 
   /** Its births continue on a new connection, although the sender may have dropped messages. */
-  interrupt(nowMs: number): void {
-    if (this.births.size > 0) this.timeline.interrupt(nowMs)
+  interrupt(nowMs: number, isRelayed: boolean): void {
+    if (this.births.size > 0) this.timeline.interrupt(nowMs, isRelayed)
   }
 }
 

@@ -1,7 +1,7 @@
 // An NBIRTH starts `seq` anew, so `seq` can look continuous although a rebirth is lost. Then only the timestamps show that
 // messages are missing. An edge node may be silent for any time, so a pause counts only where a loss is likely:
 //
-//   N0 n1 n2 ─ new connection ─ n3     the pause is much longer than the earlier ones
+//   N0 n1 n2 ─ bridge reconnects ─ n3  the pause is much longer than the earlier ones
 //   N0, retained ─ n1                  more time has passed for the edge node than between the two arrivals
 
 import type { Transport } from './sequence.ts'
@@ -12,7 +12,7 @@ const shortPauseMs = 2000
 const toleranceMs = 5000
 
 const afterPause =
-  'its sender has reconnected, and the timestamps do not rule out a lost birth; the edge node must send it again'
+  'its bridge has reconnected, and the timestamps do not rule out a lost birth; the edge node must send it again'
 const afterRetained =
   'its birth was retained, and the timestamps do not show that it is current; the edge node must send it again, without retain'
 
@@ -27,9 +27,14 @@ export class EdgeTimeline {
   /** The age of a retained birth at its arrival, until a message without that flag confirms it. */
   #retainedAgeMs: number | undefined = undefined
 
-  /** The next messages come through another connection. */
-  interrupt(nowMs: number): void {
-    this.wasInterrupted = this.#isResuming = true
+  /**
+   * The next messages come through another connection.
+   * @param isRelayed by another broker, whose queue drops messages. An edge node repeats its own births, and is often silent while offline.
+   */
+  interrupt(nowMs: number, isRelayed: boolean): void {
+    this.wasInterrupted = true
+    if (!isRelayed) return
+    this.#isResuming = true
     this.#outageMs = nowMs - toleranceMs
   }
 

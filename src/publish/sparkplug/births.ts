@@ -132,7 +132,7 @@ export class SparkplugBirths {
           'its bridge may have missed a newer birth',
           ({ qos }, device) => qos === 0 || !continues(edge.name, device),
         )
-        edge.interrupt(this.#parts.clock.wall())
+        edge.interrupt(this.#parts.clock.wall(), true)
       }
   }
 
@@ -253,7 +253,7 @@ export class SparkplugBirths {
       if (isLatest && birth.qos > 0) kept.add(birth)
     }
     edges.doubt(edge, moved, (birth) => !kept.has(birth))
-    edge.interrupt(this.#parts.clock.wall())
+    edge.interrupt(this.#parts.clock.wall(), connection.bridge === true)
     this.#setSource(edge, connection, connection.clientId)
   }
 
@@ -309,7 +309,7 @@ export class SparkplugBirths {
     const resumed = bridge && this.#store.edges.all.get(topic.edge)
     if (resumed) {
       this.#setSource(resumed, undefined, bridge)
-      resumed.interrupt(this.#parts.clock.wall())
+      resumed.interrupt(this.#parts.clock.wall(), true)
     }
     return topic
   }

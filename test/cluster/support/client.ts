@@ -18,6 +18,8 @@ export interface ClientEnvironment {
 }
 
 export interface SessionOptions {
+  /** Needs version 4. */
+  readonly bridge?: boolean
   readonly clean?: boolean
   readonly expirySeconds?: number
   readonly version?: 4 | 5
@@ -77,6 +79,7 @@ export class TestClient {
       receiveMaximum,
       userProperties,
       remote = id,
+      bridge = false,
     }: SessionOptions = {},
   ) {
     this.#version = version
@@ -103,6 +106,7 @@ export class TestClient {
       protocolVersion: version,
       clean,
       keepalive: 0,
+      ...(bridge && { bridgeMode: true }),
       ...(username !== undefined && { username }),
       ...(version === 5 && {
         properties: {

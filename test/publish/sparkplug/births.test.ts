@@ -68,12 +68,6 @@ const born: Step = ['NBIRTH', birth(0, 'a', 'b')]
 const device: Step = ['DBIRTH', birth(1, 'x')]
 const session: Step = ['NBIRTH', encoded({ metrics: [bdSeq(2), { name: 'a', alias: 1, datatype: 3 }] })]
 const first: Step = ['NDATA', data(1)]
-/** Without a timestamp, no birth outlasts its connection. */
-const dated = ([kind, payload, ...options]: Step): Step => [
-  kind,
-  Buffer.concat([payload, encoded({ timestamp: 1e12 })]),
-  ...options,
-]
 
 test.each<[string, Step[], string]>([
   ['a rebirth', [born, first, ['NBIRTH', birth(0, 'b', 'a')], first], named('b')],
@@ -155,9 +149,9 @@ test('a packet that is too large ends the births of its client', async () => {
 
 test('births outlast a reload, but not a time without the format', async () => {
   const broker = await start()
-  await broker.run(dated([born[0], born[1], { qos: 1, messageId: 1 }]))
+  await broker.run([born[0], born[1], { qos: 1, messageId: 1 }])
   await broker.reload()
-  expect(await broker.run(dated(first))).toContain(named('a'))
+  expect(await broker.run(first)).toContain(named('a'))
   await broker.reload(undefined, { formats: undefined })
   expect(broker.node.broker.parts.senders.isActive).toBe(false)
   expect(await broker.run(born)).toBeUndefined()
@@ -180,12 +174,12 @@ test('the tree has decoded payloads only if payloads are asked for', async () =>
 describe('after a restart', () => {
   const golden = fileURLToPath(new URL('../../store/golden/', import.meta.url))
   const stored: Step = [born[0], born[1], { qos: 1, messageId: 1 }]
-  const next = async (folder: string) => (await start({ data: folder })).run(dated(['NDATA', data(2)]))
+  const next = async (folder: string) => (await start({ data: folder })).run(['NDATA', data(2)])
 
   async function storeWith(...steps: Step[]): Promise<string> {
     const folder = temporaryFolder()
     const { run, node } = await start({ data: folder })
-    await run(...steps.map(dated))
+    await run(...steps)
     await node.close()
     return folder
   }
@@ -193,7 +187,7 @@ describe('after a restart', () => {
   test('only a birth with QoS 1 is valid', async () => {
     expect(await next(await storeWith(stored, first))).toContain(named('a'))
     expect(await next(await storeWith(stored))).toContain('seq was 2')
-    expect(await next(await storeWith(stored, ['NBIRTH', birth(0, 'b')], first))).toContain('its birth is unknown')
+    expect(await next(await storeWith(stored, born, first))).toContain('its birth is unknown')
   })
 
   test('a copy of the store has no births, because newer ones may have followed it', async () => {

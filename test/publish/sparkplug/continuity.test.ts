@@ -25,7 +25,7 @@ import { Deployment } from '../../sim/replica/deployment.ts'
 //   FLAGS   ! DUP   ~ QoS 0   ^ retained   - no timestamp   z compressed   u in microseconds   w by the clock of the broker
 //           + also alias 2   * another type   & with the name q
 //
-// A number lets so many seconds pass.
+// A number lets so many seconds pass. After the first word `bridge`, the client is the bridge of another broker.
 
 const formats = [{ filter: 'spBv1.0/#', format: sparkplugFormat }]
 const kinds: Record<string, string> = {
@@ -87,10 +87,11 @@ const networkConditions = { latencyMs: [1, 4], syncMs: [3, 6], spikeProbability:
 function namesOf(steps: string, options: TestClusterOptions = {}): string {
   const names = watchNames()
   const world = alone(options)
-  const connect = (id = 'edge', clean = false) => world.client('a', id, { clean, expirySeconds: 1000 })
+  const kind = steps.startsWith('bridge ') ? ({ bridge: true, version: 4 } as const) : {}
+  const connect = (id = 'edge', clean = false) => world.client('a', id, { clean, expirySeconds: 1000, ...kind })
   let client = connect()
   const wallStartMs = Math.floor(world.machine('a').process.wall())
-  for (const step of steps.split(' '))
+  for (const step of steps.replace('bridge ', '').split(' '))
     if (step === 'kill' || step === 'power') {
       world.crash('a', step)
       startAlone(world)
@@ -172,23 +173,26 @@ test.each([
   ['N0=a other n1', '?'],
   ['N0=a kill other n1', '?'],
   // Also one with QoS 1, although seq continues.
-  ['N0=a D1=x resume d2@60s n3@61s N0=b@62s n1@99s', '??b'],
-  ['N0=a kill n1@60s', '?'],
-  ['N0=a n1@10s n2@20s resume n2@20s! n3@60s', 'aaa?'],
-  ['N0=a n1@10s n2@20s kill n3@90s', 'aa?'],
-  ['N0=a@90s n1@91s resume n2@10s', 'a?'],
-  ['N0=a resume D1=x@60s d2@60s n3@60s', 'x?'],
-  ['N0=a- resume n1-', '?'],
-  ['N0=aw n1@1sw 30 resume n2@2sw n3@3sw n4@30sw', 'aaa?'],
+  ['bridge N0=a D1=x resume d2@60s n3@61s N0=b@62s n1@99s', '??b'],
+  ['bridge N0=a kill n1@60s', '?'],
+  ['bridge N0=a n1@10s n2@20s resume n2@20s! n3@60s', 'aaa?'],
+  ['bridge N0=a n1@10s n2@20s kill n3@90s', 'aa?'],
+  ['bridge N0=a@90s n1@91s resume n2@10s', 'a?'],
+  ['bridge N0=a resume D1=x@60s d2@60s n3@60s', 'x?'],
+  ['bridge N0=a- resume n1-', '?'],
+  ['bridge N0=aw n1@1sw 30 resume n2@2sw n3@3sw n4@30sw', 'aaa?'],
   ['N0=a n1 resume n2* n3', 'a??'],
   ['N0=a n1 resume n2 n3+ n4', 'aa??'],
   ['N0=a D1=x resume n2& d3', '??'],
   // The usual pauses and faults of an edge node are no sign of that.
   ['N0=a n1@900s n2@900s* n3@900s+ n4@900s', 'aaaa'],
-  ['N0=a n1@10s n2@20s resume n3@31s n4@900s', 'aaaa'],
-  ['N0=au n1@10su n2@20su kill n3@31su n4@900su', 'aaaa'],
-  ['N0=aw n1@10sw 40 resume n2@20sw n3@30sw n4@40sw n5@900sw', 'aaaaa'],
-  ['N0=aw resume n1w 30 n2@30sw', 'aa'],
+  ['N0=a kill n1@60s', 'a'],
+  ['N0=a n1 resume n2@900s', 'aa'],
+  ['N0=a- kill n1-', 'a'],
+  ['bridge N0=a n1@10s n2@20s resume n3@31s n4@900s', 'aaaa'],
+  ['bridge N0=au n1@10su n2@20su kill n3@31su n4@900su', 'aaaa'],
+  ['bridge N0=aw n1@10sw 40 resume n2@20sw n3@30sw n4@40sw n5@900sw', 'aaaaa'],
+  ['bridge N0=aw resume n1w 30 n2@30sw', 'aa'],
   ['N0=a~ resume D1=x@60s~ d2@900s~+ d3@900s~', 'xx'],
   // A retained birth may be the stored copy of an old one.
   ['N0=a^ n1@60s n2@61s', '??'],
