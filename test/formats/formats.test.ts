@@ -189,12 +189,13 @@ describe('Sparkplug', () => {
     [16, { datasetValue: dataSet }, '{"columns":["a"],"types":["Int8"],"rows":[[-1]]}'],
     [23, { bytesValue: hex('d08a3075') }, '[-30000,30000]'],
     [32, { bytesValue: hex('0300000020') }, '[false,false,true]'],
-    // The example of the specification, whose padding may have any value, and the same from Tahu's Python packer.
-    ...['34d0', '34df', '2c0b'].map((bits): [number, object, string] => [
+    // The example of the specification, whose padding may have any value.
+    ...['34d0', '34df'].map((bits): [number, object, string] => [
       32,
       { bytesValue: hex(`0c000000${bits}`) },
       '[false,false,true,true,false,true,false,false,true,true,false,true]',
     ]),
+    // From Tahu's Python packer.
     [32, { bytesValue: hex('0300000001') }, '[true,false,false]'],
     // Both orders are possible.
     [32, { bytesValue: hex('0700000002') }, '[false,false,false,false,false,false,true]'],
@@ -215,6 +216,7 @@ describe('Sparkplug', () => {
     [{ intValue: 1 }, 'it has no data type'],
     // Ticks of .NET, which would be in 1990 as nanoseconds.
     [{ timestamp: '639000000000000000' }, 'a time is not in the years'],
+    [{ datatype: 32, bytesValue: hex('0c0000002c0b') }, 'its BooleanArray begins at the lowest bit'],
     [{ datatype: 32, bytesValue: hex('ffffffff') }, 'its BooleanArray ends inside'],
   ])('refusal of %j', (metric, why) =>
     expect(() => json(sparkplugFormat, encoded({ metrics: [{ name: 'm', ...metric }] }))).toThrow(`metric "m": ${why}`),

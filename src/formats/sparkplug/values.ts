@@ -104,10 +104,14 @@ function* elementsIn(type: string, bytes: Buffer): Generator<Decoded> {
 
 /**
  * The specification begins at the highest bit, and Tahu's Python packer at the lowest. Tahu fills the last byte with zeros in both
- * orders, so that byte may fit only one of them. False: it does not show the order of Python.
+ * orders, so that byte may fit only one of them. With up to four elements it always does.
+ * @throws FormatError for a longer array in the order of Python, so that it is noticed: other values of it would be read wrongly
  */
 function beginsAtLowestBit(bytes: Buffer, count: number): boolean {
   const used = count % 8
   const last = used === 0 ? 0 : bytes[4 + (count >> 3)]!
-  return (last & (0xff >> used)) !== 0 && last >> used === 0
+  const isReversed = (last & (0xff >> used)) !== 0 && last >> used === 0
+  if (isReversed && count > 4)
+    throw new FormatError('its BooleanArray begins at the lowest bit, but must begin at the highest')
+  return isReversed
 }
