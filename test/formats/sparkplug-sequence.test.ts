@@ -56,7 +56,7 @@ test.each([
   const edges = new EdgeNodes({ resize: () => true })
   const session = (longValue: number) => encoded({ timestamp: 1e12, metrics: [{ name: 'bdSeq', longValue }] })
   edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, session(2), '')
-  if (isCut) edges.all.get('e')!.interrupt(0)
+  if (isCut) edges.all.get('e')!.interrupt(0, false)
   edges.follow({ edge: 'e', device: '', kind: 'DEATH' }, session(died), '')
   expect(edges.all.has('e')).toBe(stays)
 })
