@@ -288,6 +288,7 @@ export class RetainedSync implements SubscriptionEvents {
     yield* this.#bufferSent()
     const restores = state.get<boolean>(BridgeKey.restores) === true
     const checked: CheckedTopic[] = []
+    const replaced: [CheckedTopic, Message][] = []
     const doubtful = new Set<string>()
     for (const [topic, verdict] of this.#received)
       if (verdict === 'outdated' || this.#sentSince.has(topic)) doubtful.add(topic)
@@ -300,9 +301,12 @@ export class RetainedSync implements SubscriptionEvents {
         const [topic] = message === undefined ? [] : this.#checkedTopic(message.topic.name)
         if (topic?.rule !== rule || replay?.has(topic.remote) === true || doubtful.has(topic.local)) continue
         if (!this.#isExpectedThere(topic.local, restores)) continue
-        if (restores && isTwoWay(settings, topic.local)) yield* this.#sendAgain(topic.local)
-        else if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), doubtful)
+        if (!restores || !isTwoWay(settings, topic.local)) {
+          if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), doubtful)
+        } else if (!this.#mayBeReplaced(message!)) yield* this.#sendAgain(topic.local)
+        else if (replaced.push([topic, message!]) >= subscriptions.maxChecks) yield* this.#restore(replaced.splice(0))
       }
+    yield* this.#restore(replaced)
     while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), doubtful)
     state.set(BridgeKey.restores, undefined)
     yield* this.#checkRepaired()
@@ -310,6 +314,19 @@ export class RetainedSync implements SubscriptionEvents {
     for (const topics of [this.#sentBefore, this.#sentSince, this.#received]) topics.clear()
     this.#budgets.sent.clear()
     this.#isIncomplete = false
+  }
+
+  /** A message that is retained during a SUBSCRIBE can take the place of the copy, and plain MQTT 3.1.1 removes its flag. */
+  #mayBeReplaced(local: Message): boolean {
+    return this.#accepted.isPlain && this.#parts.memory.delivered.hasOther(local.topic.name, local.payload())
+  }
+
+  /** Sends local messages again, except those whose topic has a retained message there. */
+  *#restore(messages: readonly [CheckedTopic, Message][]): Generator<void, void> {
+    const results = yield* this.#ask(messages.map(([topic]) => topic))
+    const present = new Set(results.flatMap(([{ topic }, isThere]) => (isThere ? topic.name : [])))
+    for (const [{ local }, message] of messages)
+      if (!present.has(local) && this.#isCurrent(message)) yield* this.#sendAgain(local)
   }
 
   /** A deletion that has waited in the remote session may have crossed a message of the bridge, which No Local hides. */

@@ -58,6 +58,26 @@ searchSeeds(
 )
 
 describe('plain MQTT 3.1.1', () => {
+  test.each([0, 4, 12])('a message retained %i ms after the SUBSCRIBE at another URL stays', (delayMs) => {
+    const pair = new SimulatedPair({ ...plain, ...both(2), urls: ['there', 'alias'], roundRobin: true }, 1)
+    const { world } = pair
+    world.run(3000)
+    // The first topics fill the window, so the copy of the last one waits.
+    for (const text of numbers(100)) pair.publish('there', `t/${text}`, text, 2, { retain: true })
+    pair.cut()
+    pair.reconnect()
+    expect(pair.retained('here')).toContain('t/99 99')
+    let hasSubscribed = false
+    pair.upstream = (packet) => ((hasSubscribed ||= packet.cmd === 'subscribe'), packet)
+    pair.cut()
+    pair.heal()
+    world.until(() => hasSubscribed)
+    world.run(delayMs)
+    pair.publish('there', 't/99', 'new', 2, { retain: true })
+    world.run(10_000)
+    expect(pair.retained('there')).toContain('t/99 new')
+  })
+
   test('above 200,000 topics, the oldest is forgotten with a warning', () => {
     const { delivered } = new RetainedMemory(Object.assign(new Map(), { under: () => [] }))
     const payload = Buffer.from('x')
