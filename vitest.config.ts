@@ -92,6 +92,8 @@ export default defineConfig({
       '--max-semi-space-size=32',
       // All cores are busy, so helper threads only add work.
       '--single-threaded-gc',
+      // A compiler thread keeps the objects of the function that it optimizes alive, which tests of memory would report as a leak.
+      '--no-concurrent-recompilation',
       // Most code runs too briefly to regain the time that V8 spends on inlining it.
       '--no-turbo-inlining',
     ],
