@@ -67,8 +67,8 @@ test('a stream that the backup lacks does not reuse its offsets', () => {
 })
 
 test.for([
-  ['stream-gap=3\n', true],
-  ...['1\n', 'stream-gap=0\n', 'stream-gap=3', 'Tue Dec 29 2026\n'].map((mark) => [mark, false] as const),
+  ...['stream-gap=3\n', 'stream-gap=3', '\ufeff\r\nStream-Gap = 3 \r\n'].map((mark) => [mark, true] as const),
+  ...['1\n', 'stream-gap=0\n', 'stream-gap=3,000\n', 'Tue Dec 29 2026\n'].map((mark) => [mark, false] as const),
 ] as const)('the mark %j chooses the gap: %s', ([mark, isChosen]) => {
   const { cluster, backUp, read, from, hosted } = start('a', {})
   cluster.send('a', numbers(0, 3))

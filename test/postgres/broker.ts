@@ -11,6 +11,7 @@ export class Broker {
   /** 0: it does not listen. */
   port = 0
   readonly #folder = temporary()
+  readonly data = join(this.#folder, 'data')
   readonly #runs: Program[] = []
 
   constructor(
@@ -52,6 +53,6 @@ export class Broker {
 
   async kill(losesDisk: boolean): Promise<void> {
     await this.program.kill()
-    if (losesDisk) rmSync(join(this.#folder, 'data'), { recursive: true })
+    if (losesDisk) rmSync(this.data, { recursive: true })
   }
 }

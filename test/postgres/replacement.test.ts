@@ -1,7 +1,8 @@
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { createBroker, ReplicaError } from '../../src/index.ts'
-import { temporary } from '../support/program.ts'
+import { godwit, temporary } from '../support/program.ts'
 import { Broker } from './broker.ts'
 import { Link } from './link.ts'
 import { Load } from './load.ts'
@@ -41,6 +42,24 @@ test('a broker in a program emits `failed` when another one takes over its repli
   const failed = new Promise<{ error: Error }>((resolve) => old.on('failed', resolve))
   await start()
   expect((await failed).error).toBeInstanceOf(ReplicaError)
+})
+
+test('the file `restored` in an empty data directory sets the gap of the streams', async () => {
+  const { url } = await startPostgres()
+  const broker = new Broker('broker', { url }, { streams: { history: { filter: 'log/#' } } })
+  const client = (...args: string[]) => godwit([...args, '-h', '127.0.0.1', '-p', String(broker.port)]).ended()
+  const publish = async (text: string) =>
+    expect((await client('pub', '-q', '1', '-t', 'log/a', '-m', text)).code).toBe(0)
+  const earliest = ['-D', 'subscribe', 'user-property', 'stream-offset', 'earliest']
+  await broker.startFirst()
+  await publish('before')
+  await broker.kill(true)
+  mkdirSync(broker.data)
+  writeFileSync(join(broker.data, 'restored'), 'stream-gap=1000\n')
+  await broker.start()
+  await publish('after')
+  const { out } = await client('sub', '-t', '$stream/history', '-C', '2', '-F', '%P %p', ...earliest)
+  expect(out).toMatch(/stream-offset:0\b.* before\n.*stream-offset:1001\b.* after\n/)
 })
 
 test.each(['reject', 'continue'])(

@@ -7,6 +7,7 @@ import { createFolder, namesIn, rename, sync, writeAtomically } from './file-sys
 import { NodeDisk } from './node-disk.ts'
 import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
+import { restoreMarkName } from './restore-mark.ts'
 import { readOnlyCause } from '../read-only.ts'
 
 /** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
@@ -118,8 +119,19 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
 
 const identityName = 'store.json'
 
-/** Allowed in a new folder: leftovers of an interrupted first start, of the file system, and of file managers. */
-const ignoredNames = new Set(['lock', 'index.new', `${identityName}.new`, 'lost+found', '.DS_Store', 'desktop.ini'])
+/**
+ * Allowed in a new folder: the mark for a restore from a replica, and leftovers of an interrupted first start, of the file
+ * system, and of file managers.
+ */
+const ignoredNames = new Set([
+  restoreMarkName,
+  'lock',
+  'index.new',
+  `${identityName}.new`,
+  'lost+found',
+  '.DS_Store',
+  'desktop.ini',
+])
 
 /** Undefined for a folder in which a store can be created. Read-only. @throws DataFolderError */
 export function identityOf(root: string): FolderIdentity | undefined {

@@ -1,3 +1,5 @@
+import { decodeText } from './read-file.ts'
+
 /** A file in the data directory: see `Recovered.restoreMark`. */
 export const restoreMarkName = 'restored'
 
@@ -6,8 +8,11 @@ export function restoreMarkText(streamGap: number | undefined): string {
   return streamGap === undefined ? '' : `stream-gap=${streamGap}\n`
 }
 
-/** Operators also create the file by hand. Any other content, such as a date, must not make the gap small. */
-export function streamGapIn(text: string): number | undefined {
-  const digits = /^stream-gap=([1-9]\d{0,8})\n$/.exec(text)?.[1]
+/**
+ * Operators also write the file by hand. Any other content, such as a date, must not make the gap small.
+ * @throws EncodingError
+ */
+export function streamGapIn(bytes: Buffer): number | undefined {
+  const digits = /^stream-gap *= *([1-9]\d{0,8})$/i.exec(decodeText(bytes).trim())?.[1]
   return digits === undefined ? undefined : Number(digits)
 }

@@ -67,18 +67,20 @@ function markOf({ disk, log }: DiskStoreOptions): Recovered['restoreMark'] {
     }
   }
   if (!disk.list('').includes(restoreMarkName)) return undefined
-  return { streamGap: streamGapIn(markText(disk)), remove }
+  return { streamGap: chosenGap(disk), remove }
 }
 
-function markText(disk: DiskStoreOptions['disk']): string {
-  const start = Buffer.alloc(64)
+function chosenGap(disk: DiskStoreOptions['disk']): number | undefined {
+  const bytes = Buffer.alloc(256)
   let file: DiskFile | undefined
   try {
     file = disk.open(restoreMarkName, false)
-    return start.toString('latin1', 0, file.readNow(start, 0))
+    const length = file.readNow(bytes, 0)
+    // The rest of a longer file may continue the number.
+    return length < bytes.length ? streamGapIn(bytes.subarray(0, length)) : undefined
   } catch {
     // A file that root has created by hand may not be accessible. The default gap is always safe.
-    return ''
+    return undefined
   } finally {
     file?.close()
   }
