@@ -63,12 +63,21 @@ export class IndexReader {
   /** Start of the last intact frame, and the number of frames behind the last checkpoint. */
   #last = 0
   #framesBehind = 0
+  /** The names of new files are synced after the first checkpoint, and then an empty frame follows. */
+  #hasSyncedNames = false
+  /** A newer generation was skipped. If it became readable again, it would hide what is appended to this one. */
+  #isBehindDamage = false
 
   /** The newest index; undefined: there is none. @throws DiskError */
   static open(disk: Disk, key: FrameKey): IndexReader | undefined {
+    let isBehindDamage = false
     for (const generation of generationsIn(disk)) {
       const reader = new IndexReader(disk, key, generation)
-      if (reader.#end > 0 || reader.gaps.length > 0) return reader
+      reader.#isBehindDamage = isBehindDamage
+      const isDamaged = reader.gaps.length > 0
+      // The previous generation and its log are removed only when both names are synced.
+      if (isDamaged ? !reader.#copies.some((copy) => reader.#hasLostName(copy)) : reader.#end > 0) return reader
+      isBehindDamage ||= isDamaged
       reader.close()
     }
     return undefined
@@ -89,11 +98,9 @@ export class IndexReader {
 
   /** Damage in one copy. Complete after `read`. */
   get damage(): FileDamage[] {
-    // The names of new files are synced after the first checkpoint, and then an empty frame follows. Before that, one
-    // file may be missing.
-    const isNew = this.#end === this.#baseEnd && this.#framesBehind === 0
-    return this.#copies.flatMap(({ name, fault: error, damaged }) => {
-      if (error && isMissing(error) && isNew) return []
+    return this.#copies.flatMap((copy) => {
+      if (this.#hasLostName(copy)) return []
+      const { name, fault: error, damaged } = copy
       // An incomplete checkpoint may have frames in one file only.
       const positions = [...damaged].filter((position) => position < Math.min(this.#last, this.#end))
       if (positions.length === 0) return []
@@ -110,7 +117,7 @@ export class IndexReader {
    * `read`.
    */
   get isAppendable(): boolean {
-    return this.#framesBehind > 0 && this.gaps.length === 0 && this.damage.length === 0
+    return this.#framesBehind > 0 && this.gaps.length === 0 && this.damage.length === 0 && !this.#isBehindDamage
   }
 
   /**
@@ -143,6 +150,11 @@ export class IndexReader {
     for (const { file } of this.#copies) file?.close()
   }
 
+  /** The file is missing because the power failed before its name was synced. */
+  #hasLostName({ fault }: IndexCopy): boolean {
+    return fault !== undefined && isMissing(fault) && !this.#hasSyncedNames
+  }
+
   /** Finds the last checkpoint and the damage before it. Reads the whole second copy; `read` reads the first one. */
   #scan(): void {
     const [first, second] = this.#copies as [IndexCopy, IndexCopy]
@@ -155,6 +167,7 @@ export class IndexReader {
         at = to
         continue
       }
+      this.#hasSyncedNames ||= this.#end > 0 || frame.length === frameHead
       this.#last = at
       this.#framesBehind++
       at += frame.length

@@ -95,6 +95,15 @@ describe('damage', () => {
     expect(damage[0]!.place).toMatch(`${first} or ${second}, bytes 0 to `)
   })
 
+  test('of one file is an error when the other one has been removed', async () => {
+    const simulation = busySimulation(3)
+    await simulation.close()
+    const [first, second] = filesOf(simulation.disk)
+    simulation.disk.damage(first!, 100)
+    simulation.disk.remove(second!)
+    expect(() => simulation.open()).toThrow(`cannot be read from ${first} or ${second}`)
+  })
+
   test('of missing files is an error, unless the log has all changes', async () => {
     const simulation = busySimulation(4)
     while (simulation.store.stats.droppedBytes === 0) {
@@ -217,6 +226,38 @@ describe('a checkpoint', () => {
       simulation.disk.put(first!, content)
       expect(readStore({ disk: simulation.disk, storeId }).damage).toHaveLength(1)
     }
+  })
+
+  test.each([0, 3])('that has only one new file is not needed when that one is damaged (after %i others)', (before) => {
+    let cases = 0
+    for (let steps = 0; ; steps++) {
+      const simulation = busySimulation(6, before)
+      const { disk, store } = simulation
+      for (let deeds = 0; deeds < 40; deeds++) simulation.act()
+      simulation.rest()
+      const old = filesOf(disk)
+      store.maintenance.index.begin = store.maintenance.index.begin.bind(store.maintenance.index, true)
+      const syncFolder = disk.syncFolder.bind(disk)
+      let syncsNames = false
+      disk.syncFolder = (folder, done) => (folder === 'index' ? void (syncsNames = true) : syncFolder(folder, done))
+      store.maintenance.startCheckpoint()
+      for (let step = 0; step < steps; step++) simulation.time.step()
+      const [first, second] = filesOf(disk).filter((name) => !old.includes(name))
+      if (disk.contentOf(first!)!.length > 100) {
+        cases++
+        disk.remove(second!)
+        disk.damage(first!, 100)
+        simulation.crash('kill')
+        simulation.store.maintenance.startCheckpoint()
+        simulation.rest()
+        // A complete checkpoint in it would hide later ones, if the damage was only temporary.
+        if (syncsNames) expect(filesOf(simulation.disk)).not.toContain(first)
+        simulation.crash('crash')
+        expect(readStore({ disk: simulation.disk, storeId }).damage).toEqual([])
+      }
+      if (syncsNames) break
+    }
+    expect(cases).toBeGreaterThan(5)
   })
 
   test.each([0, 3])('that is incomplete is no damage, and no data is lost (after %i others)', (before) => {
