@@ -116,7 +116,9 @@ class PersistentBroker {
       policySet: policySet(rules),
       tenants: configuredTenants,
     })
-    this.broker.restore(recovered)
+    // Their order depends on the times of checkpoints, and decides which member of a shared subscription comes first.
+    const sessions = [...recovered.sessions].sort((a, b) => a.number - b.number)
+    this.broker.restore({ ...recovered, sessions })
   }
 
   /** Kills the process and starts another one with the same disk. */
