@@ -68,7 +68,6 @@ export class SimulatedClient implements WireEvents {
   /** What brokers have written to each connection, and how many of those came before the last clean start. */
   readonly #written: Buffer[][] = []
   #beforeCleanStart = 0
-  #cleanStartSeq = Infinity
   #wantsClean = false
   #leaving = false
   /** Of the node to which it has sent DISCONNECT, and the ends of the logs that record the removal of its wills. */
@@ -354,8 +353,6 @@ export class SimulatedClient implements WireEvents {
     if (!this.#wantsClean && !present) this.#missed()
     if (present && !this.#known && this.#attempts === 1 && !this.#mayHaveBegun)
       this.fail('MQTT-3.2.2-2', 'a session is present for a new client')
-    // The session is older than this connection, although that of the last clean start has ended.
-    if (present && !this.#known) this.session.sinceSeq = Math.min(this.session.sinceSeq, this.#cleanStartSeq)
     this.session.homes.add(this.node)
     const informed = this.#stillReachable(this.#reachedNodes)
     // A node that was down or has just started may have an earlier session, which a clean start did not end.
@@ -554,7 +551,6 @@ export class SimulatedClient implements WireEvents {
   #begin(): void {
     this.#over()
     this.session = this.simulation.history.newSession(this, this.isLasting && !this.#isBrief)
-    if (this.#wantsClean) this.#cleanStartSeq = this.session.sinceSeq
   }
 
   /** The session ends with the connection; a clean session of MQTT 3.1.1 always does. */
