@@ -14,6 +14,8 @@ import type { NodeId } from '../transport/peers.ts'
 //   birth after a clean start   1 · takeovers at that time (12 bits) · slot (11 bits)
 //   any other birth             0 · slot (11 bits) · random (12 bits)
 //
+// Births are even, so that the odd one below can stand for the sessions that were merged into this one (`mergedEpoch`).
+//
 // A clean start can end only sessions of the client with fewer takeovers. Which ones it has ended is announced (`EndedSessions`).
 //
 // Each slot belongs to one node, so sessions that begin on the two sides of a partition never have the same birth. The owner of a
@@ -60,15 +62,15 @@ export class Epochs {
 
   #otherBirth(): number {
     const random = this.#random.below(cleanBit)
-    return this.#slot(Math.floor(random / otherRandom)) * otherRandom + (random % otherRandom)
+    return this.#slot(Math.floor(random / otherRandom)) * otherRandom + even(random % otherRandom)
   }
 
-  /** The first slot of this node from `start` on; `start` itself in a cluster so large that this node has none. */
+  /** The first even slot of this node from `start` on; any even one in a cluster so large that this node has none. */
   #slot(start: number): number {
     const others = Array.from(this.#others(), (node) => ({ node, seed: this.#seed(node) }))
     const seed = this.#seed(this.#self)
-    for (let step = 0; step < slots; step++) {
-      const slot = (start + step) % slots
+    for (let step = 0; step < slots; step += 2) {
+      const slot = (even(start) + step) % slots
       const own = mix(seed + slot)
       const isOwn = others.every((candidate) => {
         const other = mix(candidate.seed + slot)
@@ -76,7 +78,7 @@ export class Epochs {
       })
       if (isOwn) return slot
     }
-    return start
+    return even(start)
   }
 
   #seed(node: NodeId): number {
@@ -113,6 +115,14 @@ export function mergedEpoch(epoch: number): number {
   return epoch - 1
 }
 
+/**
+ * The epochs that a session can have on its new node, if the old one relays for it with `relayed`: after a move, or after a merge.
+ * Births of earlier releases can be odd, so `relayed` does not say which it was.
+ */
+export function successorsOf(relayed: number): readonly number[] {
+  return [movedEpoch(relayed), relayed + 1]
+}
+
 export function birthOf(epoch: number): number {
   return epoch % birthValues
 }
@@ -135,4 +145,8 @@ export function hasEnded(epoch: number, earlier: number): boolean {
 
 function takeovers(epoch: number): number {
   return Math.floor(epoch / birthValues)
+}
+
+function even(value: number): number {
+  return value - (value % 2)
 }

@@ -8,7 +8,7 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { ImportBuffer } from './imported-session.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
-import { birthOf, isLater, movedEpoch } from './epochs.ts'
+import { birthOf, isLater, movedEpoch, successorsOf } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
 import { readSessionSnapshot } from './snapshot-frame.ts'
 import {
@@ -285,7 +285,8 @@ export class Handover implements ClusterModule {
     const ended = Math.max(relayed, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
     const begin = (after: number) => decide({ epoch: after > 0 ? epochs.clean(after) : epochs.first() })
     if (request.clean && epoch > 0)
-      endedSessions.add(claims.keyOf(request.clientId), movedEpoch(epoch), request.claimant, this.#parts.clock.wall())
+      for (const successor of successorsOf(epoch))
+        endedSessions.add(claims.keyOf(request.clientId), successor, request.claimant, this.#parts.clock.wall())
     if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
     if (absentOwner !== 'wait' || !mayBeElsewhere) return begin(ended)
     const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)

@@ -11,7 +11,7 @@ import { type Durability, Entry, type Lsn, type RecoveredSession } from '../../s
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
 import { hasInherited, isUndecided, mayStillGet } from './late-recipients.ts'
-import { hasEnded, isLater, mergedEpoch } from './epochs.ts'
+import { hasEnded, isLater, mergedEpoch, movedEpoch } from './epochs.ts'
 import type { Drainable } from '../../cluster-port/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -177,7 +177,8 @@ export class LateMessageRelay implements Drainable {
     const floors = this.#context.duplicates.floorsOf(moved)
     const relayed = kept ?? this.#create(moved, epoch, { pendingNodes, floors })
     // The relay serves two sessions now, and must not count as ended by the clean start of this one.
-    if (kept && hasEnded(epoch, kept.epoch)) this.#setEpoch(relayed, epoch === moved.epoch ? mergedEpoch(epoch) : epoch)
+    if (kept && hasEnded(epoch, kept.epoch))
+      this.#setEpoch(relayed, epoch === moved.epoch ? mergedEpoch(movedEpoch(epoch)) : epoch)
     for (const node of pendingNodes) {
       relayed.pendingNodes.add(node)
       relayed.fencedNodes?.delete(node)

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { Epochs, hasEnded, isLater, movedEpoch } from '../../../src/cluster/handover/epochs.ts'
+import { Epochs, hasEnded, isLater, mergedEpoch, movedEpoch } from '../../../src/cluster/handover/epochs.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { TestCluster } from '../support/test-cluster.ts'
 
@@ -54,6 +54,11 @@ describe('sessions that start on two nodes', () => {
       expect(ones.size, 'choice is left').toBeGreaterThan(50)
       expect([...ones].filter((epoch) => others.has(epoch))).toEqual([])
     }
+  })
+
+  test('never have the epoch that stands for a merged session', () => {
+    const all = new Set(Array.from({ length: 20_000 }, () => [epochs.fresh(earlier), epochs.clean(earlier)]).flat())
+    expect([...all].filter((epoch) => all.has(mergedEpoch(epoch)))).toEqual([])
   })
 
   test('get epochs in a cluster with more nodes than slots, too', () => {

@@ -239,3 +239,46 @@ test.each([false, true])('a new session on a node that missed the relay gets not
   separate(cluster, 'b', ['a', 'c', 'd'])
   expect(textsAfterRepair(cluster)).toEqual([])
 })
+
+/** Node a had the session, and node d has it now. Node c was cut off all the time. */
+const departures: Record<string, (cluster: TestCluster) => void> = {
+  'a move': (cluster) => void visit(cluster, 'd'),
+  'a merge'(cluster) {
+    separate(cluster, 'd', ['a', 'b'])
+    visit(cluster, 'd')
+    cluster.heal()
+    separate(cluster, 'c', ['a', 'b', 'd'])
+  },
+  'a move beside an earlier relay'(cluster) {
+    visit(cluster, 'b')
+    separate(cluster, 'b', ['a', 'd'])
+    const client = cluster.client('a', 's', { ...persistent, clean: true })
+    cluster.subscribe(client, 't')
+    client.disconnect()
+    visit(cluster, 'd')
+  },
+}
+
+test.each(Object.keys(departures).flatMap((kind) => [false, true].map((resumes) => ({ kind, resumes }))))(
+  'a clean start on a node that missed $kind ends the session; resumed afterwards: $resumes',
+  ({ kind, resumes }) => {
+    const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
+    cluster.persistentSubscriber('a', 's', 't').disconnect()
+    cluster.run(3000)
+    separate(cluster, 'c', ['a', 'b', 'd'])
+    departures[kind]!(cluster)
+    cluster.run(12_000)
+    // Node c learns from node a that the session has left, but nothing of node d.
+    cluster.heal()
+    cluster.partition(['b', 'd'], ['a', 'c'])
+    cluster.partition(['b'], ['d'])
+    restart(cluster, 'a')
+    cluster.run(12_000)
+    visit(cluster, 'c', { clean: true, expirySeconds: 0 })
+    if (resumes) visit(cluster, 'd')
+    cluster.heal()
+    cluster.run(15_000)
+    cluster.publish(cluster.client('c', 'p'), 't', ['new'])
+    expect(visit(cluster, 'a')).toEqual(resumes ? ['new'] : [])
+  },
+)
