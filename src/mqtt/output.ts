@@ -114,9 +114,10 @@ export class Output {
   listener: { drained(): void } | undefined = undefined
   /** Counters of the broker, or of the client's tenant. */
   traffic: Traffic
+  /** Data that may wait for the socket before the client counts as congested. */
+  readonly limitBytes: number
   readonly #stream: ByteStream
   readonly #turn: OutputTurn
-  readonly #limitBytes: number
   /** Most clients never need them. */
   #open: OpenWrites | undefined = undefined
   #page: Uint8Array | undefined = undefined
@@ -129,9 +130,8 @@ export class Output {
   /** Bytes of packets other than PUBLISH. The listener resets it. */
   answerBytes = 0
 
-  /** @param limitBytes data that may wait for the socket before the client counts as congested */
   constructor(stream: ByteStream, turn: OutputTurn, limitBytes = 0) {
-    this.#limitBytes = limitBytes
+    this.limitBytes = limitBytes
     this.#stream = stream
     this.#turn = turn
     this.traffic = turn.traffic
@@ -149,7 +149,7 @@ export class Output {
 
   /** The client reads too slowly: QoS 1 and 2 messages are queued, QoS 0 messages are dropped. */
   get congested(): boolean {
-    return this.holdsAtLeast(this.#limitBytes)
+    return this.holdsAtLeast(this.limitBytes)
   }
 
   /** Whether at least `bytes` are waiting. While memory is low, less is enough. */
@@ -488,7 +488,7 @@ export class Output {
     const page = open.pages.shift()
     this.unsentBytes -= open.lengths.shift() ?? 0
     if (page) this.#turn.pages.release(page)
-    if (this.#closed || this.unsentBytes > this.#limitBytes) return
+    if (this.#closed || this.unsentBytes > this.limitBytes) return
     if (this.unsentBytes === 0 && this.#used > 0 && !this.#dirty) this.#writePage()
     this.listener?.drained()
   }
