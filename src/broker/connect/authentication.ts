@@ -57,8 +57,10 @@ export interface LogInSources {
   readonly methods?: readonly CredentialSource[]
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
-  /** Users have separate client ids. Otherwise a client id whose session belongs to another user is refused. */
+  /** Users have separate client ids. */
   readonly separate: boolean
+  /** A client may have the session of another user. */
+  readonly takesOver?: boolean
   /** The entries of the users file. */
   readonly fileUsers?: ReadonlyMap<string, UserTraits> | undefined
 }
