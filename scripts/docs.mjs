@@ -140,6 +140,8 @@ function defaultText(schema, key) {
 }
 
 function valueText({ type, const: only, enum: names, minimum, exclusiveMinimum, maximum, items, anyOf }, key) {
+  // A size or time.
+  if (Array.isArray(type) && maximum !== undefined) return valueText({ type: 'integer', minimum, maximum }, key)
   if (Array.isArray(type)) return type.map((one) => valueText({ type: one, items }, key)).join(' or ')
   if (anyOf) return anyOf.map((one) => valueText(one, key)).join(' or ')
   if (names ?? only) return (names ?? [only]).map(code).join(', ')

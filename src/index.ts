@@ -1,11 +1,9 @@
 import type { Hooks } from './access/hooks.ts'
 import { type AdminMethods, adminMethods } from './admin/methods.ts'
 import { silentLog } from './api/log-level.ts'
-import { definedOnly } from './platform/defined-only.ts'
-import type { Limits } from './limits/limits.ts'
 import type { Observer } from './monitoring/observer.ts'
 import { loadConfig } from './config/config.ts'
-import { checkOptions, optionPrefix } from './config/options.ts'
+import { checkOptions, givenLimits, type LimitOptions, optionPrefix } from './config/options.ts'
 import type { BridgeOptions, ConnectorSettings, OutputSettings } from './config/outputs/sections.ts'
 import type { Log } from './host.ts'
 import type { QoS } from './message/topic.ts'
@@ -54,7 +52,7 @@ export type { OutputMethods, StoredOutputMethods } from './admin/outputs/methods
 export type { DeadLetterItem, DelayedItem } from './api/stored-messages.ts'
 export type { Recipient, SubscriptionSummary } from './api/subscriptions.ts'
 export { defaultLimits, type Limits } from './limits/limits.ts'
-export type { BridgeOptions, ConnectorSettings, OutputSettings }
+export type { BridgeOptions, ConnectorSettings, LimitOptions, OutputSettings }
 export { ConfigError } from './config/problem.ts'
 export type { Log } from './host.ts'
 export { MqttError, Reason } from './message/reason.ts'
@@ -73,7 +71,7 @@ export interface BrokerOptions extends Hooks {
   readonly replica?: string
   /** A configuration file (YAML); `listen`, `limits` and `allowPublic` take precedence over it. */
   readonly config?: string
-  readonly limits?: Partial<Limits>
+  readonly limits?: LimitOptions
   /** As the section of the configuration file. An entry replaces one with the same name in `config`. */
   readonly outputs?: Readonly<Record<string, OutputSettings>>
   /** As `outputs`. */
@@ -165,7 +163,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     adminByDefault: false,
   })
   const events = new BrokerEmitter(log)
-  const given = definedOnly(limits ?? {})
+  const given = givenLimits(limits)
   const node = await startNode({ ...config, limits: { ...config.limits, ...given } }, log, {
     hooks: options,
     observer: events.observer,

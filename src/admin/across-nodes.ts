@@ -1,6 +1,7 @@
 import type { Page, PageRequest } from '../api/pages.ts'
 import type { Bytes } from '../host.ts'
 import type { HttpRequest } from '../platform/http/server.ts'
+import { parseBody } from './body.ts'
 import { mergePages, parsePage } from './pages.ts'
 import { AdminProblem, knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
@@ -63,7 +64,7 @@ export class AcrossNodes {
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
     const ask = (other: string): Promise<unknown> =>
-      this.#ask(other, request, body, slow).catch((error: unknown) => {
+      this.#ask(other, request, forwarded(route, body), slow).catch((error: unknown) => {
         // This node has checked the request by the same rules, unless the releases differ.
         if (route.ofOlderNode === undefined || knownProblem(error)?.status !== 400) throw error
         const get = (target: string) => this.#ask(other, { ...request, method: 'GET', target }, new Uint8Array(), false)
@@ -179,4 +180,8 @@ async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
     if (problem) return { problem: { status: problem.status, code: problem.code, detail: problem.message } }
     return { problem: { status: 500, code: 'failed', detail: 'this is a bug in godwit; see its log' } }
   }
+}
+
+function forwarded({ forwardedBody }: Route, body: Bytes): Bytes {
+  return forwardedBody ? Buffer.from(JSON.stringify(forwardedBody(parseBody(body) as never))) : body
 }

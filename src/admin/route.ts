@@ -66,7 +66,9 @@ interface Handling<Request, Answer> {
   readonly complete?: (answer: never, request: Request) => Promise<Answer>
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
-  /** Makes the answer of such a node from requests that it knows. */
+  /** Rewrites the checked body for other nodes, whose release may know fewer spellings. */
+  readonly forwardedBody?: (sent: never) => object
+  /** Makes the answer of an `OlderNode` from requests that it knows. */
   readonly ofOlderNode?: (request: Request, node: OlderNode) => Promise<Answer>
   /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
   readonly withoutPayloads?: (answer: never) => object

@@ -12,8 +12,8 @@ import {
   strategies,
   streamDefaults,
 } from '../destinations/definition.ts'
-import { nodeName, plainFilter, wholeNumber } from './fields.ts'
-import { formatDuration, parseDuration, parseSize } from './units.ts'
+import { duration, durationWithUnit, nodeName, plainFilter, size, wholeNumber } from './fields.ts'
+import { formatDuration, plainAmounts } from './units.ts'
 
 // The settings of queues and streams, in the configuration and in the admin API.
 
@@ -22,20 +22,20 @@ export type DestinationKind = ClientDefinition['kind']
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
 
-const maxSize = 2 ** 50
-const sizeRule = 'must be a number of bytes or a size like 500M or 2G, from 1 to 1024T'
-export const size = z
-  .union([z.int(sizeRule).meta({ minimum: 1, maximum: maxSize }), z.string()], sizeRule)
-  .transform((given) => (typeof given === 'string' ? parseSize(given) : given))
-  .refine((bytes) => bytes >= 1 && bytes <= maxSize, sizeRule)
+export const storedSize = size(1, 2 ** 50)
 
-const ageRule = 'must be a time like 90s, 10m, 1h or 7d, up to 36500d'
-const age = z
-  .string(ageRule)
-  .transform(parseDuration)
-  .refine((seconds) => seconds >= 1 && seconds <= 36_500 * daySeconds, ageRule)
+const keyRule = 'must be topic, levels[N] with N from 0, level:N with N from 1, or property:NAME'
 
-const keyRule = 'must be topic, level:N with N from 1, or property:NAME'
+/** `levels[1]` as `level:2`, which is the spelling in the store and between nodes. */
+export function plainKey(key: string): string {
+  return key.replace(/^levels\[ *(0|[1-9][0-9]{0,2}) *\]$/, (_, index: string) => `level:${Number(index) + 1}`)
+}
+
+/** Settings with one spelling for equal values, which release 0.4.0 also reads. */
+export function plainSettings(settings: { readonly key?: unknown }): Record<string, unknown> {
+  const { key } = settings
+  return { ...plainAmounts(settings), ...(typeof key === 'string' && { key: plainKey(key) }) }
+}
 
 const ownFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
 const propertyText = z.string('must be a text in quotes').max(256, 'must have at most 256 characters')
@@ -103,27 +103,28 @@ function commonShape(defaults: ClientDefinition) {
     node: nodeName.optional().describe('Node that stores the messages. Default: the cluster selects one.'),
     key: z
       .string(keyRule)
-      .regex(/^(topic|level:[1-9][0-9]{0,3}|property:.{1,256})$/, keyRule)
+      .regex(/^(topic|levels\[ *(0|[1-9][0-9]{0,2}) *\]|level:[1-9][0-9]{0,3}|property:.{1,256})$/, keyRule)
+      .overwrite(plainKey)
       .default(defaults.key)
       .describe(
-        'Key of a message: `topic`, `level:N` of the topic, or `property:NAME` for a user property. A message without it is ordered by its topic, and replaces no other.',
+        'Key of a message: `topic`, a level of the topic such as `levels[1]` for the second (also written `level:2`), or `property:NAME` for a user property. A message without it is ordered by its topic, and replaces no other.',
       ),
     maxMessages: wholeNumber(1, 1e12).optional().describe('Most messages. Default: no limit.'),
-    maxBytes: size.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),
+    maxBytes: storedSize.optional().describe('Largest size of all messages, like `500M` or `2G`. Default: no limit.'),
     compress: flag.default(defaults.compress).describe('Compresses closed segments on disk.'),
     prefetch: wholeNumber(1, 65_535)
       .optional()
       .describe('Most unacknowledged messages of a consumer. Default: as many as it completes in a second.'),
-    ackSeconds: wholeNumber(1, 7 * daySeconds)
+    ackSeconds: duration(1, 7 * daySeconds)
       .default(defaults.ackSeconds)
       .describe('Time in which a consumer must acknowledge a message.'),
     maxDeliveries: wholeNumber(1, 1_000_000)
       .default(defaults.maxDeliveries)
       .describe('Failed deliveries after which a message becomes a dead letter.'),
-    retrySeconds: wholeNumber(0, daySeconds)
+    retrySeconds: duration(0, daySeconds)
       .default(defaults.retrySeconds)
       .describe('Delay before the second delivery. It doubles with each further one.'),
-    maxRetrySeconds: wholeNumber(0, daySeconds)
+    maxRetrySeconds: duration(0, daySeconds)
       .default(defaults.maxRetrySeconds)
       .describe('Longest delay between two deliveries.'),
   }
@@ -145,9 +146,11 @@ const queueShape = {
 
 const streamShape = {
   ...commonShape(streamDefaults),
-  maxAge: age.optional().describe('Time for which a message is kept, like `12h` or `7d`. Default: no limit.'),
+  maxAge: durationWithUnit(1)
+    .optional()
+    .describe('Time for which a message is kept, like `12h` or `7d`. Default: no limit.'),
   compact: flag.default(streamDefaults.compact).describe('A message removes the earlier ones with the same key.'),
-  compactAfterSeconds: wholeNumber(0, 365 * daySeconds)
+  compactAfterSeconds: duration(0, 365 * daySeconds)
     .default(streamDefaults.compactAfterSeconds)
     .describe('Age at which a message removes the earlier ones.'),
 }

@@ -1,11 +1,53 @@
 import { z } from 'zod'
 import { parseFilter } from '../message/topic.ts'
+import { formatAmount, parseAmount, parseDuration, type SizeUnit, type TimeUnit, type Unit } from './units.ts'
 
 // Schemas that the configuration and the admin API share. Messages are shown after the name of the key.
 
 export function wholeNumber(min: number, max: number): z.ZodInt {
   const message = `must be a whole number from ${min} to ${max}`
   return z.int(message).min(min, message).max(max, message)
+}
+
+/** A number, or a text with a unit, which becomes that number. */
+export type Amount = z.ZodType<number, number | string>
+
+/** A number of bytes, or a size like `20M`. */
+export function size(min: number, max: number, unit: SizeUnit = 'bytes'): Amount {
+  const example = exampleOf(['500M', '20M', '16K'], unit, min, max)
+  return amount(unit, min, max, `must be a number of ${unit} or a size like ${example},`)
+}
+
+/** A number of `unit`, or a time like `30s`. */
+export function duration(min: number, max: number, unit: TimeUnit = 'seconds'): Amount {
+  const example = exampleOf(unit === 'milliseconds' ? ['500ms'] : ['30s', '10m', '7d'], unit, min, max)
+  return amount(unit, min, max, `must be a number of ${unit} or a time like ${example}, in whole ${unit}`)
+}
+
+function exampleOf(texts: readonly string[], unit: Unit, min: number, max: number): string {
+  const fits = (text: string): boolean => parseAmount(text, unit) >= min && parseAmount(text, unit) <= max
+  return texts.find(fits) ?? formatAmount(max, unit)
+}
+
+// Not a union with a transform, whose JSON Schema would lose the default of the key.
+function amount(unit: Unit, min: number, max: number, rule: string): Amount {
+  const message = `${rule} from ${formatAmount(min, unit)} to ${formatAmount(max, unit)}`
+  const schema = z.unknown().check((payload) => {
+    const input = payload.value
+    const value = typeof input === 'string' ? parseAmount(input, unit) : input
+    if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) payload.value = value
+    else payload.issues.push({ code: 'invalid_type', expected: 'number', input, message })
+  })
+  return schema.meta({ type: ['integer', 'string'], minimum: min, maximum: max, pattern: '^[0-9]' }) as Amount
+}
+
+/** A time in seconds, for a key whose name states no unit, so that a plain number would be ambiguous. */
+export function durationWithUnit(minSeconds: number): z.ZodType<number, string> {
+  const rule = `must be a time like 90s, 10m, 1h or 7d, in whole seconds from ${minSeconds}s to 36500d`
+  return z
+    .string(rule)
+    .transform(parseDuration)
+    .refine((seconds) => seconds >= minSeconds && seconds <= 36_500 * 86_400, rule)
 }
 
 // Certificates contain it as a host name, which is case-insensitive.

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { certificateNames } from '../access/login/certificate.ts'
 import { isName } from '../access/identity.ts'
-import { wholeNumber } from '../api/fields.ts'
+import { duration, wholeNumber } from '../api/fields.ts'
 import { withoutBrackets } from './host-port.ts'
 import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
@@ -51,14 +51,14 @@ const jwt = object(
       ),
     jwks: fileName.optional().describe('JSON Web Key Set that verifies tokens: a file, or an `https://` URL.'),
     ca: fileName.optional().describe('Authorities that the certificate of the `jwks` URL is checked against (PEM).'),
-    refreshSeconds: wholeNumber(10, 86_400)
+    refreshSeconds: duration(10, 86_400)
       .default(300)
       .describe('Time after which the keys of a `jwks` URL are fetched again.'),
     secretFile: fileName.optional().describe('File with a shared secret of at least 32 bytes in one line.'),
     issuer: nonEmptyText.describe('Issuer (`iss`) that every token must name.'),
     audience: nonEmptyText.describe('Audience (`aud`) that every token must name.'),
     claims: claims.prefault({}).describe('Names of the claims that the broker reads.'),
-    leewaySeconds: wholeNumber(0, 300)
+    leewaySeconds: duration(0, 300)
       .default(5)
       .describe('Tolerated difference between the clocks of issuer and broker.'),
   },
@@ -87,12 +87,12 @@ const http = object(
       .describe('Allows an `http://` URL of another machine. Passwords are not encrypted then.'),
     tokenFile: fileName.optional().describe('File with a bearer token that is sent with each request.'),
     ca: fileName.optional().describe('Authorities that the certificate of the service is checked against (PEM).'),
-    timeoutMs: wholeNumber(100, 60_000)
+    timeoutMs: duration(100, 60_000, 'milliseconds')
       .default(5000)
       .describe('Time for an answer. Without one in time, the log-in is denied.'),
     concurrency: wholeNumber(1, 1000).default(32).describe('Requests at the same time.'),
     waiting: wholeNumber(0, 100_000).default(1000).describe('Log-ins that may wait for a free request.'),
-    cacheSeconds: wholeNumber(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),
+    cacheSeconds: duration(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),
     cacheEntries: wholeNumber(0, 1_000_000).default(10_000).describe('Number of answers that are remembered.'),
   },
   'a map with a url',

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { size } from '../api/destination-settings.ts'
-import { wholeNumber } from '../api/fields.ts'
+import { storedSize } from '../api/destination-settings.ts'
+import { duration, wholeNumber } from '../api/fields.ts'
 import { partitionPrefix } from '../destinations/address.ts'
 import { isTenantTopic } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
@@ -88,18 +88,18 @@ export const bridgeShape = {
     ),
   roundRobin: flag.default(false).describe('Treat all URLs alike, instead of returning to the first one.'),
   cleanStart: flag.default(false).describe('Begin a new remote session with each connection.'),
-  sessionExpirySeconds: wholeNumber(0, 0xffff_ffff)
+  sessionExpirySeconds: duration(0, 0xffff_ffff)
     .default(7 * 86_400)
     .describe('Time for which the remote broker keeps the session without a connection (MQTT 5).'),
-  keepAliveSeconds: wholeNumber(0, 65_535).default(60).describe('Keep alive of the connection.'),
-  timeoutSeconds: wholeNumber(1, 3600)
-    .default(30)
-    .describe('Time without an answer after which the bridge reconnects.'),
+  keepAliveSeconds: duration(0, 65_535).default(60).describe('Keep alive of the connection.'),
+  timeoutSeconds: duration(1, 3600).default(30).describe('Time without an answer after which the bridge reconnects.'),
   retain: flag.default(true).describe('With `false`, messages are sent without their retain flag.'),
   maxInflight: wholeNumber(1, 8192)
     .optional()
     .describe('Most unacknowledged messages. Default: 4096, and 20 for QoS 2 with MQTT 3.1.1.'),
-  maxPacketBytes: size.optional().describe('Largest packet that the remote broker accepts, if it does not say so.'),
+  maxPacketBytes: storedSize
+    .optional()
+    .describe('Largest packet that the remote broker accepts, if it does not say so.'),
   messagesPerSecond: z
     .number('must be a number')
     .positive('must be above 0')

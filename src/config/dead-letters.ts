@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { plainFilter, wholeNumber } from '../api/fields.ts'
+import { duration, plainFilter, wholeNumber } from '../api/fields.ts'
 import { type DeadLetterPolicy, defaultDeadLetterPolicy as defaults } from '../destinations/dead-letters.ts'
 import { object } from './schema-parts.ts'
 
@@ -12,7 +12,7 @@ const shape = {
   messages: wholeNumber(1, 1_000_000_000)
     .default(defaults.messages)
     .describe('Most dead letters. Then the oldest are removed.'),
-  days: wholeNumber(1, 36_500)
+  days: duration(1, 36_500, 'days')
     .default(defaults.seconds / 86_400)
     .describe('Time for which a dead letter is kept.'),
 }

@@ -1,3 +1,4 @@
+import { plainKey } from '../api/destination-settings.ts'
 import type { KeyPath } from './readings.ts'
 
 // Filters that are valid, but probably match nothing. In YAML, `a, b` is one filter.
@@ -42,11 +43,13 @@ export function filterWarnings(written: unknown, remedy?: string): [KeyPath, str
 function keyWarnings(written: unknown): [KeyPath, string][] {
   const sections = (written ?? {}) as Record<string, Record<string, { key?: string; filter?: unknown }> | undefined>
   return ['queues', 'streams'].flatMap((section) =>
-    Object.entries(sections[section] ?? {}).flatMap(([name, { key, filter }]): [KeyPath, string][] => {
-      if (!key?.startsWith('level:')) return []
+    Object.entries(sections[section] ?? {}).flatMap(([name, { key = '', filter }]): [KeyPath, string][] => {
+      const plain = plainKey(key)
+      if (!plain.startsWith('level:')) return []
       const filters = [...textsAt(filter, [], []), ...textsAt(filter, ['topic'], [])].map(([, text]) => text)
-      const warning = levelWarning(Number(key.slice('level:'.length)), filters)
-      return warning === undefined ? [] : [[[section, name, 'key'], `${warning}; levels count from 1`]]
+      const warning = levelWarning(Number(plain.slice('level:'.length)), filters)
+      const counting = plain === key ? 'levels count from 1' : 'the first level is levels[0]'
+      return warning === undefined ? [] : [[[section, name, 'key'], `${warning}; ${counting}`]]
     }),
   )
 }

@@ -1,3 +1,5 @@
+import { plainKey } from '../api/destination-settings.ts'
+import { plainAmount } from '../api/units.ts'
 import { flagKeys, flagOf, variables, variableOf } from './overrides.ts'
 import { configSchema, type JsonSchema, schemaOfKey } from './schema.ts'
 
@@ -37,4 +39,18 @@ function variableFor(key: string): string | undefined {
 export function descriptionOf(key: string): string | undefined {
   const path = key.split('.')
   return path.map((_, at) => schemaOfKey(path.slice(0, at + 1)).description).findLast(Boolean)
+}
+
+/** The values of a file, or those at `path`, with one spelling for equal values, so that they can be compared. */
+export function plainValues(written: unknown, path: readonly string[] = []): unknown {
+  if (typeof written === 'string') return plainText(written, path)
+  if (typeof written !== 'object' || written === null || Array.isArray(written)) return written
+  return Object.fromEntries(Object.entries(written).map(([name, value]) => [name, plainValues(value, [...path, name])]))
+}
+
+function plainText(text: string, path: readonly string[]): unknown {
+  const name = path.at(-1) ?? ''
+  if (name === 'key' && (path[0] === 'queues' || path[0] === 'streams')) return plainKey(text)
+  // A header or column may have the name of a key.
+  return schemaOfKey(path.slice(0, -1)).properties?.[name] ? plainAmount(name, text) : text
 }

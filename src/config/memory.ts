@@ -1,4 +1,4 @@
-import { wholeNumber } from '../api/fields.ts'
+import { size } from '../api/fields.ts'
 import type { Limits } from '../limits/limits.ts'
 import { object } from './schema-parts.ts'
 
@@ -8,7 +8,7 @@ export const minMemoryBytes = 128 * 2 ** 20
 const messageIdBytes = 180
 
 const memoryShape = {
-  limitBytes: wholeNumber(minMemoryBytes, 2 ** 40)
+  limitBytes: size(minMemoryBytes, 2 ** 40)
     .optional()
     .describe(
       'Memory that the process may use. Default: 85% of the lowest limit of its control group and the groups above it, or half of the memory of the machine if there is no such limit.',

@@ -1,4 +1,6 @@
+import { parseAmount, plainAmounts, unitOfKey } from '../api/units.ts'
 import { attempt } from '../platform/attempt.ts'
+import { definedOnly } from '../platform/defined-only.ts'
 import { closest } from '../platform/spelling.ts'
 import { defaultLimits, type Limits } from '../limits/limits.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
@@ -9,6 +11,18 @@ export const optionPrefix = 'option '
 
 // Not from `schema.ts`: loading zod would take a third of the time that the test kit needs.
 const limitNames = Object.keys(defaultLimits)
+
+/** Limits as a program gives them. Sizes and times are numbers, or texts like `20M` and `30s`. */
+export type LimitOptions = {
+  readonly [Name in keyof Limits]?: Name extends `${string}${'Bytes' | 'bytes' | 'Seconds'}${string}`
+    ? number | string
+    : number
+}
+
+/** @param options checked by `checkOptions` */
+export function givenLimits(options: LimitOptions | undefined): Partial<Limits> {
+  return definedOnly(plainAmounts(options ?? {}))
+}
 
 type OptionType = 'function' | 'boolean' | 'text' | 'texts' | 'limits' | 'section' | 'log'
 
@@ -59,12 +73,15 @@ export function checkOptions<T extends object>(options: T, known: Record<keyof T
 }
 
 /** Programs may exceed the bounds of the configuration file: any number from 0 on, also Infinity. */
-function checkLimits(option: string, limits: Partial<Limits> | null, problems: Problem[]): void {
+function checkLimits(option: string, limits: LimitOptions | null, problems: Problem[]): void {
   for (const [name, value] of Object.entries(limits ?? {})) {
     const source = `${optionPrefix}${option}.${name}`
+    const unit = unitOfKey(name)
+    const amount = unit !== undefined && typeof value === 'string' ? parseAmount(value, unit) : value
+    const withUnit = unit === undefined ? '' : ` or a ${unit === 'bytes' ? 'size like 20M' : 'time like 30s'}`
     if (!limitNames.includes(name)) problems.push({ source, message: `unknown limit${didYouMean(name, limitNames)}` })
-    else if (value !== undefined && !(typeof value === 'number' && value >= 0))
-      problems.push({ source, message: `must be a number from 0 on, not ${shown(value)}` })
+    else if (value !== undefined && !(typeof amount === 'number' && amount >= 0))
+      problems.push({ source, message: `must be a number from 0 on${withUnit}, not ${shown(value)}` })
   }
 }
 

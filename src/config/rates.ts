@@ -2,17 +2,19 @@ import { z } from 'zod'
 import { type ConnectionRateLimits, defaultConnectionRates } from '../access/rates/connection-rates.ts'
 import type { SendingRates } from '../access/rates/message-rates.ts'
 import type { Rate } from '../access/rates/token-bucket.ts'
-import { wholeNumber } from '../api/fields.ts'
+import { size, wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 
 const messages = wholeNumber(1, 1_000_000_000)
-const bytes = wholeNumber(1, 2 ** 40)
+const maxBytes = 2 ** 40
 
 const sendingShape = {
   messagesPerSecond: messages.optional().describe('Messages per second.'),
   messagesBurst: messages.optional().describe('Messages that may come at once. Default: `messagesPerSecond`.'),
-  bytesPerSecond: bytes.optional().describe('Bytes of topics, payloads and properties per second.'),
-  bytesBurst: bytes.optional().describe('Bytes that may come at once. Default: `bytesPerSecond`.'),
+  bytesPerSecond: size(1, maxBytes, 'bytes per second')
+    .optional()
+    .describe('Bytes of topics, payloads and properties per second.'),
+  bytesBurst: size(1, maxBytes).optional().describe('Bytes that may come at once. Default: `bytesPerSecond`.'),
 }
 
 /** Send rates in messages, bytes or both. The default burst is the amount of one second. */

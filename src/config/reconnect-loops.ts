@@ -1,5 +1,5 @@
 import { defaultReconnectLoops } from '../access/rates/reconnect-loops.ts'
-import { wholeNumber } from '../api/fields.ts'
+import { duration, wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 
 export const reconnectLoopsSchema = object(
@@ -7,8 +7,8 @@ export const reconnectLoopsSchema = object(
     connections: wholeNumber(2, 1_000_000)
       .default(defaultReconnectLoops.connections)
       .describe('Connections of one client to one node that count as a loop.'),
-    seconds: wholeNumber(1, 86_400).default(defaultReconnectLoops.seconds).describe('Time in which they must end.'),
-    banSeconds: wholeNumber(1, 2_592_000)
+    seconds: duration(1, 86_400).default(defaultReconnectLoops.seconds).describe('Time in which they must end.'),
+    banSeconds: duration(1, 2_592_000)
       .optional()
       .describe('Bans such a client for this time. Default: it is only listed.'),
   },

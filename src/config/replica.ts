@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { wholeNumber } from '../api/fields.ts'
+import { duration } from '../api/fields.ts'
 import { parsePostgresUrl, PostgresUrlError, postgresUrlText } from '../platform/postgres/url.ts'
 import type { ReplicaSettings } from '../replica/replicator.ts'
 import type { ParsedFile } from './file.ts'
@@ -43,7 +43,7 @@ const replicaShape = {
     .describe(
       'While the database does not answer, `reject` refuses what must be stored, and `continue` acknowledges it from the local disk.',
     ),
-  timeoutSeconds: wholeNumber(1, 3600)
+  timeoutSeconds: duration(1, 3600)
     .default(defaults.timeoutSeconds)
     .describe('Time that acknowledgements wait for the database before it counts as unreachable.'),
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { nodeName, parsedText, plainFilter, wholeNumber } from '../api/fields.ts'
+import { duration, nodeName, parsedText, plainFilter, size, wholeNumber } from '../api/fields.ts'
 import { logLevels } from '../api/log-level.ts'
 import { tokenScopes } from '../api/scopes.ts'
 import type { Limits } from '../limits/limits.ts'
@@ -35,28 +35,28 @@ const million = 1_000_000
 // Bounds of the limits. Some come from the protocol: 268,435,460 is the size of the largest packet (MQTT 5.0, 2.1.4), a 3.1.1
 // server must accept client ids of 23 bytes (3.1.3.1), and many fields have two or four bytes. The others detect mistakes such as
 // wrong units.
-const limitFields: Record<keyof Limits, z.ZodInt> = {
-  packetBytes: wholeNumber(128, 268_435_460).describe(
+const limitFields: Record<keyof Limits, z.ZodType<number>> = {
+  packetBytes: size(128, 268_435_460).describe(
     'Largest packet that a client may send. MQTT 5 clients are told this limit.',
   ),
-  packetBytesBeforeConnect: wholeNumber(128, 268_435_460).describe(
+  packetBytesBeforeConnect: size(128, 268_435_460).describe(
     'Largest packet that a client may send before its CONNECT has been accepted.',
   ),
-  payloadBytes: wholeNumber(1, 268_435_455).describe(
+  payloadBytes: size(1, 268_435_455).describe(
     'Largest payload of a message or will. A larger message is refused; its client stays connected, except with MQTT 3.x and QoS 1 or 2.',
   ),
-  bytesBeforeConnectTotal: wholeNumber(mebibyte, tebibyte).describe(
+  bytesBeforeConnectTotal: size(mebibyte, tebibyte).describe(
     'Most memory that all connections together may take up before CONNECT. Log-ins that wait for their password check may use as much again.',
   ),
-  connectSeconds: wholeNumber(1, 3600).describe(
+  connectSeconds: duration(1, 3600).describe(
     'Time for the PROXY header, TLS, WebSocket and CONNECT together, without the wait for a password check.',
   ),
-  hookSeconds: wholeNumber(1, 600).describe(
+  hookSeconds: duration(1, 600).describe(
     'Time for the answer of a hook of a host program. Without an answer in time, the request is denied.',
   ),
-  clientIdBytes: wholeNumber(23, 65_535).describe('Longest client id that is accepted.'),
+  clientIdBytes: size(23, 65_535).describe('Longest client id that is accepted.'),
   userProperties: wholeNumber(0, 65_535).describe('Most user properties in one packet.'),
-  userPropertyBytes: wholeNumber(0, 268_435_455).describe('Largest total size of the user properties in one packet.'),
+  userPropertyBytes: size(0, 268_435_455).describe('Largest total size of the user properties in one packet.'),
   subscriptionsPerSession: wholeNumber(1, 10 * million).describe(
     'Most subscriptions of one session. Further ones are refused with reason code 0x97.',
   ),
@@ -70,58 +70,54 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
   queueMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait in the queue of one session. By default 1000 may wait in memory, and those on disk are not counted.',
   ),
-  queueBytes: wholeNumber(0, tebibyte).describe(
+  queueBytes: size(0, tebibyte).describe(
     'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 16 MiB may be in memory, and messages on disk are not counted.',
   ),
-  queueBytesTotal: wholeNumber(0, tebibyte).describe(
+  queueBytesTotal: size(0, tebibyte).describe(
     'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, in which a message on disk counts 32 bytes.',
   ),
   queueDiskPercent: wholeNumber(1, 100).describe(
     'How much the queues of all clients together may take of the disk space that other data leaves. Default: 90, unless `limits.queueBytesTotal` is set.',
   ),
-  sessionBytes: wholeNumber(0, tebibyte).describe(
+  sessionBytes: size(0, tebibyte).describe(
     'Most memory for all sessions with their subscriptions and wills, consumers and stored offsets. It is estimated. The default is half of `memory.limitBytes` or of the heap, whichever is less.',
   ),
-  sessionExpirySeconds: wholeNumber(0, 4_294_967_295).describe(
+  sessionExpirySeconds: duration(0, 4_294_967_295).describe(
     'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time.',
   ),
-  keepAliveSeconds: wholeNumber(1, 65_535).describe(
+  keepAliveSeconds: duration(1, 65_535).describe(
     'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
   ),
-  unsentBytes: wholeNumber(1024, tebibyte).describe(
+  unsentBytes: size(1024, tebibyte).describe(
     'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped and others stay in the queue.',
   ),
-  stallSeconds: wholeNumber(1, 86_400).describe(
-    'Time after which a client is disconnected if its socket takes no data.',
-  ),
+  stallSeconds: duration(1, 86_400).describe('Time after which a client is disconnected if its socket takes no data.'),
   retainedMessages: wholeNumber(0, 1000 * million).describe(
     'Most retained messages in the broker, without its own `$SYS` topics.',
   ),
-  retainedBytes: wholeNumber(0, tebibyte).describe(
+  retainedBytes: size(0, tebibyte).describe(
     'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` or a third of the heap where that is less.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
   ),
-  delayedBytes: wholeNumber(0, tebibyte).describe(
+  delayedBytes: size(0, tebibyte).describe(
     'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes` where that is known.',
   ),
   clientQueues: wholeNumber(0, million).describe(
     'Most queues and streams on a node that clients create by subscribing. 0 forbids that.',
   ),
-  clientQueueBytes: wholeNumber(1, tebibyte).describe(
-    '`maxBytes` of a queue or stream that a client creates by subscribing.',
-  ),
-  unusedSeconds: wholeNumber(0, 4_294_967_295).describe(
+  clientQueueBytes: size(1, tebibyte).describe('`maxBytes` of a queue or stream that a client creates by subscribing.'),
+  unusedSeconds: duration(0, 4_294_967_295).describe(
     'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never.',
   ),
   sourceDiskPercent: wholeNumber(1, 100).describe(
     'How much all queues and streams together may take of the disk space that other data leaves.',
   ),
-  deadLetterBytes: wholeNumber(1, tebibyte).describe(
+  deadLetterBytes: size(1, tebibyte).describe(
     'Largest size of all dead letters together. Then the oldest are removed. The default is a quarter of `memory.limitBytes` where that is known.',
   ),
-  deduplicationSeconds: wholeNumber(0, 365 * 24 * 3600).describe(
+  deduplicationSeconds: duration(0, 365 * 24 * 3600).describe(
     'How long the `producer-id` and `message-id` of a message are remembered. 0 turns deduplication off.',
   ),
   deduplicationIds: wholeNumber(1, 10 * million).describe(
@@ -132,54 +128,52 @@ const limitFields: Record<keyof Limits, z.ZodInt> = {
     'Most open transactions of one user on a node. Clients without a verified user name count as one user.',
   ),
   transactionMessages: wholeNumber(1, 100_000).describe('Most messages in one transaction.'),
-  transactionBytes: wholeNumber(1, 2 ** 28).describe(
-    'Most bytes of topics, properties and payloads in one transaction.',
-  ),
-  transactionBytesTotal: wholeNumber(0, tebibyte).describe(
+  transactionBytes: size(1, 2 ** 28).describe('Most bytes of topics, properties and payloads in one transaction.'),
+  transactionBytesTotal: size(0, tebibyte).describe(
     'Largest size of the messages of all open transactions on a node. The default is an eighth of `memory.limitBytes` where that is known.',
   ),
-  transactionSeconds: wholeNumber(1, 24 * 3600).describe(
+  transactionSeconds: duration(1, 24 * 3600).describe(
     'Time after which the producer of an open transaction is asked for a decision, and between such checks.',
   ),
   transactionChecks: wholeNumber(0, 1000).describe('Unanswered checks after which a transaction is aborted.'),
   sharePercent: wholeNumber(1, 100).describe(
     'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all.',
   ),
-  sysSeconds: wholeNumber(0, 86_400).describe('Interval at which the `$SYS` topics are published. 0 turns them off.'),
+  sysSeconds: duration(0, 86_400).describe('Interval at which the `$SYS` topics are published. 0 turns them off.'),
 }
 
 // A start replays the log since the last checkpoint. Checkpoints, compaction and a full disk need some free space.
-const storeFields: Record<keyof StoreConfig, z.ZodInt> = {
-  segmentBytes: wholeNumber(mebibyte, gibibyte).describe(
+const storeFields: Record<keyof StoreConfig, z.ZodType<number>> = {
+  segmentBytes: size(mebibyte, gibibyte).describe(
     'Size of one log file. Default: a sixteenth of the volume, from 1 MiB to 64 MiB; 8 MiB in a cluster with a replica.',
   ),
-  checkpointBytes: wholeNumber(mebibyte, 4 * gibibyte).describe(
+  checkpointBytes: size(mebibyte, 4 * gibibyte).describe(
     'Log that is written between two updates of the index. A start reads at most this much of the log again. At most a twelfth of the heap limit of Node.js is used. In a cluster with a replica, the default is 8 MiB.',
   ),
-  cacheBytes: wholeNumber(mebibyte, 64 * gibibyte).describe('Memory for queued messages that were read from disk.'),
-  reserveBytes: wholeNumber(mebibyte, tebibyte).describe(
+  cacheBytes: size(mebibyte, 64 * gibibyte).describe('Memory for queued messages that were read from disk.'),
+  reserveBytes: size(mebibyte, tebibyte).describe(
     'Free disk space below which the store counts as full. Default: an eighth of the volume, from 1 MiB to 32 MiB.',
   ),
-  collectBytesPerSecond: wholeNumber(64 * kibibyte, tebibyte).describe(
+  collectBytesPerSecond: size(64 * kibibyte, tebibyte, 'bytes per second').describe(
     'Rate at which the store copies messages that are still needed out of old log files, to free their space.',
   ),
 }
 
 // A barrier of 0 does not wait. Tombstones must be kept longer than any node is unavailable.
-const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.ZodInt> = {
+const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.ZodType<number>> = {
   handoffMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for one node that cannot be reached. Further ones are refused.',
   ),
-  handoffBytes: wholeNumber(0, tebibyte).describe(
+  handoffBytes: size(0, tebibyte).describe(
     'Largest size of the messages that wait for one node that cannot be reached.',
   ),
-  handoffAfterMs: wholeNumber(100, 3_600_000).describe(
+  handoffAfterMs: duration(100, 3_600_000, 'milliseconds').describe(
     'Time without a link to a node after which messages for it are written to the local disk.',
   ),
-  barrierMs: wholeNumber(0, 60_000).describe(
+  barrierMs: duration(0, 60_000, 'milliseconds').describe(
     'Longest time that SUBACK waits until the other nodes know the subscription.',
   ),
-  tombstoneSeconds: wholeNumber(60, 4_294_967_295).describe(
+  tombstoneSeconds: duration(60, 4_294_967_295).describe(
     'Time for which the removal of a retained message is remembered, so that a node that was away does not bring it back.',
   ),
 }

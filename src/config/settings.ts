@@ -5,7 +5,7 @@ import { definedOnly } from '../platform/defined-only.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'
-import { keysOf, type ConfigKey } from './keys.ts'
+import { keysOf, type ConfigKey, plainValues } from './keys.ts'
 import { flagKeys } from './overrides.ts'
 import { valueAt } from './readings.ts'
 import { splitPassword } from './replica.ts'
@@ -47,7 +47,7 @@ export function settingsWithSecrets(config: Config, given: GivenSources, withLin
     return line === undefined ? source : `${source}:${line}`
   }
   const bySection = new Map<string, Setting[]>()
-  for (const setting of leavesOf(file?.written ?? {}, [], sourceOf)) {
+  for (const setting of leavesOf(plainValues(file?.written ?? {}), [], sourceOf)) {
     const section = sectionOf(setting.key)
     bySection.set(section, joined(bySection.get(section), setting))
   }
@@ -133,7 +133,7 @@ function overrideOf({ key, schema, flag, variable }: ConfigKey, given: GivenSour
   if (byFlag !== undefined) return { key, value: byFlag, source: flag! }
   const text = variable && given.env[variable]
   if (!text) return undefined
-  return { key, value: variableValue(text, schema.type), source: variable }
+  return { key, value: plainValues(variableValue(text, schema.type), key.split('.')), source: variable }
 }
 
 function variableValue(text: string, type: ConfigKey['schema']['type']): unknown {

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { wholeNumber } from '../api/fields.ts'
+import { size, wholeNumber } from '../api/fields.ts'
 import type { ConfiguredTenants, TenantSettings } from '../limits/tenants.ts'
 import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { object } from './schema-parts.ts'
@@ -13,7 +13,7 @@ const tenantLimitsShape = {
   subscriptions: count(0).describe('Subscriptions of all sessions together.'),
   queues: count(0).describe('Queues and streams that its clients create by subscribing.'),
   retainedMessages: count(0).describe('Retained messages.'),
-  retainedBytes: wholeNumber(0, 2 ** 40)
+  retainedBytes: size(0, 2 ** 40)
     .optional()
     .describe('Size of all retained messages together.'),
   rates: sendingSchema.optional().describe('What all clients of the tenant may send together.'),

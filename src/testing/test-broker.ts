@@ -1,6 +1,6 @@
 import type { Hooks } from '../access/hooks.ts'
 import { silentLog } from '../api/log-level.ts'
-import type { Limits } from '../limits/limits.ts'
+import { givenLimits, type LimitOptions } from '../config/options.ts'
 import type { Observer } from '../monitoring/observer.ts'
 import type { Log } from '../host.ts'
 import type { PublishOptions } from '../index.ts'
@@ -16,7 +16,7 @@ import { PublishedMessages, recorded, type RecordedMessage } from './messages.ts
 import { runBroker, type RunningBroker } from './running-broker.ts'
 
 export interface TestBrokerOptions extends Hooks {
-  readonly limits?: Partial<Limits>
+  readonly limits?: LimitOptions
   /** The broker's log. Default: none. */
   readonly log?: Log
 }
@@ -180,7 +180,8 @@ export class TestBroker {
   async start({ keepData = true }: StartOptions = {}): Promise<void> {
     if (this.#running !== undefined) throw new Error('start: the broker is running')
     if (!keepData) this.#disk = this.#emptyDisk()
-    const { limits = {}, log = silentLog } = this.#options
+    const { log = silentLog } = this.#options
+    const limits = givenLimits(this.#options.limits)
     const [tcp = 0, ws = 0] = this.#urls.map((url) => Number(new URL(url).port))
     this.#running = await runBroker({
       ...{ disk: this.#disk, clock: this.#clock, faults: this.#faults, observer: this.#observer },

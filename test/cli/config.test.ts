@@ -31,7 +31,7 @@ describe('config check', () => {
     expect([code, out]).toEqual([3, ''])
     expect(err.split('\n').slice(0, 2)).toEqual([
       `${path}:1:1: listners: unknown key, did you mean "listeners"?`,
-      `${path}:3:16: limits.packetBytes: must be a whole number from 128 to 268435460, not 3`,
+      `${path}:3:16: limits.packetBytes: must be a number of bytes or a size like 20M, from 128 to 268435460, not 3`,
     ])
     const json = await godwit(['config', 'check', path, '--json'], { env })
     expect([json.code, json.err]).toEqual([3, ''])

@@ -14,7 +14,7 @@ test('queues creates, changes, shows, purges and deletes a queue', async () => {
   expect(await run('queues add jobs --filter job/# --priorities --max-bytes 1K')).toContain('was created')
   expect(await run('queues add jobs --max-messages 3 --prefetch 5 --unset max-bytes')).toContain('was changed')
   expect(await run('queues add jobs --last-value', 2)).toContain('--last-value: is not possible together')
-  expect(await run('queues add jobs --ack-seconds soon', 2)).toContain('--ack-seconds: must be a whole number')
+  expect(await run('queues add jobs --ack-seconds soon', 2)).toContain('--ack-seconds: must be a number of seconds')
   expect(await run('queues add a/b', 2)).toContain('A name has')
   await publish(broker, 'job/a', '1', '9', '5')
   expect(await run('queues ls')).toMatch(/^jobs\tjob\/#\t3\t\d+\t0\t0\tfull\tapi\talone$/m)

@@ -10,7 +10,9 @@ import { fields } from '../../src/config/schema.ts'
 import { defaultStore } from '../../src/config/store.ts'
 import { errorText, type Given, load, pems } from './given.ts'
 
-const clusterNumberNames = Object.entries(fields.cluster).flatMap(([name, { type }]) => (type === 'number' ? name : []))
+const clusterNumberNames = Object.entries(fields.cluster).flatMap(([name, field]) =>
+  field.safeParse(1000).success ? name : [],
+)
 
 const urls = (config: Config): string[] => config.listeners.map(({ url }) => url)
 
@@ -46,7 +48,7 @@ test('memory: limited by the file, the control group or the machine; the limits 
   for (const [bad, why] of [
     [
       '{ limitBytes: 1000 }',
-      '1:23: memory.limitBytes: must be a whole number from 134217728 to 1099511627776, not 1000',
+      '1:23: memory.limitBytes: must be a number of bytes or a size like 500M, from 128M to 1T, not 1000',
     ],
     ['{ limitByte: 1000 }', '1:11: memory.limitByte: unknown key, did you mean "limitBytes"?'],
     ['5', '1:9: memory: must be a map with limitBytes, not 5'],

@@ -25,8 +25,8 @@ test.each([
   ['queues: { a: { filter: $share/g/x } }', 'must not be a shared subscription'],
   ['queues: { a: { filter: $tenant/north/x } }', 'must not name topics of tenants'],
   ['queues: { a: { priorities: true, lastValue: true } }', 'not possible together with priorities'],
-  ['queues: { a: { key: "level:0" } }', 'queues.a.key: must be topic, level:N'],
-  ['streams: { a: { key: "levels[1]" } }', 'not "levels[1]"'],
+  ['queues: { a: { key: "level:0" } }', 'queues.a.key: must be topic, levels[N]'],
+  ['streams: { a: { key: "levels[-1]" } }', 'not "levels[-1]"'],
   ['streams: { a: plant/# }', 'not "plant/#"'],
   ['outputs: { a: { filter: a, to: "kafka://host/t", key: "level:2" } }', '"level:2": is not a valid'],
   ['outputs: { a: { filter: a, to: "https://host/", key: sesame } }', 'a text that may be secret'],
@@ -65,6 +65,8 @@ test.each([
   [{ filter: 'plant/+', key: 'level:2' }, /^$/],
   [{ filter: 'plant/#', key: 'level:3' }, /^$/],
   [{ filter: ['a/+', { topic: 'b/+' }], key: 'level:1' }, /^$/],
+  [{ filter: 'plant/+', key: 'levels[0]' }, /is always "plant".*the first level is levels\[0\]/],
+  [{ filter: 'plant/+', key: 'levels[1]' }, /^$/],
   [{ key: 'level:3' }, /^$/],
 ])('the warnings for %j are %s', (s, expected) => {
   expect(filterWarnings({ streams: { s } }).join()).toMatch(expected)

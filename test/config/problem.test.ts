@@ -65,12 +65,12 @@ const fileCases: readonly [file: string, errorText: string][] = [
     `${at('2:19')}limits.receiveMaximum: must be a whole number from 1 to 65535, not 65536`,
   ],
   [
-    'limits: { queueBytes: 16MiB }',
-    `${at('1:23')}limits.queueBytes: must be a whole number from 0 to 1099511627776, not "16MiB"`,
+    'limits: { queueBytes: 16min }',
+    `${at('1:23')}limits.queueBytes: must be a number of bytes or a size like 500M, from 0 to 1T, not "16min"`,
   ],
   [
     'limits: { queueBytes: 1.5 }',
-    `${at('1:23')}limits.queueBytes: must be a whole number from 0 to 1099511627776, not 1.5`,
+    `${at('1:23')}limits.queueBytes: must be a number of bytes or a size like 500M, from 0 to 1T, not 1.5`,
   ],
   ['limits:', `${at('1:8')}limits: must be a map of limits, not null`],
   ['allowPublic: yes', `${at('1:14')}allowPublic: must be true or false, not "yes"`],
@@ -98,7 +98,7 @@ const fileCases: readonly [file: string, errorText: string][] = [
   ['store: { segmentByte: 1 }', `${at('1:10')}store.segmentByte: unknown key, did you mean "segmentBytes"?`],
   [
     'store: { segmentBytes: 64 }',
-    `${at('1:24')}store.segmentBytes: must be a whole number from 1048576 to 1073741824, not 64`,
+    `${at('1:24')}store.segmentBytes: must be a number of bytes or a size like 500M, from 1M to 1G, not 64`,
   ],
   ['- url: tcp://127.0.0.1', `${at('1:1')}must be a map with keys such as listeners and data, not a list`],
   [
@@ -181,8 +181,8 @@ const environmentCases: readonly [env: Environment, errorText: string][] = [
   [{ GODWIT_DURABILITY: 'sync' }, 'GODWIT_DURABILITY: must be replicated, fsync, os, memory, not "sync"'],
   [{ GODWIT_OVERFLOW: 'drop' }, 'GODWIT_OVERFLOW: must be drop-oldest, drop-newest, reject, not "drop"'],
   [
-    { GODWIT_STORE_CACHE_BYTES: '16MiB' },
-    'GODWIT_STORE_CACHE_BYTES: must be a whole number from 1048576 to 68719476736, not "16MiB"',
+    { GODWIT_STORE_CACHE_BYTES: '16min' },
+    'GODWIT_STORE_CACHE_BYTES: must be a number of bytes or a size like 500M, from 1M to 64G, not "16min"',
   ],
   [
     { GODWIT_STORE_CACHEBYTES: '1' },
@@ -222,7 +222,7 @@ const clusterCases: readonly [Given, string][] = [
   ],
   [
     { file: 'cluster: { node: a, listen: 127.0.0.1:1, barrierMs: -1 }' },
-    `${at('1:53')}cluster.barrierMs: must be a whole number from 0 to 60000, not -1`,
+    `${at('1:53')}cluster.barrierMs: must be a number of milliseconds or a time like 500ms, in whole milliseconds from 0s to 1m, not -1`,
   ],
   [
     { flags: { ...whole, join: ['10.0.0.1', '10.0.0.2:0', '10.0.0.3:65536', '[10.0.0.4]:1'] } },
@@ -250,8 +250,8 @@ const clusterCases: readonly [Given, string][] = [
     '--join-token: the token needs a node of the cluster: --join HOST:PORT, GODWIT_CLUSTER_JOIN or cluster.join',
   ],
   [
-    { flags: whole, env: { GODWIT_CLUSTER_ABSENT_OWNER: 'never', GODWIT_CLUSTER_HANDOFF_BYTES: '1GB' } },
-    'GODWIT_CLUSTER_ABSENT_OWNER: must be wait, fresh, not "never"\nGODWIT_CLUSTER_HANDOFF_BYTES: must be a whole number from 0 to 1099511627776, not "1GB"',
+    { flags: whole, env: { GODWIT_CLUSTER_ABSENT_OWNER: 'never', GODWIT_CLUSTER_HANDOFF_BYTES: '1Gbit' } },
+    'GODWIT_CLUSTER_ABSENT_OWNER: must be wait, fresh, not "never"\nGODWIT_CLUSTER_HANDOFF_BYTES: must be a number of bytes or a size like 500M, from 0 to 1T, not "1Gbit"',
   ],
   [{ flags: whole }, 'no error'],
 ]

@@ -36,7 +36,7 @@ describe('reports errors', () => {
     ],
     [
       'rates: { user: { bytesPerSecond: 0 } }',
-      `${at('34', '.user.bytesPerSecond')}must be a whole number from 1 to 1099511627776, not 0`,
+      `${at('34', '.user.bytesPerSecond')}must be a number of bytes per second or a size like 500M, from 1 to 1T, not 0`,
     ],
     ['rates: { user: { bytesBurst: 5 } }', `${at('30', '.user.bytesBurst')}5: needs bytesPerSecond beside it`],
   ] as const)

@@ -75,7 +75,7 @@ test.each([
   ['replica: { password: secret }', 'replica.password: unknown key'],
   ['replica: { schema: a-b }', 'replica.schema: must be a name'],
   ['replica: { whenUnreachable: wait }', 'replica.whenUnreachable: must be reject, continue'],
-  ['replica: { timeoutSeconds: 0 }', 'replica.timeoutSeconds: must be a whole number'],
+  ['replica: { timeoutSeconds: 0 }', 'replica.timeoutSeconds: must be a number of seconds'],
   ['replica: { url: "postgres://db", passwordFile: none }', 'replica.passwordFile: cannot read etc/none'],
   ['replica: { url: "postgres://db", passwordFile: two }', 'must have one line'],
   [`${replica}durability: memory`, 'a replica needs a store'],

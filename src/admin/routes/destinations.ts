@@ -4,6 +4,7 @@ import {
   type SourceDetails,
   workQueueContract,
 } from '../../api/destinations.ts'
+import { plainSettings } from '../../api/destination-settings.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { bind, type Handlers, type Route } from '../route.ts'
 import { peek } from '../destinations/peek.ts'
@@ -41,6 +42,7 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
     },
     set: {
       hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node, body.partitions),
+      forwardedBody: plainSettings,
       handle: ({ path, body }) => admin.declare(path.name, body),
       async complete(first: SourceDetails, { path, call }) {
         if (first.partitionCount === undefined) return first

@@ -1,4 +1,4 @@
-import { storedOutputContract } from '../../api/stored-outputs.ts'
+import { storedOutputContract, withEarlierSpellings } from '../../api/stored-outputs.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { OutputControl } from '../../outputs/control.ts'
 import { OutputDrafts } from '../outputs/drafts.ts'
@@ -23,11 +23,19 @@ export function storedOutputRoutes(
       if (query.after) await changes.untilForwarded(path.name)
       return changes.stateOf(path.name, query.connector)
     },
-    create: { hosts: ({ body }) => hosts({ path: body }), handle: ({ body, call }) => changes.create(body, call) },
-    update: { hosts, handle: ({ path, body, call }) => changes.update({ ...body, ...path }, call) },
+    create: {
+      hosts: ({ body }) => hosts({ path: body }),
+      forwardedBody,
+      handle: ({ body, call }) => changes.create(body, call),
+    },
+    update: { hosts, forwardedBody, handle: ({ path, body, call }) => changes.update({ ...body, ...path }, call) },
     remove: { hosts, handle: ({ path, call }) => changes.remove(path.name, call) },
     preview: ({ body, call }) => drafts.preview(body, call),
     checkTable: ({ body }) => drafts.table({ ...body, creates: false }),
     createTable: ({ body }) => drafts.table({ ...body, creates: true }),
   })
+}
+
+function forwardedBody(sent: { readonly definition: object }): object {
+  return { ...sent, definition: withEarlierSpellings(sent.definition) }
 }

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { size } from '../../api/destination-settings.ts'
-import { nodeName, plainFilter } from '../../api/fields.ts'
-import { parseDuration } from '../../api/units.ts'
+import { storedSize } from '../../api/destination-settings.ts'
+import { durationWithUnit, nodeName, plainFilter } from '../../api/fields.ts'
+import { plainAmounts } from '../../api/units.ts'
 import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
 import { isTenantName, isTenantTopic, tenantNameRule } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
@@ -16,7 +16,6 @@ import type { EntryContext } from './kind.ts'
 
 // What the entries of `outputs` and `bridges` have in common.
 
-const keepRule = 'must be a time like 0s, 10m, 1h or 7d, up to 36500d'
 const tenantRule = `must be a name of ${tenantNameRule}`
 
 export const outputFilter = plainFilter.refine((filter) => !isTenantTopic(filter), 'must not name topics of tenants')
@@ -27,15 +26,12 @@ export const bufferShape = {
     .refine(isTenantName, tenantRule)
     .optional()
     .describe('Tenant whose topics and streams are meant. Default: those outside of tenants.'),
-  maxBytes: size.prefault('1G').describe('Largest size of the messages that wait, like `500M` or `2G`.'),
+  maxBytes: storedSize.prefault('1G').describe('Largest size of the messages that wait, like `500M` or `2G`.'),
   overflow: z
     .enum(['reject', 'drop-oldest'], 'must be reject, drop-oldest')
     .default('reject')
     .describe('At `maxBytes`, `reject` refuses new messages and `drop-oldest` removes the oldest ones.'),
-  keep: z
-    .string(keepRule)
-    .transform(parseDuration)
-    .refine((seconds) => seconds <= 36_500 * 86_400, keepRule)
+  keep: durationWithUnit(0)
     .prefault('1h')
     .describe('Time for which confirmed messages stay available for a rewind, while there is room.'),
   node: nodeName.optional().describe('Node that runs it. Default: the cluster selects one.'),
@@ -85,10 +81,10 @@ export class Entry implements EntryContext {
     this.each = list && elementsOf(list)
   }
 
-  /** The entry as written, and the files that were read for it so far. */
+  /** The entry as written, without the spelling of units, and the files that were read for it so far. */
   get fingerprint(): string {
     const written = this.#path.reduce((map, key) => (map as Record<string, unknown>)[key], this.#sources.file.written)
-    return JSON.stringify([written, this.#texts])
+    return JSON.stringify([plainAmounts(written as object), this.#texts])
   }
 
   // Kinds may take these functions from the object, so they are fields.

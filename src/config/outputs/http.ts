@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { wholeNumber } from '../../api/fields.ts'
+import { duration } from '../../api/fields.ts'
 import type { HttpTarget } from '../../outputs/http/http-sink.ts'
 import { version } from '../../version.ts'
 import { isHeader, parseHeaders } from '../http-headers.ts'
@@ -29,7 +29,7 @@ export const httpShape = {
   ca: fileName
     .optional()
     .describe('Authorities for the certificate of the server (PEM), in place of those of the system.'),
-  timeoutMs: wholeNumber(100, 600_000)
+  timeoutMs: duration(100, 600_000, 'milliseconds')
     .default(30_000)
     .describe('Time for an answer, after which the request is repeated.'),
   strictOrder: z

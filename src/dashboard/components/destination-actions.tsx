@@ -32,7 +32,7 @@ const settings: Readonly<Record<string, Setting>> = {
     options: ['least-in-flight', 'round-robin', 'key', 'single-active'],
   },
   partitions: { label: 'Partitions', isNumber: true },
-  key: { label: 'Message key', example: 'level:2' },
+  key: { label: 'Message key', example: 'levels[1]' },
   priorities: { label: 'Priorities', only: 'queue', options: flag },
   lastValue: { label: 'Only the last value of a key', only: 'queue', options: flag },
   compact: { label: 'Only the last value of a key', only: 'stream', options: flag },

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { definitionSections } from '../../../api/configuration.ts'
+import { plainValues } from '../../../config/keys.ts'
 
 /** What the store of a running broker has. */
 export const storedSections = ['storedUsers', 'storedRules', 'bans', 'storedOutputs'] as const
@@ -24,14 +25,16 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
 /** The changes that turn `from` into `to`. */
 export function changesBetween(from: DefinitionsFile, to: DefinitionsFile): DefinitionChange[] {
   return sections.flatMap((section) =>
-    differences(from[section], to[section]).map((difference): DefinitionChange => {
-      const { before, after } = difference
-      return {
-        action: before === undefined ? 'add' : after === undefined ? 'remove' : 'change',
-        section,
-        ...difference,
-      }
-    }),
+    differences(from[section], to[section])
+      .filter((difference) => !isOnlySpelling(section, difference))
+      .map((difference): DefinitionChange => {
+        const { before, after } = difference
+        return {
+          action: before === undefined ? 'add' : after === undefined ? 'remove' : 'change',
+          section,
+          ...difference,
+        }
+      }),
   )
 }
 
@@ -49,7 +52,15 @@ export function detailOf({ action, before, after }: DefinitionChange): string {
     : ''
 }
 
-function differences(before: unknown, after: unknown): Pick<DefinitionChange, 'name' | 'before' | 'after'>[] {
+type Difference = Pick<DefinitionChange, 'name' | 'before' | 'after'>
+
+function isOnlySpelling(section: keyof DefinitionsFile, { name, before, after }: Difference): boolean {
+  if (name === undefined) return false
+  const path = [section === 'storedOutputs' ? 'outputs' : section, name]
+  return isDeepStrictEqual(plainValues(before, path), plainValues(after, path))
+}
+
+function differences(before: unknown, after: unknown): Difference[] {
   if (isDeepStrictEqual(before, after)) return []
   const [from, to] = [before ?? {}, after ?? {}]
   if (!isRecord(from) || !isRecord(to)) return [{ name: undefined, before, after }]

@@ -2,8 +2,13 @@ import { parseJson } from '../../../platform/attempt.ts'
 import { type Command, Option } from 'commander'
 import { z } from 'zod'
 import { api } from '../../../api/index.ts'
-import { definitionSchemas, settingShapes, type DestinationKind } from '../../../api/destination-settings.ts'
-import { flagName } from '../../../api/units.ts'
+import {
+  definitionSchemas,
+  plainSettings,
+  settingShapes,
+  type DestinationKind,
+} from '../../../api/destination-settings.ts'
+import { flagName, unitOfKey } from '../../../api/units.ts'
 import { filterWarnings } from '../../../config/filter-warnings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
 import { note, usageError, type Io } from '../io.ts'
@@ -49,7 +54,7 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   if (issue) throw usageError(`--${flagName(String(issue.path[0]))}: ${escapeControls(issue.message)}`)
   for (const [[, , key], warning] of filterWarnings({ [`${kind}s`]: { settings } }, 'repeat the flag'))
     note(io, `warning: --${String(key)}: ${escapeControls(warning)}`)
-  const { node, state, partitions } = await client.call(routes.set, { ...settings, name })
+  const { node, state, partitions } = await client.call(routes.set, { ...plainSettings(settings), name })
   if (state === 'pending')
     return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
   note(
@@ -83,7 +88,8 @@ function optionsOf(key: string, field: z.ZodType): readonly Option[] {
   const text = preset === undefined ? sentence : `${sentence} (default: ${JSON.stringify(preset)})`
   if (type === 'boolean') return [new Option(`--${name}`, text), new Option(`--no-${name}`, `turns --${name} off`)]
   if (type === 'integer') return [new Option(`--${name} <number>`, text).argParser((given) => Number(given || NaN))]
-  const option = new Option(`--${name} <${placeholders[key] ?? name}>`, text)
+  const placeholder = unitOfKey(key) === 'seconds' ? 'time' : (placeholders[key] ?? name)
+  const option = new Option(`--${name} <${placeholder}>`, text)
   return [choices ? option.choices(choices.map(String)) : option]
 }
 
