@@ -11,7 +11,7 @@ export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'http'] as
 export type AuthStep = (typeof authOrder)[number]
 
 /** What happens when a user connects with the client id of another user. */
-const sameClientIds = ['refuse', 'separate'] as const
+const sameClientIds = ['refuse', 'separate', 'takeover'] as const
 export type SameClientId = (typeof sameClientIds)[number]
 
 const claim = z.string('must be the name of a claim').refine(isName, 'must be the name of a claim')
@@ -123,10 +123,10 @@ export const authSchema = object(
     }),
     http: http.optional().describe('Log-in that an HTTP service decides.'),
     sameClientId: z
-      .enum(sameClientIds, `must be ${sameClientIds.join(' or ')}`)
+      .enum(sameClientIds, `must be ${sameClientIds.join(', ')}`)
       .default('refuse')
       .describe(
-        'What happens when a user connects with the client id of another user: `refuse` denies it, `separate` gives each user client ids of their own.',
+        'What happens when a user connects with the client id of another user: `refuse` denies it, `separate` gives each user client ids of their own, and `takeover` gives it the session, as Mosquitto does.',
       ),
   },
   'a map with users, mosquitto, jwt, certificate, scram or http',
@@ -137,6 +137,10 @@ export const listenerAuthSchema = object(
   {
     mosquitto: mosquitto.optional().describe('Files of Mosquitto for this listener.'),
     certificate: certificate.optional().describe('Log-in with a client certificate. Needs `tls.requestCert`.'),
+    sameClientId: z
+      .enum(['refuse', 'takeover'], 'must be refuse or takeover')
+      .optional()
+      .describe('As `auth.sameClientId`, for the clients of this listener. Default: `refuse`.'),
   },
   'a map with mosquitto or certificate, or {}',
 )

@@ -68,7 +68,9 @@ const tls = object(
       }),
     ciphers: nonEmptyText
       .optional()
-      .describe('Cipher suites for TLS 1.2, in the syntax of OpenSSL. Default: `ECDHE+AESGCM:ECDHE+CHACHA20`.'),
+      .describe(
+        'Cipher suites for TLS 1.2, in the syntax of OpenSSL. Default: ECDHE with AES-GCM or ChaCha20, and for older clients also AES-CBC, DHE and RSA key exchange.',
+      ),
     requestCert: offByDefault.describe('Requires a certificate from every client. Needs `ca`.'),
     crl: z
       .array(fileName, 'must be a list')

@@ -33,7 +33,7 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
 /** Default limits that depend on the memory limit: at most a quarter of it for each kind of message, and half for sessions. */
 export function limitsWithin(
   limitBytes: number,
-  { retainedBytes, deduplicationIds }: Limits,
+  { packetBytes, deduplicationIds }: Limits,
   heapBytes = Infinity,
 ): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
@@ -41,7 +41,9 @@ export function limitsWithin(
   const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
   return {
     transactionBytesTotal: Math.floor(limitBytes / 8),
-    retainedBytes: Math.min(retainedBytes, inHeap),
+    // One packet may take all the memory for incomplete packets. Outputs and the admin API turn payloads into strings.
+    packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 8)),
+    retainedBytes: inHeap,
     deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     delayedBytes: Math.floor(limitBytes / 8),
     deadLetterBytes: quarter,

@@ -37,7 +37,7 @@ const million = 1_000_000
 // wrong units.
 const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   packetBytes: size(128, 268_435_460).describe(
-    'Largest packet that a client may send. MQTT 5 clients are told this limit.',
+    'Largest packet that a client may send. MQTT 5 clients are told this limit. The default is an eighth of `memory.limitBytes` or of the heap where that is less.',
   ),
   packetBytesBeforeConnect: size(128, 268_435_460).describe(
     'Largest packet that a client may send before its CONNECT has been accepted.',
@@ -71,7 +71,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Most messages that wait in the queue of one session. By default 1000 may wait in memory, and those on disk are not counted.',
   ),
   queueBytes: size(0, tebibyte).describe(
-    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 16 MiB may be in memory, and messages on disk are not counted.',
+    'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 512 MiB may be in memory, and messages on disk are not counted.',
   ),
   queueBytesTotal: size(0, tebibyte).describe(
     'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, in which a message on disk counts 32 bytes.',
@@ -83,20 +83,20 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Most memory for all sessions with their subscriptions and wills, consumers and stored offsets. It is estimated. The default is half of `memory.limitBytes` or of the heap, whichever is less.',
   ),
   sessionExpirySeconds: duration(0, 4_294_967_295).describe(
-    'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time.',
+    'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time. The default means no limit.',
   ),
   keepAliveSeconds: duration(1, 65_535).describe(
     'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
   ),
   unsentBytes: size(1024, tebibyte).describe(
-    'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped and others stay in the queue.',
+    'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped. Others stay in the queue from 1 MiB on. All clients together may use a quarter of `memory.limitBytes` beyond their first MiB.',
   ),
   stallSeconds: duration(1, 86_400).describe('Time after which a client is disconnected if its socket takes no data.'),
   retainedMessages: wholeNumber(0, 1000 * million).describe(
     'Most retained messages in the broker, without its own `$SYS` topics.',
   ),
   retainedBytes: size(0, tebibyte).describe(
-    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` or a third of the heap where that is less.',
+    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` or a third of the heap, whichever is less.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',

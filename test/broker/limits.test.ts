@@ -69,6 +69,7 @@ test('defaults', () => {
     deduplicationIds: 186_413,
   })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
+    packetBytes: Math.min(defaultLimits.packetBytes, 64 * mebibyte),
     transactionBytesTotal: 64 * mebibyte,
     retainedBytes: 128 * mebibyte,
     deduplicationIds: 745_654,

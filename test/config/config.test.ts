@@ -41,7 +41,7 @@ test('memory: limited by the file, the control group or the machine; the limits 
   }
   expect(of({})).toEqual([undefined, 1024, 256])
   expect(of({ memory: { bytes: 1000 * mebibyte, isGroupLimit: true } })).toEqual([850, 212.5, 212.5])
-  expect(of({ memory: { bytes: 24_000 * mebibyte, isGroupLimit: false } })).toEqual([12_000, 3000, 256])
+  expect(of({ memory: { bytes: 24_000 * mebibyte, isGroupLimit: false } })).toEqual([12_000, 3000, 3000])
   const file = 'memory: { limitBytes: 268435456 }'
   expect(of({ file, memory: { bytes: 2 ** 40, isGroupLimit: false } })).toEqual([256, 64, 64])
   expect(of({ file: `${file}\nlimits: { deadLetterBytes: 1048576 }` })).toEqual([256, 1, 64])
