@@ -1,25 +1,26 @@
 // Compares kcat with pipelined MQTT on a stream, with records of 100 bytes and the broker on one core. Both wait for the sync.
-// Usage: node bench/kafka.mjs [ROUNDS]. Needs kcat.
-import { writeFileSync } from 'node:fs'
+// With `volume`, it instead writes 1 GB to a topic that a client has created with the defaults, restarts the broker, and compares
+// every record that it reads back.
+// Usage: node bench/kafka.mjs [ROUNDS | volume]. Needs kcat.
+import { randomBytes } from 'node:crypto'
+import { appendFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { freePorts, processorNs, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
+import { Kafka } from 'kafkajs'
+import { freePorts, memoryOf, processorNs, removeFolder, runToEnd, startServer, temporaryFolder } from './processes.mjs'
 
 const messages = 1_000_000
 const payloadBytes = 100
-const rounds = Number(process.argv[2] ?? 5)
 const here = (name) => fileURLToPath(new URL(name, import.meta.url))
 const lines = path.join(temporaryFolder(), 'lines')
-writeFileSync(lines, `${'x'.repeat(payloadBytes)}\n`.repeat(messages))
 
 async function run(command) {
-  const { code, stdout, stderr } = await runToEnd(1, command, 120, { PAYLOAD_BYTES: payloadBytes })
-  if (code !== 0) throw new Error(`${command[0]} has failed: ${stderr}`)
+  const { code, stdout, stderr } = await runToEnd(1, command, 600, { PAYLOAD_BYTES: payloadBytes })
+  if (code !== 0) throw new Error(`${command[0]} has failed: ${stderr || stdout}`)
   return stdout
 }
 
-async function round() {
-  const folder = temporaryFolder()
+async function startBroker(folder) {
   const [port, kafkaPort] = await freePorts(2)
   const listeners = [{ url: `kafka://127.0.0.1:${kafkaPort}` }, { url: `tcp://127.0.0.1:${port}` }]
   writeFileSync(
@@ -37,7 +38,12 @@ async function round() {
     '--log-level',
     'warn',
   ]
-  const { pid, stop } = await startServer(0, start, port, folder)
+  return { ...(await startServer(0, start, port, folder)), port, kafkaPort }
+}
+
+async function round() {
+  const folder = temporaryFolder()
+  const { pid, stop, port, kafkaPort } = await startBroker(folder)
   const job = { protocol: 'mqtt', kind: 'stream', name: 'log', window: 1000, prefetch: 1000, port, pid, messages }
   const mqtt = async (roles) =>
     JSON.parse(await run([process.execPath, here('queues.load.mjs'), JSON.stringify({ ...job, ...roles })]))
@@ -66,9 +72,37 @@ async function round() {
   return figures
 }
 
-const results = []
-while (results.length < rounds) results.push(await round())
-for (const name of Object.keys(results[0])) {
-  const median = (field) => Math.round(results.map((one) => one[name][field]).sort((a, b) => a - b)[rounds >> 1])
-  console.log(`${name}: ${median('perSecond')} a second, ${median('brokerNs')} ns of the broker's CPU for each`)
+async function compareRates(rounds) {
+  writeFileSync(lines, `${'x'.repeat(payloadBytes)}\n`.repeat(messages))
+  const results = []
+  while (results.length < rounds) results.push(await round())
+  for (const name of Object.keys(results[0])) {
+    const median = (field) => Math.round(results.map((one) => one[name][field]).sort((a, b) => a - b)[rounds >> 1])
+    console.log(`${name}: ${median('perSecond')} a second, ${median('brokerNs')} ns of the broker's CPU for each`)
+  }
 }
+
+async function checkVolume() {
+  const randomLine = () => `${randomBytes(750).toString('base64')}\n`
+  for (let count = 0; count < messages; count += 1000)
+    appendFileSync(lines, Array.from({ length: 1000 }, randomLine).join(''))
+  const folder = temporaryFolder()
+  const peakOf = ({ pid }) => `${Math.round(memoryOf(pid).peakBytes / 2 ** 20)} MiB`
+
+  const first = await startBroker(folder)
+  const address = `127.0.0.1:${first.kafkaPort}`
+  const admin = new Kafka({ brokers: [address] }).admin()
+  await admin.createTopics({ topics: [{ topic: 'volume' }] })
+  await admin.disconnect()
+  await run(['kcat', '-P', '-b', address, '-t', 'volume', '-X', 'enable.idempotence=true', '-l', lines])
+  console.log(`${messages} records of 1000 bytes are confirmed; the broker's peak memory is ${peakOf(first)}`)
+  await first.stop()
+
+  const second = await startBroker(folder)
+  await run(['sh', '-c', `kcat -C -q -e -b 127.0.0.1:${second.kafkaPort} -t volume -o beginning | cmp - "$0"`, lines])
+  console.log(`all are returned unchanged and in order after a restart; the broker's peak memory is ${peakOf(second)}`)
+  await second.stop()
+}
+
+if (process.argv[2] === 'volume') await checkVolume()
+else await compareRates(Number(process.argv[2] ?? 5))

@@ -63,6 +63,8 @@ export interface StreamDefinition extends CommonDefinition {
   readonly compactAfterSeconds: number
   /** At `maxBytes` it refuses messages, because the oldest may be the only ones of their keys. */
   readonly keepsKeys?: boolean | undefined
+  /** The Kafka client that has created it has asked for `maxBytes`. See `withoutImpliedSize`. */
+  readonly hasRetentionBytes?: true | undefined
 }
 
 /** The stream that an output has for itself. */

@@ -5,13 +5,22 @@ import type { FormerFilters } from './former-filters.ts'
 import { filterOfUser, type FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
+import { sizeOf } from './log/message-log.ts'
 import { isTombstone } from './log/record-form.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
 import { filterOfRoom } from './output/buffer-rooms.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { baseAddress, destinationKey, filtersOf, partitionIndex, partitionTopic, topicOfAddress } from './address.ts'
+import {
+  baseAddress,
+  destinationKey,
+  filtersOf,
+  partitionIndex,
+  partitionTopic,
+  shownAddress,
+  topicOfAddress,
+} from './address.ts'
 import type { Definition } from './definition.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
@@ -19,7 +28,7 @@ import { isPartitioned } from '../message/sender-note.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import { anonymous, type Quota, type Share } from '../store/quotas.ts'
+import { anonymous, type Quota, type Share, shareUsedUp } from '../store/quotas.ts'
 import { isClockSet } from '../store/store-time.ts'
 import { MessageStream, type StreamContext } from './stream/stream.ts'
 import type { Directory } from './remote/directory.ts'
@@ -48,6 +57,8 @@ export interface HostContext {
 }
 
 const maxRuns = 256
+/** Tombstones may enlarge a stream by this part after its share is used up. */
+const tombstoneMargin = 1 / 32
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
 /**
@@ -71,6 +82,8 @@ export class HostedDestination extends InternalSubscriber {
   #share: Share | undefined = undefined
   #isOfClient = false
   #isFull = false
+  /** `#countedBytes` when its share was found to be used up. Undefined: the share has room. */
+  #bytesAtFullShare: number | undefined = undefined
   /** At the last `checkRank`. */
   #hasRival = false
   #usedMs: number
@@ -106,11 +119,19 @@ export class HostedDestination extends InternalSubscriber {
     return { ...grant, subscriber: this, subscriptionIds: undefined, own: undefined, group: undefined }
   }
 
-  /** A compacted stream takes tombstones above its own limit, because nothing else makes room in it. */
-  refuses(batch: readonly Message[]): boolean {
-    const { definition } = this.state
-    const makesRoom = (): boolean => definition.kind === 'stream' && definition.compact && batch.every(isTombstone)
-    return this.#isFull && (this.#share?.isFull !== false || !makesRoom())
+  /** Why it has no room for a batch. Undefined: it takes the batch. */
+  refusalOf(batch: readonly Message[]): string | undefined {
+    // Other partitions may have filled or freed the share since the last tick.
+    this.checkFull()
+    if (!this.#isFull || this.#takesAsTombstones(batch)) return undefined
+    const why = this.usedUpShare ?? 'it has reached its maxBytes (retention.bytes)'
+    return `${shownAddress(this.destination.address)} is full: ${why}`
+  }
+
+  /** Names the share of the space for queues and streams that it lacks. Undefined: the share has room. */
+  get usedUpShare(): string | undefined {
+    if (this.#bytesAtFullShare === undefined) return undefined
+    return shareUsedUp(this.shareOwner, this.#context.space.key)
   }
 
   /** It refuses messages. */
@@ -264,6 +285,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#countBytes()
     // A full disk refuses all messages, with its own reason.
     const lacksSpace = share.isFull && !this.#context.parts.store.full
+    this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
     const takesMessages = this.subscriptions.size > 0 && this.state.arrival === undefined
     this.#setFull(takesMessages && (lacksSpace || this.destination.rejects))
@@ -272,6 +294,14 @@ export class HostedDestination extends InternalSubscriber {
   /** Leaves a margin, because space is freed only at the end of a turn. */
   isSpaceShort(): boolean {
     return this.#context.parts.store.full || this.#share?.hasRoom(this.#countedBytes / 4) === false
+  }
+
+  /** A full compacted stream takes tombstones, because they make room in it. */
+  #takesAsTombstones(batch: readonly Message[]): boolean {
+    const { definition } = this.state
+    if (definition.kind !== 'stream' || !definition.compact || !batch.every(isTombstone)) return false
+    const bytes = batch.reduce((sum, message) => sum + sizeOf(message), this.#countedBytes)
+    return bytes <= (this.#bytesAtFullShare ?? Infinity) * (1 + tombstoneMargin)
   }
 
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */

@@ -98,8 +98,7 @@ export class PublishBatch {
     const { store, limits } = this.#parts
     if (messages.some(({ payloadLength }) => payloadLength > limits.payloadBytes)) return payloadTooLarge
     if (store.full) return noRoom(whyFull(store))
-    if (hosted.refuses(messages)) return noRoom(`${messages[0]!.topic.shown} is full`)
-    const why = sequence && hosted.destination.producers!.makeRoom(owner, sequence)
+    const why = hosted.refusalOf(messages) ?? (sequence && hosted.destination.producers!.makeRoom(owner, sequence))
     return why === undefined ? undefined : noRoom(why)
   }
 

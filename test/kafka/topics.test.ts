@@ -130,15 +130,7 @@ test.each([
   [{ partitions: 257 }, ErrorCode.invalidPartitions],
   [{ replicationFactor: 3 }, ErrorCode.invalidReplicationFactor],
   [{ assignments: [{ brokerIds: [1] }] }, ErrorCode.invalidReplicaAssignment],
-  [
-    {
-      configs: [
-        { name: 'retention.bytes', value: '-1' },
-        { name: 'retention.ms', value: '1' },
-      ],
-    },
-    ErrorCode.invalidConfig,
-  ],
+  [{ configs: [{ name: 'retention.bytes', value: '-2' }] }, ErrorCode.invalidConfig],
   [{ configs: [{ name: 'min.insync.replicas', value: '2' }] }, ErrorCode.invalidConfig],
   [{ configs: [{ name: 'other', value: '1' }] }, ErrorCode.invalidConfig],
   [{ name: '..' }, ErrorCode.invalidTopic],
@@ -224,19 +216,6 @@ test('changes of topics and their refusals are audited', () => {
     { event: 'administration', action: 'delete' },
     { event: 'refused', topic: '$stream/file' },
   ])
-})
-
-test('a topic without a retention limit refuses records when it is full', () => {
-  const { cluster, connect } = start(['a'])
-  cluster.machine('a').broker.parts.limits.clientQueueBytes = 1500
-  const { client } = connect('a')
-  const configs = [{ name: 'retention.bytes', value: '-1' }]
-  client.call(createTopics, { topics: [{ name: 's', configs }] })
-  const put = (key: string): number => produced(client, encodeBatch([{ key, value: 'v'.repeat(1000) }])).errorCode
-  expect(['a', 'b', 'c'].map(put)).toEqual([none, none, ErrorCode.notEnoughReplicas])
-  expect(fetched(client).records).toHaveLength(2)
-  const { resources } = client.call(describeConfigs, { resources: [{ type: 2, name: 's', keys: ['retention.bytes'] }] })
-  expect(resources).toMatchObject([{ configs }])
 })
 
 test('a topic that is created again has another id', () => {

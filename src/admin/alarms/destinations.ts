@@ -2,7 +2,7 @@ import type { AlarmNames } from '../../api/status.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
-import type { Destination } from '../../destinations/destination.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
@@ -14,6 +14,16 @@ import { Increases, Lasting, RecentEvents } from './recent.ts'
 const retentionRemedy =
   'start the reader or make it faster, raise maxAge, maxMessages or maxBytes of the stream, or remove a group that ' +
   'nobody uses (godwit streams rm NAME --group GROUP)'
+const fullQueueRemedies = {
+  ownLimit: 'add consumers, or raise maxMessages and maxBytes of the queue',
+  share: 'consume or delete its messages, or add space',
+}
+/** Reading frees no space in a stream. */
+const fullStreamRemedies = {
+  ownLimit:
+    'raise or remove maxBytes of the stream (godwit streams add NAME --unset max-bytes), or delete keys with tombstones',
+  share: 'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add space',
+}
 
 /** Alarms for queues, streams and their consumers. */
 export class DestinationAlarms {
@@ -32,10 +42,11 @@ export class DestinationAlarms {
   }
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    for (const { destination, isFull } of this.#destinations.hosted.values()) {
+    for (const hosted of this.#destinations.hosted.values()) {
+      const { destination } = hosted
       // Buffers have the alarms of their outputs.
       if (destination.definition.kind === 'buffer') continue
-      if (isFull) yield full(destination)
+      if (hosted.isFull) yield full(hosted)
       if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
         yield* stalled(destination.dispatcher, destination.address, undefined)
       if (!(destination instanceof MessageStream)) continue
@@ -97,13 +108,15 @@ export class DestinationAlarms {
   }
 }
 
-function full({ address: source, rejects }: Destination): AlarmCause {
+function full({ destination, usedUpShare }: HostedDestination): AlarmCause {
+  const { address: source, rejects } = destination
+  const remedies = destination instanceof MessageStream ? fullStreamRemedies : fullQueueRemedies
   return {
-    ...{ alarm: 'limit', reason: 'queue-full', names: { source } },
+    alarm: 'limit',
+    reason: 'queue-full',
+    names: { source },
     text: `${source} is full, and refuses messages`,
-    remedy: rejects
-      ? 'add consumers, or raise maxMessages and maxBytes of the queue'
-      : 'it has used its share of the space for queues and streams: consume or delete its messages, or add space',
+    remedy: rejects || usedUpShare === undefined ? remedies.ownLimit : `${usedUpShare}: ${remedies.share}`,
   }
 }
 

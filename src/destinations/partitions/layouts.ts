@@ -6,6 +6,9 @@ import type { Table } from '../../store/tables/table.ts'
 import type { ClientDefinition } from '../definition.ts'
 import { noteAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
+import { withoutImpliedSize } from './implied-size.ts'
+
+type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'limits' | 'host'>
 
 /** What all nodes know of a partitioned queue or stream. */
 export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
@@ -37,7 +40,7 @@ const keptRows = 10_000
 export class Layouts {
   readonly channel: Channel
   readonly #rows: Table<LayoutRow>
-  readonly #parts: Pick<BrokerServices, 'clock' | 'cluster'>
+  readonly #parts: LayoutParts
   /** The revisions of the layouts that other nodes announce, by address and node. */
   readonly #elsewhere = new Map<string, Map<string, number>>()
 
@@ -46,7 +49,7 @@ export class Layouts {
    * @param frame gets the other frames of the channel, each of which begins with JSON
    */
   constructor(
-    parts: Pick<BrokerServices, 'clock' | 'cluster' | 'store'>,
+    parts: LayoutParts,
     adopted: () => void,
     frame: (node: string, head: unknown, rest: RecordReader) => void = () => {},
   ) {
@@ -55,7 +58,7 @@ export class Layouts {
     const adopt = (base: string, row: LayoutRow): void => {
       const own = this.#rows.get(base)
       if (own ? !replaces(row, own) : row.layout === undefined && this.size >= keptRows) return
-      this.#store(base, row)
+      this.#store(base, this.#upgraded(base, row) ?? row)
       if (row.layout ?? own?.layout) adopted()
     }
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
@@ -76,7 +79,11 @@ export class Layouts {
         if (value !== 0) adopt(base, row)
       },
     })
-    for (const entry of this.#rows) this.channel.announce(JSON.stringify(entry), 1)
+    for (const [base, row] of [...this.#rows]) {
+      const upgraded = this.#upgraded(base, row)
+      if (upgraded) this.#rows.set(base, upgraded)
+      this.channel.announce(JSON.stringify([base, upgraded ?? row]), 1)
+    }
   }
 
   get size(): number {
@@ -133,6 +140,23 @@ export class Layouts {
       if (layout !== undefined || clock.wall() < revision + deletionMs || !cluster.ready) continue
       if (this.channel.reachesAll() && !this.#elsewhere.has(base)) this.#store(base, undefined)
     }
+  }
+
+  /**
+   * Corrects a Kafka topic of 0.4.0. With the next revision, the result replaces the row on all nodes, also on those of 0.4.0, but never
+   * a later change or deletion that this node has missed. Undefined: the row stays.
+   */
+  #upgraded(base: string, row: LayoutRow): LayoutRow | undefined {
+    const { layout, revision } = row
+    if (layout?.origin !== 'client') return undefined
+    const { limits, host } = this.#parts
+    const definition = withoutImpliedSize(layout.definition, limits.clientQueueBytes)
+    if (definition === undefined) return undefined
+    host.log.info(
+      { address: base, maxBytes: layout.definition.maxBytes },
+      'the default size limit of a Kafka topic is removed: it now uses the share of its user',
+    )
+    return { ...row, revision: revision + 1, layout: { ...layout, definition } }
   }
 
   #store(base: string, row: LayoutRow | undefined): void {

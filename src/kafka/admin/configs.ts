@@ -1,6 +1,7 @@
 import { type StreamDefinition, streamDefaults } from '../../destinations/definition.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { cutText } from '../../message/own-text.ts'
+import type { TopicDefinition } from '../topics.ts'
 
 // Translates between the settings of a stream and the configuration of a Kafka topic.
 
@@ -10,10 +11,14 @@ export interface ConfigEntry {
 }
 
 const maxCompactionLagMs = 365 * 24 * 3600 * 1000
+/** Java programs also write `Long.MAX_VALUE` for no limit. */
+const unlimited = /^(-1|[1-9]\d{15,18})$/
 
-export function topicConfigs(definition: StreamDefinition, limits: Limits): ConfigEntry[] {
+export function topicConfigs(definition: TopicDefinition, limits: Limits): ConfigEntry[] {
   const { compact, compactAfterSeconds, maxAgeSeconds, maxBytes, maxMessages } = definition
-  const deletes = !definition.keepsKeys && (maxAgeSeconds ?? maxBytes ?? maxMessages) !== undefined
+  const hasRetention = (maxAgeSeconds ?? maxBytes ?? maxMessages) !== undefined
+  // A Kafka client can choose the policy `delete` without a retention.
+  const deletes = !definition.keepsKeys && (hasRetention || definition.incarnation !== undefined)
   return entriesOf({
     'cleanup.policy': compact ? (deletes ? 'compact,delete' : 'compact') : 'delete',
     'retention.ms': maxAgeSeconds === undefined ? -1 : maxAgeSeconds * 1000,
@@ -36,20 +41,19 @@ export function brokerConfigs(limits: Limits): ConfigEntry[] {
   })
 }
 
-/** @returns an error message for an entry that would have no effect, or is above a limit */
+/**
+ * A topic has only the retention that its entries ask for. Without one, its user's share of the disk limits it.
+ * @returns an error message for an entry that would have no effect, or is above a limit
+ */
 export function definitionFrom(configs: readonly ConfigEntry[], limits: Limits): StreamDefinition | string {
-  let definition: StreamDefinition = { ...streamDefaults, maxBytes: limits.clientQueueBytes }
+  let definition = streamDefaults
   for (const { name, value } of configs) {
     const change = value === null ? {} : changeOf(name, value, limits)
     if (typeof change === 'string') return `${cutText(name, 100)} ${change}`
     definition = { ...definition, ...change }
   }
   // In Kafka, retention applies only with the policy `delete`.
-  const onlyCompacts = configs.some(({ name, value }) => name === 'cleanup.policy' && value === 'compact')
-  if (onlyCompacts) return { ...definition, maxAgeSeconds: undefined, keepsKeys: true }
-  if (definition.keepsKeys && definition.maxAgeSeconds !== undefined)
-    return 'retention.bytes can be -1 only if retention.ms is -1'
-  return definition
+  return definition.keepsKeys ? { ...definition, maxAgeSeconds: undefined } : definition
 }
 
 function changeOf(name: string, value: string, limits: Limits): Partial<StreamDefinition> | string {
@@ -57,15 +61,13 @@ function changeOf(name: string, value: string, limits: Limits): Partial<StreamDe
   switch (name) {
     case 'cleanup.policy':
       if (!/^(compact|delete)(, ?(compact|delete))?$/.test(value)) return 'must be compact, delete or both'
-      return { compact: value.includes('compact') }
+      return { compact: value.includes('compact'), keepsKeys: !value.includes('delete') || undefined }
     case 'retention.ms':
-      if (value === '-1' || /^[1-9]\d{15,18}$/.test(value)) return { maxAgeSeconds: undefined }
+      if (unlimited.test(value)) return { maxAgeSeconds: undefined }
       return number > 0 ? { maxAgeSeconds: Math.ceil(number / 1000) } : 'must be -1 or positive'
     case 'retention.bytes':
-      // The size stays limited, but no record is deleted for it.
-      if (value === '-1') return { keepsKeys: true }
-      if (number > 0 && number <= limits.clientQueueBytes) return { maxBytes: number }
-      return `must be -1, or from 1 to ${limits.clientQueueBytes} (limits.clientQueueBytes)`
+      if (unlimited.test(value)) return { maxBytes: undefined, hasRetentionBytes: undefined }
+      return number > 0 ? { maxBytes: number, hasRetentionBytes: true } : 'must be -1 or positive'
     case 'min.compaction.lag.ms':
       return number <= maxCompactionLagMs ? { compactAfterSeconds: Math.ceil(number / 1000) } : 'must be at most a year'
     case 'max.message.bytes':

@@ -86,7 +86,8 @@ export class TopicChanges {
     const exists = (): boolean =>
       topics.partitionsOf(base).length > 0 || destinations.pending.filters.some(({ address }) => address === base)
     const check = (): Outcome | undefined => (exists() ? existing : this.#growthRefusal(command, 0))
-    const created = { ...success, configs: topicConfigs(definition, parts.limits) }
+    const topic: TopicDefinition = { ...definition, partitions: count, incarnation: parts.host.random.below(2 ** 31) }
+    const created = { ...success, configs: topicConfigs(topic, parts.limits) }
     const early = check()
     if (early || command.validatesOnly) return done(early ?? created)
     destinations.requestCreation(base, (why) => {
@@ -97,7 +98,6 @@ export class TopicChanges {
         // Another node may have won the vote, and is about to create it.
         return this.#waitFor(exists, parts.now() + followMs, () => done(exists() ? existing : undecided))
       }
-      const topic: TopicDefinition = { ...definition, partitions: count, incarnation: parts.host.random.below(2 ** 31) }
       destinations.declare(base, topic, 'client', owner)
       this.#whenEffective(command, () => done(created))
     })
