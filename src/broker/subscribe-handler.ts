@@ -154,12 +154,13 @@ export class SubscribeHandler {
     }
     const existed = session.subscriptions.has(filter)
     const grant = grantOf(entry, subscriptionId)
-    const { tree, sessions, observer, store, retained } = this.#parts
+    const { tree, sessions, observer, store, retained, cluster } = this.#parts
     session.subscribe(filter, packGrant(grant), request.conditions)
     tree.subscribe(session, parsed, grant)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     const asksRetained = entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)
     const getsRetained = asksRetained && destination === undefined && parsed.group === undefined
+    if (getsRetained || entry.retainHandling === 2) cluster.retained.subscribed(session, filter, getsRetained)
     answer.lsn = store.atomically(() =>
       Math.max(sessions.recordSubscription(session, filter), getsRetained ? session.sendRetained(filter, retained) : 0),
     )
@@ -215,10 +216,11 @@ export class SubscribeHandler {
   }
 
   #remove(from: Client, filter: string): Lsn {
-    const { tree, sessions, observer } = this.#parts
+    const { tree, sessions, observer, cluster } = this.#parts
     const session = from.session!
     session.unsubscribe(filter)
     tree.unsubscribe(session, parseFilter(filter))
+    cluster.retained.unsubscribed(session, filter)
     this.#consuming.port.unsubscribe(from, filter)
     const lsn = sessions.recordSubscription(session, filter)
     observer.unsubscribed?.(clientIdOf(session.clientId), filter)

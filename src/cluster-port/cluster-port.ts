@@ -251,6 +251,14 @@ export interface Cluster {
      * False: do not change the topic, because a newer change is known. If there is no room for the message, its stamp is removed.
      */
     retains(message: Message): boolean
+    /**
+     * Called for each message of another node with the retain flag, so that subscribers end with the retained message.
+     * @param isDelivered it goes to the subscriptions that are not shared
+     */
+    forwarded(message: Message, isRetained: boolean, isDelivered: boolean): void
+    /** A subscription that is not shared gets the retained messages, or has declined them with retain handling 2. */
+    subscribed(session: Session, filter: string, asksRetained: boolean): void
+    unsubscribed(session: Session, filter: string): void
     /** Whether the first comparison with a linked node is under way, so that messages may be missing here. */
     isCopying(): boolean
     /** Whether this node has received, and had room for, all that the other nodes had at this time of `Clock.now`. */

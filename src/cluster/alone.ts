@@ -33,7 +33,14 @@ export const alone: Cluster = {
     sessionsElsewhere: () => ({ births: [], known: 'all' }),
     heldIds: { received() {}, released() {} },
   },
-  retained: { retains: () => true, isCopying: () => false, hasAllOf: () => true },
+  retained: {
+    retains: () => true,
+    forwarded() {},
+    subscribed() {},
+    unsubscribed() {},
+    isCopying: () => false,
+    hasAllOf: () => true,
+  },
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,

@@ -55,6 +55,7 @@ import { oldestRelease } from './oldest-release.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { Readiness } from './readiness.ts'
+import { RetainedCorrections } from './retained/corrections.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
 import { type ClusterTables, clusterTables } from './tables.ts'
@@ -113,6 +114,7 @@ export class ClusterNode implements Cluster {
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
   #remoteSubscriptions!: RemoteSubscriptions<NodeQueue>
+  readonly #corrections: RetainedCorrections
   readonly #missedMoves: MissedMoves
   readonly #restarted: RestartedNodes
   readonly #evictedSenders: EvictedSenders
@@ -169,6 +171,12 @@ export class ClusterNode implements Cluster {
     this.lostRelays = new LostRelays(this, tables.node)
     this.#restarted = new RestartedNodes(this, (other, key) => this.#tableChanged(other, key, 0, 0))
     this.#evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
+    this.#corrections = new RetainedCorrections({
+      ...this.#shared,
+      forwarding: this.forwarding,
+      broker: () => this.broker,
+      isMember: (other) => this.isMember(other),
+    })
     this.handover = this.#createHandover()
     this.onDrain(this.handover.relay)
     this.requests = new NodeRequests(this.links, host.clock)
@@ -301,6 +309,7 @@ export class ClusterNode implements Cluster {
       ...this.#shared,
       retained: broker.retained,
       sessions: broker.sessions,
+      corrections: this.#corrections,
       rows: this.#storedTables.node,
       durability: (topic) => broker.publishing.router.durabilityOf(topic),
       members: () => this.nodes.all(),
@@ -428,6 +437,7 @@ export class ClusterNode implements Cluster {
       nodes,
       gossip,
       forwarding,
+      corrections: this.#corrections,
       missedMoves: this.#missedMoves,
       evictedSenders: this.#evictedSenders,
       endedSessions: new EndedSessions(this.#storedTables.ended, gossip.own, nodes),
@@ -537,6 +547,7 @@ export class ClusterNode implements Cluster {
     this.#restarted.tick()
     this.lostRelays.tick()
     this.handover.tick()
+    this.#corrections.tick()
     this.#drain?.tick()
     this.inventory.tick()
     for (const node of this.persistedTables.unverified())

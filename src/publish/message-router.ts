@@ -119,6 +119,7 @@ export class MessageRouter {
     const isPersistent = (message.persistent = this.#stores && durability !== 'memory')
     const retains = message.retain && awaited !== true && this.#retain(message, undefined)
     if (message.retain && !retains) this.#noteOutdated(message)
+    if (message.retain && awaited !== true) this.#parts.cluster.retained.forwarded(message, retains, plain)
     const match = tree.match(message.topic)
     let recorded = plain && this.#parts.absentDestinations.keepForwarded(message, awaited)
     let enters = recorded

@@ -44,6 +44,8 @@ export interface EndMarker {
 /** Retained messages that are still to be sent for one subscription. */
 interface RetainedFeed {
   position: FeedPosition
+  /** The last topic that was sent. `position` moves only with messages that are queued. */
+  reached: string
   /** Its position is stored, and it continues after a restart or on another node. */
   readonly isDurable: boolean
   isResumed: boolean
@@ -129,7 +131,7 @@ export class RetainedFeeds {
     const { id, filter, grant, after } = position
     const delivery = new MergedDelivery(this.#session).add(grant)
     const messages = retained.matching(parseFilter(filter).filter, this.#context.now(), searchStride, after)
-    this.#feeds.push({ position, isDurable, isResumed, delivery, messages })
+    this.#feeds.push({ position, reached: after, isDurable, isResumed, delivery, messages })
     if (isDurable) this.#durableFeeds++
     this.#lastId = id
     this.#endSeq = undefined
@@ -159,6 +161,13 @@ export class RetainedFeeds {
     if (this.#feeds.length > maxComparedFeeds) return true
     for (const { position } of this.#feeds)
       if (topic > position.after && topicMatches(position.filter, topic)) return true
+    return false
+  }
+
+  /** Whether a feed matches this topic, and has not come to it yet. */
+  awaits(topic: string): boolean {
+    for (const { position, reached } of this.#feeds)
+      if (topic > reached && topicMatches(position.filter, topic)) return true
     return false
   }
 
@@ -220,7 +229,7 @@ export class RetainedFeeds {
       const next = feed.messages.next()
       if (next.done === true) this.#close([this.#feeds.shift()!])
       else if (next.value === undefined) return this.#continueLater()
-      else if (this.#isDue(feed, next.value, nowMs)) this.#deliver(next.value, feed.delivery)
+      else if (this.#isDue(feed, next.value, nowMs)) this.#deliver(next.value, feed)
     }
   }
 
@@ -282,14 +291,15 @@ export class RetainedFeeds {
     this.#context.resized(this.#session)
   }
 
-  #deliver(retained: Message, delivery: Delivery<LocalSubscriber>): void {
+  #deliver(retained: Message, feed: RetainedFeed): void {
     const { store, ledger, effects } = this.#context
+    feed.reached = retained.topic.name
     // A bridge of another godwit must tell it from a live message with the retain flag.
     const message = this.#session.connection?.producer === undefined ? retained : withCopyMark(retained)
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
     this.#current = message
-    if (effects.deliverRetained(this.#session, message, delivery)) store.endMessage(message)
+    if (effects.deliverRetained(this.#session, message, feed.delivery)) store.endMessage(message)
     this.#current = undefined
   }
 

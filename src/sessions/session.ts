@@ -176,6 +176,11 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.retainedFeeds?.queueNext(retained) ?? false
   }
 
+  /** Whether the retained messages for a new subscription have not reached this topic yet. */
+  awaitsRetained(topic: string): boolean {
+    return this.retainedFeeds?.awaits(topic) === true
+  }
+
   get retainedProgress(): FeedProgress | undefined {
     return this.retainedFeeds?.progress
   }

@@ -22,6 +22,7 @@ import type { Forwarding, ForwardingParts } from '../forwarding/forwarding.ts'
 import type { EndedSessions } from './ended-sessions.ts'
 import type { EvictedSenders } from './evicted-senders.ts'
 import { HeldPacketIds } from './held-packet-ids.ts'
+import type { RetainedCorrections } from '../retained/corrections.ts'
 import { ExportWindow } from './export-window.ts'
 
 export interface HandoverParts extends Pick<
@@ -34,6 +35,7 @@ export interface HandoverParts extends Pick<
   readonly nodes: KnownNodes
   readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own' | 'replica'>
   readonly forwarding: Pick<Forwarding, 'fence' | 'nodes' | 'lastReceived' | 'serial'>
+  readonly corrections: RetainedCorrections
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
   readonly broker: () => BrokerSide

@@ -256,6 +256,7 @@ export class SessionExporter {
     this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) => {
       if (this.find(exported.to, exported.id) !== exported) return
       if (!fenced || this.#cannotRecord(exported.session)) return this.cancel(exported)
+      this.#context.parts.corrections.leaves(exported.session)
       exported.fenced(unreachable, [...new Set([...uninformed, ...this.#context.stalledNodes()])])
     })
   }

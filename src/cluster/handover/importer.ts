@@ -278,6 +278,7 @@ export class SessionImporter {
     this.#context.heldIds.imported(session, pending.heldIds)
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
+    this.#context.parts.corrections.interests.arrived(session, pending.from)
     this.#filterDuplicates(pending, imported, session, unreachable, unfenced)
     this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
   }

@@ -20,6 +20,7 @@ export function mergeEntry(session: Session, merged: MergedEntry, packetId: numb
     const isNew = context.duplicates.accept(session, message, options.shared) && state !== Entry.released
     const holdsId = packetId !== 0 && (entry & Entry.qos2) !== 0 && state !== Entry.waiting
     if (isNew) context.counts.mergedMessages++
+    if (isNew) context.parts.corrections.merged(session, message)
     if (holdsId && continueFlight(session, isNew ? merged : undefined, packetId, context)) return
     if (isNew) append(session, merged, packetId === 0, context)
   })

@@ -11,6 +11,7 @@ import { WireError } from '../transport/wire.ts'
 //   retainedBucket    bucket u16 · flags u8 (`ListFlags`) · ( topic · stamp )…
 //   retainedRequest   bucket u16 · topics…
 //   retainedApplied   bytes of `retained` frames on this link that were handled, varint
+//   retainedRestamped topic: its last `retained` frame has only given a new stamp to a message
 
 const Flags = { wantsAnswer: 1, durable: 2, wantsBuckets: 4, buckets: 8 } as const
 

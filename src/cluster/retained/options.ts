@@ -5,12 +5,14 @@ import type { Sessions } from '../../sessions/sessions.ts'
 import type { Durability, Store } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import type { RetainedCorrections } from './corrections.ts'
 
 export interface RetainedOptions extends Host {
   readonly self: NodeId
   readonly peers: Peers
   readonly retained: RetainedStore
   readonly sessions?: Pick<Sessions, 'get'>
+  readonly corrections?: RetainedCorrections
   readonly store: Store
   /** `ClusterTables.node` */
   readonly rows: Table<number>

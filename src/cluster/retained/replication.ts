@@ -1,6 +1,7 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { Stamp } from '../../message/stamp.ts'
+import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
 import { takesDeletions } from '../../store/port.ts'
 import { MessageReader } from '../../store/records/message.ts'
@@ -35,7 +36,8 @@ const noRoomText =
  *                                  └──▶ replicate: `retained` frame, to all others       ─▶ set if newer, and stored
  *
  * Every few seconds, and on a new link, two nodes compare their messages (`RetainedAntiEntropy`). This finds lost changes, and sends
- * everything to a new node, as fast as it confirms the messages (`RetainedFlowControl`).
+ * everything to a new node, as fast as it confirms the messages (`RetainedFlowControl`). `RetainedCorrections` passes such changes on to
+ * subscribers.
  *
  * A topic that was cleared, or whose message has expired, keeps a tombstone. So a node that was disconnected cannot bring back an older
  * message.
@@ -107,7 +109,28 @@ export class RetainedReplication implements ClusterModule {
     // Shares the string of the node's name, which would otherwise be kept for each stamp.
     else if (stamp.node === message.origin) message.stamp = { ...stamp, node: message.origin }
     this.#durability.note(this.#options.store.next, this.#options.durability(topic))
+    if (message.origin === undefined) this.#options.corrections?.cancel(topic.name)
     return true
+  }
+
+  /** See `Cluster.retained.forwarded`. */
+  forwarded(message: Message, isRetained: boolean, isDelivered: boolean): void {
+    const { corrections } = this.#options
+    const { topic, stamp } = message
+    if (!isRetained) return isDelivered ? corrections?.forwarded(message) : undefined
+    if (isDelivered) corrections?.cancel(topic.name)
+    else if (stamp !== undefined) corrections?.missed(topic, stamp, true)
+  }
+
+  /** See `Cluster.retained.subscribed`. */
+  subscribed(session: Session, filter: string, asksRetained: boolean): void {
+    const interests = this.#options.corrections?.interests
+    if (asksRetained) interests?.asked(session, filter)
+    else interests?.declined(session, filter)
+  }
+
+  unsubscribed(session: Session, filter: string): void {
+    this.#options.corrections?.interests.unsubscribed(session, filter)
   }
 
   isCopying(): boolean {
@@ -194,6 +217,8 @@ export class RetainedReplication implements ClusterModule {
         return this.#antiEntropy.requested(from, reader)
       case FrameType.retainedApplied:
         return flow.applied(reader.varint())
+      case FrameType.retainedRestamped:
+        return this.#options.corrections?.restamped(reader.text())
     }
   }
 
@@ -219,7 +244,7 @@ export class RetainedReplication implements ClusterModule {
 
   /** False: there is no room for it. */
   #apply(message: Message, stamp: Stamp): boolean {
-    const { retained, store, clock, durability, log } = this.#options
+    const { retained, store, clock, durability, log, corrections } = this.#options
     const { topic } = message
     if (!this.#isNewer(topic.name, stamp) || this.#overrulesWill(message)) return true
     const durabilityClass = durability(topic)
@@ -229,6 +254,7 @@ export class RetainedReplication implements ClusterModule {
       return false
     }
     message.persistent = durabilityClass !== 'memory'
+    const isVisible = message.payloadLength > 0 || retained.get(topic.name) !== undefined
     if (!retained.set(message)) {
       retained.openReserve()
       this.counts.noRoom++
@@ -241,6 +267,7 @@ export class RetainedReplication implements ClusterModule {
     }
     if (durabilityClass !== 'memory')
       this.#durability.note(store.message(message, true, 0, 0, durabilityClass), durabilityClass)
+    corrections?.missed(topic, stamp, isVisible)
     return true
   }
 
@@ -263,11 +290,19 @@ export class RetainedReplication implements ClusterModule {
   }
 
   #restamp(name: string, above: Stamp): void {
-    const { retained } = this.#options
+    const { retained, peers, corrections } = this.#options
     const kept = retained.admits(name, above) ? retained.get(name) : undefined
     if (kept === undefined) return
     kept.stamp = this.#clock.next(above)
-    if (this.#apply(kept, kept.stamp)) this.replicate(kept, () => false)
+    if (!this.#apply(kept, kept.stamp)) return
+    this.replicate(kept, () => false)
+    corrections?.restamped(name)
+    for (const node of this.#flows.keys()) {
+      const writer = peers.begin(node, FrameType.retainedRestamped)
+      if (writer === undefined) continue
+      writer.text(name)
+      peers.end()
+    }
   }
 
   #isNewer(name: string, stamp: Stamp): boolean {
@@ -290,6 +325,16 @@ export class RetainedReplication implements ClusterModule {
     }
     if (++this.#ticks % compareTicks === 0 && this.#flows.size > 0)
       this.#antiEntropy.requestDigest([...this.#flows.keys()][random.below(this.#flows.size)]!)
+    this.#compareForArrivals()
     this.#tombstones.tick(this.departures.awaited())
+  }
+
+  /** Only the leader learns that a comparison is complete, so this node asks for the buckets. */
+  #compareForArrivals(): void {
+    const members = new Set(this.#options.members())
+    const hasAllOf = (node: NodeId, atMs: number): boolean =>
+      !members.has(node) || this.#antiEntropy.hasAllOf(node, atMs)
+    for (const node of this.#options.corrections?.interests.endArrivals(hasAllOf) ?? [])
+      if (this.#flows.has(node)) this.#antiEntropy.requestDigest(node, true)
   }
 }

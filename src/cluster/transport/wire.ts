@@ -42,6 +42,7 @@ export const FrameType = {
   retainedBucket: 0x42,
   retainedRequest: 0x43,
   retainedApplied: 0x44,
+  retainedRestamped: 0x45,
   // handover of sessions
   sessionRequest: 0x50,
   offer: 0x51,
