@@ -217,9 +217,8 @@ export class RetainedFeeds {
   /** Sends messages while the session's queue is empty and its output has room. */
   pump(output: Output, nowMs: number): void {
     const session = this.#session
-    const { unsentBytes } = this.#context.limits
     let steps = 0
-    while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && output.waitingBytes * 4 < unsentBytes) {
+    while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && output.waitingBytes * 4 < output.limitBytes) {
       const feed = this.#feeds[0]
       if (feed === undefined) return this.#sendMarkers()
       // Each session gets a record of its own, which is in memory until it is written.
