@@ -4,8 +4,9 @@ import { version } from '../version.ts'
 import { chooseConfig } from './support/config-option.ts'
 import { userFault } from './support/errors.ts'
 import { examplesOf } from './support/examples.ts'
-import { Exit, exitMeanings, note, type Io } from './support/io.ts'
+import { Exit, exitMeanings, note, type Io, usageError } from './support/io.ts'
 import { withoutSecrets } from './support/secret-arguments.ts'
+import { synonymError } from './support/synonyms.ts'
 import { convertValues } from './support/typed-values.ts'
 
 type CommandMaker = (io: Io) => Promise<Command>
@@ -79,6 +80,9 @@ ${Object.entries(exitMeanings)
 export async function run(args: readonly string[], io: Io): Promise<Exit> {
   try {
     const root = (await program(args, io)).hook('preAction', (_root, command) => chooseConfig(command, io))
+    // Before the parser, which would take the -h of `publish -h HOST` for a request for help.
+    const misnamed = synonymError(root, args)
+    if (misnamed !== undefined) throw usageError(misnamed)
     await root.parseAsync(args, { from: 'user' })
     return Exit.ok
   } catch (error) {

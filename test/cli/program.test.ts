@@ -95,6 +95,28 @@ describe('exits with 2 for misspelled commands and options', () => {
   })
 })
 
+test.for([
+  ['reload', 'config reload'],
+  ['reload --data state', 'config reload'],
+  ['help reload', 'config reload'],
+  ['passwd ann', 'users passwd'],
+  ['publish -h localhost -t a -m x', 'pub'],
+  ['subscribe --help', 'sub'],
+  ['acl add allow publish a --user ann', 'acl set'],
+  ['users create ann', 'users add'],
+  ['users password ann', 'users passwd'],
+  ['users groups delete lamps', 'users groups rm'],
+  ['clients disconnect lamp', 'clients kick'],
+  ['config validate', 'config check'],
+] as const)('godwit %s names godwit %s', async ([line, meant]) => {
+  const { code, out, err } = await godwit(line.split(' '))
+  expect([code, out, err.split('\n')[1]]).toEqual([2, '', `(Did you mean godwit ${meant}?)`])
+})
+
+test('an argument is not taken for a synonym', async () => {
+  expect((await godwit(['config', 'check', 'reload'])).err).toContain('cannot read reload')
+})
+
 describe('the command names in hints match the way that it was started', () => {
   for (const [script, env, wanted] of [
     ['/home/me/godwit/dist/main.js', {}, 'node dist/main.js'],
