@@ -81,9 +81,9 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   }
   writeFileSync('other.yaml', 'logLevel: warn\n')
   for (const [line, variables, cause] of [
-    ['config check --log-level warn', {}, '--log-level'],
-    ['config check', { GODWIT_LOG_LEVEL: 'warn' }, 'GODWIT_LOG_LEVEL'],
-    ['config check', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
+    ['config check --data elsewhere', {}, '--data'],
+    ['config check --log-level warn', { GODWIT_DATA: 'elsewhere' }, 'GODWIT_DATA'],
+    ['config check --log-level warn', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
     ['config check -c other.yaml', {}, '--config'],
     ['status --data elsewhere', {}, '--data'],
     ['users ls --file more.yaml', {}, '--file'],
@@ -94,25 +94,6 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
   expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
 })
 
-test('other addresses keep the log-ins of ./godwit.yaml, unless they are for another data directory', async () => {
-  await initialized()
-  const url = 'tcp://127.0.0.1:0'
-  for (const [flags, variables, isUsed] of [
-    [`--listen ${url}`, { GODWIT_DATA: '' }, true],
-    [`--listen ${url} --data state`, {}, true],
-    ['--log-level warn', { GODWIT_LISTEN: url, GODWIT_DATA: 'state' }, true],
-    [`--listen ${url} --data second`, {}, false],
-  ] as const) {
-    const { out, err } = await run(`config show ${flags}`, variables)
-    expect([err.startsWith(using), out.includes('auth.users')], flags).toEqual([isUsed, isUsed])
-  }
-  appendFileSync('godwit.yaml', 'loglevel: info\n')
-  for (const data of ['', ' --data state']) {
-    const { code, err } = await run(`config show --listen ${url}${data}`, { GODWIT_DATA: '' })
-    expect([code, err]).toEqual([3, expect.stringContaining('loglevel')])
-  }
-})
-
 test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name) => {
   await initialized()
   renameSync('godwit.yaml', name)
@@ -120,7 +101,7 @@ test.for(['godwit.yml', 'Godwit.YAML'])('%s counts as godwit.yaml', async (name)
   expect((await run('init')).err).toContain(`${name} exists already`)
   appendFileSync(name, 'limts: {}\n')
   for (const line of ['start', 'config check']) expect((await run(line)).err).toContain('limts')
-  expect((await run('config check --log-level warn')).err).toContain(`to use it, add --config ${name}`)
+  expect((await run('config check --data elsewhere')).err).toContain(`to use it, add --config ${name}`)
 })
 
 test('of two local files, commands say which is used', async () => {

@@ -1,4 +1,4 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { logLevels } from '../../api/log-level.ts'
 import { anyOf, ConfigOption, localFiles } from './config-option.ts'
 import { repeated } from './flags.ts'
@@ -17,7 +17,7 @@ export function configFlags(command: Command): Command {
       '--durability <class>',
       'what an acknowledgement waits for, unless configured otherwise: replicated, fsync, os, memory',
     )
-    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', overriding))
+    .addOption(new ConfigOption('configuration file: YAML, or a mosquitto.conf', otherData))
     .option('--cluster <directory>', 'directory of the cluster, made by godwit cluster init')
     .option('--node <name>', 'name of this node in the cluster: unique, and the same at each start')
     .option('--cluster-listen <host:port>', 'address for links of other nodes')
@@ -32,24 +32,11 @@ export function configFlags(command: Command): Command {
     .option('--allow-public', 'let other machines connect although clients need no log-in')
 }
 
-/**
- * A command line with settings of its own does not get those of a file that it does not name. But other addresses alone must not
- * open a broker that has log-ins there.
- */
-async function overriding(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
+/** Only another data directory leaves out the local file, so that its data is never served without its log-ins and rules. */
+async function otherData(flags: Readonly<Record<string, unknown>>, env: Io['env']): Promise<string | undefined> {
   const [local] = localFiles()
-  if (local !== undefined && !env['GODWIT_CONFIG'] && anyOf('--listen', 'GODWIT_LISTEN')(flags, env)) {
-    const { restrictsAccess } = await import('../commands/config/location.ts')
-    if (restrictsAccess(local, (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)))
-      return undefined
-  }
-  const { variables } = await import('../../config/overrides.ts')
-  const options = configFlags(new Command()).options.map(({ long }) => long!)
-  // With --listen, it is the other data directory that leaves out a file with log-ins.
-  return anyOf(
-    '--data',
-    'GODWIT_DATA',
-    ...options,
-    ...[...variables].filter((name) => name !== 'GODWIT_CONFIG'),
-  )(flags, env)
+  const data = (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)
+  if (local === undefined || data === undefined || env['GODWIT_CONFIG']) return undefined
+  const { mayUseData } = await import('../commands/config/location.ts')
+  return mayUseData(local, data) ? undefined : anyOf('--data', 'GODWIT_DATA')(flags, env)
 }

@@ -1,7 +1,8 @@
-import { existsSync, readdirSync } from 'node:fs'
+import { lstatSync, readdirSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { attempt } from '../../platform/attempt.ts'
+import { isSameDirectory } from '../../platform/files/same-path.ts'
 import { type Io, note } from './io.ts'
 
 const usualName = 'godwit.yaml'
@@ -10,8 +11,9 @@ const usualName = 'godwit.yaml'
 export function configNamesIn(directory: string): string[] {
   // A directory may allow reading its files, but not listing them.
   const names = attempt(() => readdirSync(directory)) ?? [usualName, 'godwit.yml']
+  // A link without a target counts: a broker must not start as if there were no file.
   return names
-    .filter((name) => /^godwit\.ya?ml$/i.test(name) && existsSync(resolve(directory, name)))
+    .filter((name) => /^godwit\.ya?ml$/i.test(name) && attempt(() => lstatSync(resolve(directory, name))))
     .sort()
     .reverse()
     .sort((a, b) => Number(b === usualName) - Number(a === usualName))
@@ -98,5 +100,5 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
 async function isLocalData(localFile: string, data: string | undefined, env: Io['env']): Promise<boolean> {
   if (data === undefined) return false
   const { defaultsFrom } = await import('../commands/config/location.ts')
-  return attempt(() => resolve(defaultsFrom(localFile, {}, env).data)) === resolve(data)
+  return attempt(() => isSameDirectory(defaultsFrom(localFile, {}, env).data, data)) ?? false
 }

@@ -22,7 +22,7 @@ function directoryOf(flag: string | undefined, { env }: Io): string {
   return path
 }
 
-/** A start with options ignores ./godwit.yaml, so the node would run without its log-ins. */
+/** A start with another data directory ignores ./godwit.yaml, so the node would run without its log-ins. */
 function configFlag(given: string | undefined, { env }: Io): string {
   const file = given ?? (env['GODWIT_CONFIG'] || localFiles()[0])
   return file === undefined ? '' : ` --config ${shellWord(file)}`

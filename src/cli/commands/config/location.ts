@@ -1,4 +1,3 @@
-import { resolve } from 'node:path'
 import { dataOf } from '../../../config/config.ts'
 import { type ParsedFile, parseFile } from '../../../config/file.ts'
 import { besideFile } from '../../../config/files.ts'
@@ -6,9 +5,10 @@ import { hostPortText } from '../../../config/host-port.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { definedOnly } from '../../../platform/defined-only.ts'
 import { readText } from '../../../platform/files/read-file.ts'
+import { isSameDirectory } from '../../../platform/files/same-path.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
 import { Exit, type Io } from '../../support/io.ts'
-import { readWith, readTextFile } from '../../support/read-file.ts'
+import { readWith } from '../../support/read-file.ts'
 import { attempt } from '../../../platform/attempt.ts'
 
 /** How commands find a node, by the names of their options. */
@@ -45,16 +45,15 @@ function parseLeniently(source: string): ParsedFile {
   throw new ConfigError(problems)
 }
 
-/**
- * Whether a configuration file has log-ins or permissions for a broker.
- * @param data the directory of the broker, if a flag or variable names one
- */
-export function restrictsAccess(name: string, data: string | undefined): boolean {
-  const text = attempt(() => readTextFile(name, false))
-  const file = text === undefined ? undefined : attempt(() => parseFile(name, text, []))
-  // A mistake in the file must stop the start, and not remove the log-ins.
-  if (!file) return text === undefined || /auth|permissions|requestCert/i.test(text)
-  if (data !== undefined && resolve(data) !== resolve(dataOf(file))) return false
-  const { auth, permissions, listeners = [] } = file.values
-  return (auth ?? permissions) !== undefined || listeners.some((one) => one.auth ?? one.tls?.requestCert)
+/** Whether a directory is, or may be, the data directory of a configuration file. Its mistakes must then stop the start. */
+export function mayUseData(source: string, directory: string): boolean {
+  const own = attempt(() => dataOf(parseLeniently(source)))
+  if (own !== undefined) return isSameDirectory(own, directory)
+  const text = attempt(() => readText(source))
+  if (text === undefined) return true
+  // The mistake may be in the key `data` itself, so each value counts.
+  const values = new Set(text.replace(/\b\w+ ?[:=]|^data /gm, '\n').split(/[\n#"',[\]{}]/))
+  return [dataOf(undefined), ...values]
+    .map((value) => value.trim())
+    .some((value) => value !== '' && isSameDirectory(besideFile(source, value), directory))
 }
