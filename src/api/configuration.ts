@@ -31,6 +31,7 @@ export type Deletions = Readonly<z.output<typeof deletionsSchema>>
 const reloadSchema = z.object({
   changes: z.array(changeSchema).describe('Settings that the reload changes.'),
   restart: z.array(changeSchema).describe('Settings that differ from those at the start, and need a restart.'),
+  files: z.array(z.string()).optional().describe('Absolute paths of the files that the node has read again.'),
   disconnected: int.describe('Connected clients that must log in again.'),
   clients: z.array(z.string()).describe('The client ids of some of them.'),
   warnings: z.array(z.string()).optional().describe('What does not take effect, stops, or is probably not meant.'),

@@ -14,10 +14,16 @@ import { tenantWarnings } from '../config/user-tenants.ts'
 import type { Log } from '../host.ts'
 import type { NodeStoredOutputs } from './stored-outputs.ts'
 
+interface Reading {
+  readonly config: Config
+  /** Absolute paths of all files that were read for it. */
+  readonly files: readonly string[]
+}
+
 /** Where the configuration of a node comes from. */
 export interface ConfigurationSource {
   /** Reads it again. @throws ConfigError */
-  read(running: Running): Promise<Config>
+  read(running: Running): Promise<Reading>
   /** The running configuration with this change. @throws ConfigError */
   readChange(change: FileChange, running: Running): Promise<Config>
   /** With secrets. @param withLines slow for long files */
@@ -78,7 +84,9 @@ export class Reloads implements ConfigurationControl {
   }
 
   reload(dryRun: boolean): Promise<ReloadReport> {
-    return this.#inTurn(() => (dryRun ? this.#review() : this.#apply('admin-api', (next) => this.#reportOf(next))))
+    return this.#inTurn(() =>
+      dryRun ? this.#review() : this.#apply('admin-api', (reading) => this.#reportOf(reading)),
+    )
   }
 
   reloadBySignal(): Promise<void> {
@@ -119,13 +127,14 @@ export class Reloads implements ConfigurationControl {
   }
 
   /** @param reportOf called before the change */
-  async #apply<Report>(by: ReloadEvent['by'], reportOf: (next: Config) => Promise<Report>): Promise<Report> {
+  async #apply<Report>(by: ReloadEvent['by'], reportOf: (reading: Reading) => Promise<Report>): Promise<Report> {
     const log = this.#log
     const event = { event: 'reload', party: {}, by } as const
     const file = this.#current.file?.name
     try {
-      const next = await this.#read()
-      const report = await reportOf(next)
+      const reading = await this.#read()
+      const { config: next, files } = reading
+      const report = await reportOf(reading)
       const deleted = await this.#node.deletionsOf(next)
       await this.#node.reload(next)
       if (deleted) log.warn(deleted, 'users that the files no longer have are deleted, and their sessions end')
@@ -138,7 +147,7 @@ export class Reloads implements ConfigurationControl {
       })
       this.#current = next
       this.#source.applied(next)
-      log.info({}, 'the configuration was reloaded')
+      log.info({ files }, 'the configuration was reloaded')
       return report
     } catch (error) {
       const isConfig = error instanceof ConfigError
@@ -159,11 +168,11 @@ export class Reloads implements ConfigurationControl {
     }
   }
 
-  #read(): Promise<Config> {
+  #read(): Promise<Reading> {
     return this.#source.read({ config: this.#current, open: this.#first.listeners })
   }
 
-  async #reportOf(next: Config): Promise<ReloadReport> {
+  async #reportOf({ config: next, files }: Reading): Promise<ReloadReport> {
     const { disconnected, clients, subscriptions } = await this.#node.effectsOf(next)
     const [first, current, then] = [this.#first, this.#current, next].map((config) =>
       this.#source.settings(config, false),
@@ -172,6 +181,7 @@ export class Reloads implements ConfigurationControl {
     return {
       changes: changesOf(current!, then!).filter(({ key }) => !needsRestart(key)),
       restart: changesOf(first!, then!).filter(({ key }) => needsRestart(key)),
+      files: [...files],
       disconnected,
       clients: [...clients],
       subscriptions,

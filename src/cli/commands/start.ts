@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto'
+import { resolve } from 'node:path'
 import { Command } from 'commander'
 import { dropPrivileges } from '../../platform/system-user.ts'
 import { inSlices } from '../../util/steps.ts'
@@ -17,7 +18,7 @@ import { growYoungGeneration, useCompilers } from '../../platform/process.ts'
 import { notifyServiceManager } from '../../platform/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
 import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
-import { isSameFile, readTextFile, readTextPieces } from '../support/read-file.ts'
+import { isSameFile, readTextFile, readTextPieces, recordingReaders } from '../support/read-file.ts'
 import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
 import { startScreen } from './start/screen.ts'
@@ -34,7 +35,7 @@ export function startCommand(io: Io): Command {
 }
 
 const startHelp = `
-Without options and variables, it uses ./godwit.yaml if that exists.
+It uses ./godwit.yaml if that exists, unless you name another file or another data directory.
 
 Options override environment variables, and variables override the configuration file. The variables are GODWIT_LISTEN
 (separate addresses with commas), GODWIT_DATA, GODWIT_CONFIG, GODWIT_LOG_LEVEL, GODWIT_ALLOW_PUBLIC, GODWIT_DURABILITY,
@@ -97,10 +98,13 @@ async function openNode(
   const log = createLog(config.logLevel, destinations)
   const logLevels = createLogLevels(log, config.logLevel)
   const configuration: ConfigurationSource = {
-    read(running) {
+    async read(running) {
       // Also when the new configuration turns out to be invalid.
       destinations.reopen()
-      return inSlices(readConfig({ ...sources, running }), clock)
+      const { readers, paths } = recordingReaders()
+      const next = await inSlices(readConfig({ ...sources, ...readers, running }), clock)
+      const files = [...paths, ...(next.file?.converted?.included ?? [])].map((path) => resolve(path))
+      return { config: next, files: [...new Set(files)] }
     },
     readChange: async (change, running) => {
       const { readChange } = await loadPart()
@@ -152,14 +156,14 @@ const repeatedSigintMs = 500
 function untilSignal(io: Io, log: Log): { readonly first: Promise<void>; off(): void } {
   let firstSignal: { readonly signal: Signal; readonly atMs: number } | undefined
   let offs: (() => void)[] = []
-  const first = new Promise<void>((resolve) => {
+  const first = new Promise<void>((done) => {
     const stop = (signal: Signal): void => {
       const atMs = performance.now()
       if (firstSignal?.signal === 'SIGINT' && signal === 'SIGINT' && atMs - firstSignal.atMs < repeatedSigintMs) return
       if (firstSignal) return io.exit(signal === 'SIGINT' ? Exit.interrupted : Exit.failure)
       firstSignal = { signal, atMs }
       log.info({ signal }, 'disconnecting the clients; a second signal stops the broker at once')
-      resolve()
+      done()
     }
     offs = [io.onSignal('SIGINT', () => stop('SIGINT')), io.onSignal('SIGTERM', () => stop('SIGTERM'))]
   })

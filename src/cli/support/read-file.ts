@@ -11,6 +11,23 @@ export const readTextFile: ReadFile = (path, secret) => (secret ? readOwned(path
 export const readTextPieces: ReadPieces = (path, secret, guessed) =>
   secret ? readOwnedPieces(path, guessed) : readPieces(path, guessed)
 
+/** `readTextFile` and `readTextPieces`, which add each path to `paths`. */
+export function recordingReaders(): { readers: { readFile: ReadFile; readPieces: ReadPieces }; paths: string[] } {
+  const paths: string[] = []
+  const readers = {
+    readFile(path: string, secret?: boolean): string {
+      const text = readTextFile(path, secret)
+      paths.push(path)
+      return text
+    },
+    readPieces(path: string, secret: boolean, guessed: () => void): Iterable<string> {
+      paths.push(path)
+      return readTextPieces(path, secret, guessed)
+    },
+  }
+  return { readers, paths }
+}
+
 /** Reads a text file. @throws CliError that names it */
 export function readFile(path: string): string {
   return readWith(path, readText)

@@ -26,5 +26,6 @@ export function parseConf(
   const found: Problem[] = []
   const file = parseYaml(source, config, found)
   for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })
-  return file && { ...file, notes, omitsListeners, where: (path) => conversion.placeOf(path.join('.')) }
+  const included = [...new Set(conversion.lines.map((line) => line.source))].filter((name) => name !== source)
+  return file && { ...file, notes, omitsListeners, included, where: (path) => conversion.placeOf(path.join('.')) }
 }

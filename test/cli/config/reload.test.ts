@@ -1,18 +1,22 @@
 // @run slow
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import type { ReloadReport } from '../../../src/api/configuration.ts'
 import { passwordLine } from '../../node/kit.ts'
+import { temporaryFolder } from '../../support/broker.ts'
+import { makeCertificates } from '../../support/certificates.ts'
+import { freePort } from '../../support/program.ts'
+import { Godwit, godwit } from '../godwit.ts'
 import { started } from '../started.ts'
 
 describe('config reload', () => {
   test('applies the file, and reports changes and what needs a restart', async () => {
-    const { write, run, command } = await started('logLevel: info')
+    const { write, run, command, file } = await started('logLevel: info')
     expect(await run('config', 'reload')).toEqual({
       code: 0,
       out: '',
-      err: 'no setting has changed\nthe reload has disconnected 0 clients\n0 subscriptions are no longer allowed\n',
+      err: `read ${file}\nno setting has changed\nthe reload has disconnected 0 clients\n0 subscriptions are no longer allowed\n`,
     })
     write('limits: { packetBytes: 5000 }\nstore: { cacheBytes: 2097152 }')
     const { code, out, err } = await run('config', 'reload')
@@ -60,7 +64,7 @@ describe('config reload', () => {
     const { code, out, err } = await run('config', 'reload', '--dry-run')
     expect([code, err]).toEqual([
       0,
-      'the reload would disconnect 0 clients\n1 subscription would no longer be allowed\n',
+      `read ${file}\nthe reload would disconnect 0 clients\n1 subscription would no longer be allowed\n`,
     ])
     expect(out).toContain('permissions.0.effect\t-\tallow\tat a reload')
 
@@ -73,6 +77,36 @@ describe('config reload', () => {
     expect((JSON.parse(done.out) as ReloadReport).disconnected).toBe(2)
     await lamp.err.until('lost the connection')
   })
+})
+
+test.for([
+  [
+    'godwit.yaml',
+    "listeners: [{ url: 'tls://127.0.0.1:0', tls: { cert: cert, key: key } }]\n" +
+      'auth: { users: users.yaml, mosquitto: { password_file: passwd, acl_file: acl } }',
+    ['users.yaml'],
+  ],
+  ['mosquitto.conf', 'user root\ninclude_dir DIR/more\npassword_file DIR/passwd\nacl_file DIR/acl', ['more/tls.conf']],
+] as const)('config reload names all files of %s', async ([name, text, more]) => {
+  const folder = temporaryFolder()
+  const { cert, key } = await makeCertificates()
+  const common = { [name]: text, cert, key, passwd: passwordLine('dev', 'x'), acl: 'topic a\n' }
+  const listener = `listener ${await freePort()} 127.0.0.1\ncertfile DIR/cert\nkeyfile DIR/key`
+  mkdirSync(join(folder, 'more'))
+  for (const [file, content] of Object.entries({ ...common, 'users.yaml': 'users: {}', 'more/tls.conf': listener }))
+    writeFileSync(join(folder, file), content.replaceAll('DIR/', `${folder}/`), { mode: 0o600 })
+  const data = ['--data', join(folder, 'data')]
+  const start = ['start', '-c', relative('.', join(folder, name)), '--admin', '127.0.0.1:0', ...data]
+  const command = new Godwit(start, { env: { GODWIT_DURABILITY: 'fsync' } })
+  onTestFinished(async () => {
+    command.signal('SIGTERM')
+    await command.code
+  })
+  await Promise.race([command.out.until('Try it'), command.code])
+  const paths = [...Object.keys(common), ...more].map((file) => join(folder, file))
+  const { files = [] } = JSON.parse((await godwit(['config', 'reload', '--json', ...data])).out) as ReloadReport
+  expect(files.toSorted()).toEqual(paths.toSorted())
+  expect((await godwit(['config', 'reload', ...data])).err).toContain(files.map((file) => `read ${file}\n`).join(''))
 })
 
 test('config diff compares a file with the running node', async () => {

@@ -77,6 +77,7 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
     ...restart.map((change) => ({ ...change, restart: true })),
   ]
   if (rows.length > 0) io.stdout.write(rowsText(rows, changeColumns, flags, io))
+  for (const file of report.files ?? []) note(io, `read ${escapeControls(file)}`)
   const would = dryRun ? 'would ' : ''
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
   if (deleted) {
