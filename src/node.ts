@@ -268,7 +268,8 @@ export class RunningNode {
       cluster && parts.role === 'node' ? new SettingsComparison(cluster.channel, hooks, clock) : undefined
     this.#comparison?.use(config)
     const settings = this.#comparison?.exchange
-    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings })
+    const certificates = () => ({ listeners: this.#clientListeners, cluster: parts.cluster?.expiries() ?? [] })
+    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings, certificates })
     this.#delays = new LoopDelays(clock)
     parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
@@ -472,6 +473,8 @@ export class RunningNode {
     await this.#parts.storedOutputs.applied()
     await this.#parts.replication?.reload(next)
   }
+
+  readonly tlsReloadFailed = (why: string): void => this.#clientListeners.reloadFailed(why)
 
   /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
   redefine(next: Config, afterSettings?: () => void): void {

@@ -69,16 +69,6 @@ groups:
             {{ $value | humanize }} messages wait for their subscribers, over 20 % more than an hour ago. Usually clients
             with persistent sessions are offline. Reconnect them, or remove sessions that nobody needs.
 
-      - alert: GodwitCertificateExpires
-        expr: godwit_certificate_expiry_timestamp_seconds - time() < 14 * 86400
-        labels: { severity: warning }
-        annotations:
-          summary: 'A certificate of {{ $labels.instance }} expires soon ({{ $labels.listener }})'
-          description: >-
-            It expires in {{ $value | humanizeDuration }}; clients will refuse it afterwards. Replace the files and send
-            SIGHUP to the broker. The certificate of the listener "cluster" is renewed automatically: if that fails, the
-            log says why.
-
       - alert: GodwitLogInsFail
         expr: sum by (job, instance) (rate(godwit_denied_log_ins_total[5m])) > 1
         for: 10m
@@ -309,3 +299,18 @@ groups:
           description: >-
             They delay publishers and lose messages; godwit top lists them. Make them faster, or divide their messages
             with a shared subscription.
+
+      - alert: GodwitCertificateExpires
+        expr: godwit_alarms{kind="certificate"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} expires soon, or its renewal cannot be loaded'
+          description: godwit status names the file and what to do. Clients will refuse the certificate once it has expired.
+
+      - alert: GodwitCertificateExpired
+        expr: godwit_alarms{kind="certificate-expired"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} has expired'
+          description: Clients or other nodes cannot connect. godwit status names the file and what to do.

@@ -14,6 +14,8 @@ export const alarmKinds = {
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
   'output-full': { severity: 'critical', summary: 'the buffer of an output is full, and refuses messages' },
   'output-blocked': { severity: 'critical', summary: 'an output has an error that only an operator can remove' },
+  'certificate-expired': { severity: 'critical', summary: 'a certificate has expired' },
+  certificate: { severity: 'warning', summary: 'a certificate expires soon, or its renewal cannot be loaded' },
   'output-failing': { severity: 'warning', summary: 'the destination of an output keeps failing' },
   'output-degraded': { severity: 'warning', summary: 'an output skips or rejects most messages' },
   'output-impaired': { severity: 'warning', summary: 'a part of an output or bridge does not work' },

@@ -62,6 +62,7 @@ const names = z.object({
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),
+  file: z.string().optional().describe('The file of a certificate.'),
 })
 export type AlarmNames = z.infer<typeof names>
 

@@ -8,8 +8,9 @@ import { hostPortText } from '../config/host-port.ts'
 import type { Net } from '../host.ts'
 import { attempt } from '../platform/attempt.ts'
 import { ClusterDirectory } from '../platform/identity/cluster-directory.ts'
-import { expiryOf, openNodeIdentity, readIdentity } from '../platform/identity/node-identity.ts'
+import { expiryOf, identityExpiries, openNodeIdentity, readIdentity } from '../platform/identity/node-identity.ts'
 import { TlsNet } from '../platform/tls/cluster-net.ts'
+import type { Expiry } from '../platform/tls/expiry.ts'
 import { ListenError } from './listen-error.ts'
 
 /** A failed node that runs inside the process of another one. */
@@ -28,6 +29,8 @@ export interface OpenCluster {
   readonly tunnels: Tunnels | undefined
   /** When the certificate of this node expires, in Unix time. It is renewed before. */
   certificateExpiresMs(): number
+  /** Of that certificate and of its authority. */
+  expiries(): readonly Expiry[]
   /** Connects to the other nodes. Resolves when their subscriptions are known, or none has answered for some seconds. */
   start(): Promise<void>
   close(): Promise<void>
@@ -55,6 +58,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const directory = config.directory === undefined ? undefined : new ClusterDirectory(config.directory)
   const identityOptions = { node: config.node, directory, joinToken, join, data, log }
   let identity = await openNodeIdentity(identityOptions)
+  let expiries = identityExpiries(identity, data)
   const net = new TlsNet({ identity, directory, log })
   const port = await net
     .listen(listen, (stream, peer) => node.links.accept(stream, peer))
@@ -75,6 +79,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       (fresh) => {
         if (fresh !== identity) net.renew(fresh)
         identity = fresh
+        expiries = identityExpiries(fresh, data)
       },
       (err: unknown) => log.error({ err }, 'the certificate of this node could not be renewed'),
     )
@@ -85,6 +90,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     address,
     tunnels: store.replica && new Tunnels(node, host.clock),
     certificateExpiresMs: () => expiryOf(identity),
+    expiries: () => expiries,
     start() {
       node.start()
       return new Promise((resolve) => node.whenReady(resolve))
@@ -112,6 +118,7 @@ export function openIsolated(context: ClusterHost): OpenCluster | undefined {
   return {
     ...{ node, clusterId, address: '', tunnels: undefined },
     certificateExpiresMs: () => Infinity,
+    expiries: () => [],
     start() {
       node.start()
       return new Promise((resolve) => node.whenReady(resolve))
@@ -128,6 +135,7 @@ function openStandIn({ settings }: ClusterConfig, context: ClusterHost, standIn:
   return {
     ...{ node, clusterId, address, tunnels: undefined },
     certificateExpiresMs: () => Infinity,
+    expiries: () => [],
     async start() {
       node.start()
       await new Promise<void>((resolve) => node.whenReady(resolve))

@@ -16,6 +16,7 @@ import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { maxSockets } from '../platform/process.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
+import { expiriesOf, type Expiry } from '../platform/tls/expiry.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
 import type { Peer } from '../clients/peer.ts'
 import type { KafkaServer } from '../kafka/server.ts'
@@ -54,6 +55,9 @@ interface ClientListener {
   readonly server: OpenListener
   settings: ListenSettings
   stopWatching?: () => void
+  expiries?: readonly Expiry[]
+  /** Why its changed TLS files cannot be loaded. */
+  renewalFault?: string | undefined
 }
 
 /** The listeners for clients, and the streams that they have accepted. */
@@ -65,6 +69,8 @@ export class ClientListeners {
   /** Also of closed listeners. */
   readonly #clients: Clients[] = []
   #connections = 0
+  /** Why the last reload could not load TLS files, which may be others than those in use. */
+  #reloadFault: string | undefined
   readonly #shares: ConnectionShares
   /** The streams that have not logged in yet, with their clients, oldest first. */
   readonly #arriving = new Map<ByteStream, { readonly client: Peer; readonly sinceMs: number }>()
@@ -121,6 +127,25 @@ export class ClientListeners {
   /** When the certificate of each listener expires, in Unix time. */
   *certificateExpiries(): Generator<readonly [url: string, expiresMs: number]> {
     for (const { url, settings } of this.#servers) if (settings.tls) yield [url, settings.tls.expiresMs]
+  }
+
+  /** Of all certificates in use, also those of chains and authorities. */
+  get expiries(): readonly Expiry[] {
+    return this.#servers.flatMap(({ expiries = [] }) => expiries)
+  }
+
+  /** Why changed TLS files cannot be loaded. */
+  get renewalFaults(): readonly string[] {
+    return [this.#reloadFault, ...this.#servers.map(({ renewalFault }) => renewalFault)].filter(
+      (why) => why !== undefined,
+    )
+  }
+
+  /** Notes that a reload has failed because of TLS files, until one succeeds or the files in use are repaired. */
+  reloadFailed(why: string): void {
+    this.#reloadFault = why
+    // Only a change from now on is a repair.
+    for (const open of this.#servers) this.#watchCertificates(open)
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
@@ -236,6 +261,7 @@ export class ClientListeners {
       }),
     )
     return () => {
+      this.#reloadFault = undefined
       this.#limits.maxConnections = maxConnections ?? Infinity
       for (const { open, next, settings } of changes) {
         if (!next || !settings) continue
@@ -251,6 +277,7 @@ export class ClientListeners {
     open.server.change(settings)
     open.settings = settings
     open.clients.tls = settings.tls
+    open.renewalFault = undefined
     this.#watchCertificates(open)
     if (!settings.tls?.settings.crl) return
     const { broker, host } = this.#options
@@ -264,8 +291,13 @@ export class ClientListeners {
     open.stopWatching?.()
     // A reload may end after `close`.
     if (!settings.tls || !this.#servers.includes(open)) return
+    open.expiries = expiriesOf(settings.tls.settings)
+    const repaired = (): void => (open.renewalFault = this.#reloadFault = undefined)
     open.stopWatching = watchRenewal(settings.tls.settings, clock, {
+      stuck: (why) => (open.renewalFault = why),
+      restored: repaired,
       renewed: (tls) => {
+        repaired()
         this.#change(open, { ...settings, tls })
         log.info({ url, expires: timeText(tls.expiresMs) }, 'the changed TLS files are in use')
         for (const warning of tls.warnings) log.error({ url }, warning)

@@ -7,11 +7,12 @@ import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
 import { filterWarnings } from '../config/filter-warnings.ts'
 import { descriptionOf } from '../config/keys.ts'
-import { ConfigError, firstProblems } from '../config/problem.ts'
+import { ConfigError, firstProblems, problemText } from '../config/problem.ts'
 import type { Running } from '../config/reload.ts'
 import { changesOf, needsRestart, withoutSecret } from '../config/settings.ts'
 import { tenantWarnings } from '../config/user-tenants.ts'
 import type { Log } from '../host.ts'
+import { TlsFileError } from '../platform/tls/contexts.ts'
 import type { NodeStoredOutputs } from './stored-outputs.ts'
 
 interface Reading {
@@ -39,6 +40,7 @@ interface ReloadedNode {
   readonly broker: Broker
   reload(config: Config): Promise<void>
   redefine(config: Config): void
+  tlsReloadFailed(why: string): void
   effectsOf(config: Config): Promise<ReloadEffects>
   deletionsOf(config: Config): Promise<Deletions | undefined>
 }
@@ -154,6 +156,8 @@ export class Reloads implements ConfigurationControl {
       const problems = isConfig ? firstProblems(error.problems) : [(error as Error).message]
       const why = 'the new configuration is invalid; the previous one remains in use'
       log.error({ problems, count: isConfig ? error.problems.length : 1 }, why)
+      const tlsFault = tlsFaultOf(error)
+      if (tlsFault !== undefined) this.#node.tlsReloadFailed(tlsFault)
       this.#audit?.write({ ...event, target: { file }, outcome: 'failed', why: problems.join('; ') })
       throw invalid(why, problems)
     }
@@ -206,6 +210,16 @@ function changedSections(...configs: readonly [Config, Config]): readonly string
   const [before, after] = configs.map(({ file }) => new Map<string, unknown>(Object.entries(file?.written ?? {})))
   const sections = new Set([...before!.keys(), ...after!.keys()])
   return [...sections].filter((name) => JSON.stringify(before!.get(name)) !== JSON.stringify(after!.get(name)))
+}
+
+/** The keys for the TLS files of a listener, in YAML and in a mosquitto.conf. */
+const tlsFileKey = /^listeners\.\d+\.tls\.(sni\.\d+\.)?(cert|key|passphraseFile|ca|crl)\b|^(cert|key|ca|crl)file$/
+
+/** Why a reload could not load the TLS files of a listener. Undefined: it has failed for another reason. */
+function tlsFaultOf(error: unknown): string | undefined {
+  if (error instanceof TlsFileError) return error.message
+  const problem = error instanceof ConfigError ? error.problems.find(({ key = '' }) => tlsFileKey.test(key)) : undefined
+  return problem && problemText(problem)
 }
 
 function invalid(why: string, problems: readonly string[]): AdminProblem {

@@ -34,14 +34,10 @@ tests:
       - { series: 'godwit_event_loop_delay_p99_seconds{job="godwit", instance="b"}', values: '0.3x90' }
       - { series: 'godwit_queued_messages{job="godwit", instance="a"}', values: '500000+10x90' }
       - { series: 'godwit_queued_messages{job="godwit", instance="b"}', values: '20000+1000x90' }
-      - {
-          series: 'godwit_certificate_expiry_timestamp_seconds{job="godwit", instance="a", listener="cluster"}',
-          values: '1e8x90',
-        }
-      - {
-          series: 'godwit_certificate_expiry_timestamp_seconds{job="godwit", instance="b", listener="cluster"}',
-          values: '1e6x90',
-        }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="certificate"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="certificate"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="certificate-expired"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="certificate-expired"}', values: '1x90' }
       - { series: 'godwit_denied_log_ins_total{job="godwit", instance="a", source="users"}', values: '0+10x90' }
       - { series: 'godwit_denied_log_ins_total{job="godwit", instance="b", source="users"}', values: '0+120x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="disk"}', values: '0x90' }
@@ -103,6 +99,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitEventLoopDelayed"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueuesGrow"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCertificateExpires"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitCertificateExpired"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitLogInsFail"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDiskFull"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReplicaUnreachable"}', value: 1 }

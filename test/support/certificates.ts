@@ -22,8 +22,29 @@ export async function makeCertificates(commonName = 'test'): Promise<Certificate
   return { cert: made.cert, key: made.private, clientCert: made.clientcert!, clientKey: made.clientprivate! }
 }
 
+export type KeyPairText = Pick<Certificates, 'cert' | 'key'>
+
+/** A certificate that is valid between two days, counted from now. Without an issuer, it is a self-signed authority. */
+export async function datedCertificate(
+  name: string,
+  fromDay: number,
+  toDay: number,
+  issuer?: KeyPairText,
+): Promise<KeyPairText> {
+  const dateOf = (day: number): Date => new Date(Date.now() + day * 86_400_000)
+  const made = await generate([{ name: 'commonName', value: name }], {
+    keyType: 'ec',
+    algorithm: 'sha256',
+    notBeforeDate: dateOf(fromDay),
+    notAfterDate: dateOf(toDay),
+    extensions: [{ name: 'basicConstraints', cA: issuer === undefined }],
+    ...(issuer && { ca: issuer }),
+  })
+  return { cert: made.cert, key: made.private }
+}
+
 /** Listener settings that use these certificates. */
-export function listenerTls({ cert, key }: Certificates, requestCert = false): TlsSettings {
+export function listenerTls({ cert, key }: KeyPairText, requestCert = false): TlsSettings {
   const file = (pem: string) => ({ file: 'in memory', pem })
   return { cert: file(cert), key: file(key), requestCert, ...(requestCert && { ca: file(cert) }) }
 }

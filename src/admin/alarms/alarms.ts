@@ -10,6 +10,7 @@ import type { Ledger } from '../../sessions/ledger.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { type AlarmCause, maxPerKind } from './alarm.ts'
+import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { LimitAlarms } from './limits.ts'
@@ -26,6 +27,7 @@ export interface WatchedNode {
   readonly store: (() => StoreStats) | undefined
   readonly replica: ReplicaControl | undefined
   readonly outputs: OutputControl
+  readonly certificates: () => NodeCertificates
   readonly settings?: ComparedNodes | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
@@ -60,6 +62,7 @@ export class Alarms {
       new LimitAlarms(broker),
       new ClockAlarms(broker.parts.cluster.channel, broker.parts.clock),
       { problems: () => settingsAlarms(node.settings) },
+      { problems: () => certificateAlarms(node.certificates(), broker.parts.clock.wall()) },
     ]
     this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(broker.parts.clock)]))
   }

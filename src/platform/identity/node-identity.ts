@@ -1,6 +1,7 @@
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { join, resolve } from 'node:path'
 import type { Log } from '../../host.ts'
+import { expiriesIn, type Expiry, lastExpiryIn } from '../tls/expiry.ts'
 import { isIssuedBy, parseAuthorities } from './authorities.ts'
 import { needsRenewal, hasExpired, newKey } from './certificates.ts'
 import { authorityOf, type ClusterDirectory } from './cluster-directory.ts'
@@ -89,6 +90,15 @@ export async function joinCluster({ address, joinToken, node: name, data }: Join
 /** When the certificate of the node expires, in Unix milliseconds. */
 export function expiryOf({ certificate }: NodeIdentity): number {
   return Date.parse(new X509Certificate(certificate).validTo)
+}
+
+/** Of the certificate of the node and of its authority. @param data undefined: they are only in memory */
+export function identityExpiries({ certificate, authority }: NodeIdentity, data: string | undefined): Expiry[] {
+  const place = (name: string): string => (data === undefined ? `${name} (in memory)` : join(folderOf(data), name))
+  return [
+    ...expiriesIn({ file: place(files.certificate), pem: certificate }),
+    ...lastExpiryIn({ file: place(files.authority), pem: authority }),
+  ]
 }
 
 /** @throws ClusterIdentityError when the stored identity is that of another node or cluster */

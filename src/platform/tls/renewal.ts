@@ -1,14 +1,20 @@
 import { readFile, stat } from 'node:fs/promises'
 import type { Clock } from '../../host.ts'
 import { decodeText } from '../files/read-file.ts'
-import { type KeyPair, type PemFile, TlsContexts, type TlsSettings } from './contexts.ts'
+import { type KeyPair, type PemFile, TlsContexts, TlsFileError, type TlsSettings } from './contexts.ts'
 
 const periodMs = 2000
+/** Failed checks in a row before `stuck`, so that a certificate and its key may be written some seconds apart. */
+const maxFailures = 3
 
 interface RenewalEvents {
   renewed(contexts: TlsContexts): void
   /** Called once for each state of the files. */
   failed(why: string): void
+  /** The files have changed, and have stayed unusable. */
+  stuck(why: string): void
+  /** The files have changed, and have the content in use again. */
+  restored(): void
 }
 
 /**
@@ -19,6 +25,8 @@ interface RenewalEvents {
  */
 export function watchRenewal(settings: TlsSettings, clock: Clock, events: RenewalEvents): () => void {
   const files = filesOf(settings)
+  const atStart = Promise.all(files.map(versionOf))
+  let failures = 0
   let previous: string | undefined
   let checked: string | undefined
   let reported: string | undefined
@@ -26,8 +34,10 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
   let isStopped = false
 
   const check = async (): Promise<void> => {
+    const first = await atStart
     const versions = await Promise.all(files.map(versionOf))
     const version = versions.join()
+    const hasChanged = version !== first.join()
     // Waits for a period without changes, because a chain or a list of authorities is also valid when half of it is written.
     const isSettled = version === previous
     previous = version
@@ -37,7 +47,15 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
         files.map((file, at) => (versions[at] ? textOf(file) : Promise.resolve(file.pem))),
       )
       if ((await Promise.all(files.map(versionOf))).join() !== version) return
-      if (files.every(({ pem }, at) => pem === texts[at])) return void (checked = version)
+      if (files.every(({ pem }, at) => pem === texts[at])) {
+        const gone = files.find((_, at) => first[at] && !versions[at])
+        if (gone) throw new TlsFileError(`${gone.file} is no longer a file, or is a link to none`)
+        if (!isStopped && (hasChanged || reported !== undefined)) events.restored()
+        checked = version
+        reported = undefined
+        failures = 0
+        return
+      }
       const next = mapFiles(settings, (file) => ({ ...file, pem: texts[files.indexOf(file)]! }))
       const contexts = await TlsContexts.open(next, clock.wall())
       if (isStopped) return
@@ -45,8 +63,13 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
       stop()
     } catch (error) {
       // Tried again in each period, as the cause may be temporary, such as a lack of file descriptors.
-      if (!isStopped && reported !== version) events.failed((error as Error).message)
+      if (isStopped) return
+      const { message } = error as Error
+      if (reported !== version) events.failed(message)
+      checked = undefined
       reported = version
+      // A broker that has given up the rights of root may be unable to read files that nobody has changed.
+      if ((hasChanged || error instanceof TlsFileError) && ++failures >= maxFailures) events.stuck(message)
     }
   }
 

@@ -13,6 +13,7 @@ import { nodeFindings } from '../../../src/cli/commands/doctor/checks.ts'
 import type { Config } from '../../../src/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
+import { datedCertificate, listenerTls } from '../../support/certificates.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
 import { root } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
@@ -78,7 +79,18 @@ function withDifference(config: Partial<Config>, usual: Partial<Config>): Cause 
   }
 }
 
+/** A TLS listener whose certificate ends after these days, until a reload. */
+function withCertificate(days: number): Cause {
+  return async () => {
+    const endingIn = async (left: number) => listenerTls(await datedCertificate('broker', -100, left))
+    const node = await adminNode({ tls: await endingIn(days) })
+    return { node, names: { file: 'in memory' }, end: async () => node.broker.reload(await endingIn(90)) }
+  }
+}
+
 const causes: Record<AlarmKind, Cause> = {
+  certificate: withCertificate(2),
+  'certificate-expired': withCertificate(-1),
   'node-open': withDifference(
     { permissions: [{ effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['a'] }] },
     { permissions: undefined },

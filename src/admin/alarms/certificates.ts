@@ -1,0 +1,53 @@
+import { timeText } from '../../platform/host.ts'
+import type { Expiry } from '../../platform/tls/expiry.ts'
+import { type AlarmCause, shortened } from './alarm.ts'
+
+/** The certificates that a node presents or trusts on its ports. */
+export interface NodeCertificates {
+  readonly listeners: {
+    readonly expiries: readonly Expiry[]
+    /** Why changed files cannot be loaded. Each text names a file. */
+    readonly renewalFaults: readonly string[]
+  }
+  readonly cluster: readonly Expiry[]
+}
+
+const remedies = {
+  listener: 'replace the file with a renewed certificate and chain; the broker loads them by itself',
+  cluster:
+    'the log says why the node could not renew it; for an authority that expires, run godwit cluster rotate-key, ' +
+    'and for an expired node certificate, restart the node with --cluster DIR or a new --join-token',
+  renewal:
+    'make the files complete and readable for the user of the broker, with the key that belongs to the certificate; ' +
+    'then run godwit config reload',
+}
+
+/** Alarms for certificates that expire soon or have expired, and for renewals that cannot be loaded. */
+export function* certificateAlarms({ listeners, cluster }: NodeCertificates, wallMs: number): Generator<AlarmCause> {
+  const { expiries, renewalFaults } = listeners
+  if (renewalFaults.length > 0)
+    yield {
+      alarm: 'certificate',
+      reason: 'renewal-failed',
+      text: `changed TLS files cannot be loaded, so the previous ones remain in use: ${[...new Set(renewalFaults)].join('; ')}`,
+      remedy: remedies.renewal,
+    }
+  yield* expiryAlarms(expiries, remedies.listener, wallMs)
+  yield* expiryAlarms(cluster, remedies.cluster, wallMs)
+}
+
+/** One for each file, about its certificate that expires first. */
+function* expiryAlarms(expiries: readonly Expiry[], remedy: string, wallMs: number): Generator<AlarmCause> {
+  const overdue = expiries.filter(({ overdueMs }) => overdueMs <= wallMs).sort((a, b) => a.expiresMs - b.expiresMs)
+  const reported = new Set<string>()
+  for (const { file, subject, expiresMs } of overdue) {
+    if (reported.has(file)) continue
+    reported.add(file)
+    const names = { file }
+    const which = `the certificate ${shortened(subject)} in ${file}`
+    const time = timeText(expiresMs)
+    yield expiresMs <= wallMs
+      ? { alarm: 'certificate-expired', names, text: `${which} has expired at ${time}`, remedy }
+      : { alarm: 'certificate', reason: 'expires-soon', names, text: `${which} expires at ${time}`, remedy }
+  }
+}

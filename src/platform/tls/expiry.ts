@@ -1,0 +1,46 @@
+import { X509Certificate } from 'node:crypto'
+import { dayMs } from '../../util/units.ts'
+import { attempt } from '../attempt.ts'
+import type { PemFile, TlsSettings } from './contexts.ts'
+
+/** The end of a certificate in use. Times are in Unix milliseconds. */
+export interface Expiry {
+  readonly file: string
+  readonly subject: string
+  /** From then on, its renewal is overdue. */
+  readonly overdueMs: number
+  readonly expiresMs: number
+}
+
+/** As in `godwit check cert` and `godwit doctor`. */
+const noticeMs = 21 * dayMs
+
+/** Of the certificates of a listener with their chains, and of the authorities for its clients. */
+export function expiriesOf(settings: TlsSettings): Expiry[] {
+  const { ca, requestCert, sni = [] } = settings
+  const own = [settings, ...sni].flatMap(({ cert }) => expiriesIn(cert))
+  return ca && requestCert ? [...own, ...lastExpiryIn(ca)] : own
+}
+
+/** For a list of authorities, which may keep expired ones. Empty: the file has no certificate. */
+export function lastExpiryIn(authorities: PemFile): Expiry[] {
+  return expiriesIn(authorities)
+    .sort((a, b) => b.expiresMs - a.expiresMs)
+    .slice(0, 1)
+}
+
+export function expiriesIn({ file, pem }: PemFile): Expiry[] {
+  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
+  return blocks.flatMap((block) => attempt(() => expiryOf(file, new X509Certificate(block))) ?? [])
+}
+
+function expiryOf(file: string, certificate: X509Certificate): Expiry {
+  // A certificate with alternative names may have an empty subject, which Node.js gives as undefined.
+  const { subject = certificate.subjectAltName ?? '', issuer, ca, validFrom, validTo } = certificate
+  const expiresMs = Date.parse(validTo)
+  // ACME clients renew when a third or half of the lifetime is left, which may be hours. Authorities and self-signed
+  // certificates are replaced by hand.
+  const isManual = ca || subject === issuer
+  const aheadMs = isManual ? noticeMs : Math.min(noticeMs, (expiresMs - Date.parse(validFrom)) / 4)
+  return { file, subject: subject.replaceAll('\n', ', '), overdueMs: expiresMs - aheadMs, expiresMs }
+}
