@@ -95,7 +95,11 @@ export function* listenerAuthOf(
     const reader = new SecretReader(file, ['listeners', at, 'auth'], readFile, readPieces, problems)
     byName.set(
       name,
-      yield* openAuth({ ...auth, stored: false, sameClientId: 'refuse' }, tls?.requestCert === true, reader),
+      yield* openAuth(
+        { ...auth, stored: false, sameClientId: auth?.sameClientId ?? 'refuse' },
+        tls?.requestCert === true,
+        reader,
+      ),
     )
   }
   return byName

@@ -35,7 +35,7 @@ export interface LogInHost extends Host {
   readonly remoteKeys?: RemoteKeys
 }
 
-export interface LogIns extends Pick<LogInSources, 'scram' | 'separate'> {
+export interface LogIns extends Pick<LogInSources, 'scram' | 'separate' | 'takesOver'> {
   readonly chain: Chain
   readonly methods: readonly CredentialSource[]
   readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined
@@ -66,6 +66,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     methods: logInMethodsOf(auth),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
+    takesOver: auth.sameClientId === 'takeover',
     fileUsers: auth.users?.users,
     close: () => client?.close(),
   }

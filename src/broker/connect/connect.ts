@@ -90,12 +90,12 @@ export class ConnectHandshake {
 
   /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
   #locateSession(client: Client, clean: boolean, then: (epoch: number) => void): void {
-    const { sessions, cluster, peers } = this.#parts
+    const { cluster, peers } = this.#parts
     const clientId = this.#parts.peers.sessionIdOf(client)
     if (this.#parts.peers.refuses(client, clientId)) return
     if (cluster.alone) return then(0)
     const { connectNumber, username } = client
-    const claimant = sessions.quotas.verifiesUsers() ? { user: username, account: peers.accountOf(client) } : undefined
+    const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
     holdWhileConnected<SessionDecision>(
       client,
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),

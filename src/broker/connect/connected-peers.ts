@@ -134,8 +134,14 @@ export class ConnectedPeers {
 
   /** A session that began without a user name belongs to every user. */
   #isForeign(peer: Peer, session: Session | undefined): boolean {
-    const verifiesUsers = this.#parts.sessions.quotas.verifiesUsers()
-    return verifiesUsers && session?.username !== undefined && session.username !== peer.username
+    return this.needsOwnSession(peer) && session?.username !== undefined && session.username !== peer.username
+  }
+
+  /** If not, the peer may have the session of any user. Its own permissions then apply to each message in it. */
+  needsOwnSession({ listener: { authName } }: Peer): boolean {
+    const { access, sessions } = this.#parts
+    const logIns = authName === undefined ? access.logIns : access.byListener?.get(authName)
+    return sessions.quotas.verifiesUsers() && logIns?.takesOver !== true
   }
 
   /** A takeover needs no further connection, and a resumed session no further session. */

@@ -135,11 +135,12 @@ export class Conversion {
     return {
       listeners: entries.map(({ url, listener }) => ({
         ...{ url, ...listener.settings() },
-        ...(!isShared && !(importsUsers && Object.keys(listener.auth).length === 0) && { auth: listener.auth }),
+        ...(!isShared &&
+          !(importsUsers && Object.keys(listener.auth).length === 0) && { auth: withTakeover(listener.auth) }),
       })),
       ...(isPublic && { allowPublic: true }),
-      ...(isShared && !isOpen && { auth: kept[0]!.auth }),
-      ...(importsUsers && { auth: { users: importedUsersFile }, permissions: [denyAll] }),
+      ...(isShared && !isOpen && { auth: withTakeover(kept[0]!.auth) }),
+      ...(importsUsers && { auth: withTakeover({ users: importedUsersFile }), permissions: [denyAll] }),
     }
   }
 
@@ -161,6 +162,11 @@ export class Conversion {
   #place(key: string, line: ConfLine | undefined): void {
     if (line) this.#places.set(key, line)
   }
+}
+
+/** In Mosquitto, a device keeps its session when it gets another user name. */
+function withTakeover(auth: object): object {
+  return { ...auth, sameClientId: 'takeover' }
 }
 
 /** `[::]` serves both versions of IP in godwit. @returns the equal listener for IPv4 that this one replaces */
