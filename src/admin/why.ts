@@ -364,8 +364,10 @@ function* transferChecks(
   const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
   if (connection === undefined)
     yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
-  else if (connection.sender.congested)
-    yield { check: 'queue', result: isHeld ? 'ok' : 'no', found: unsentText(limits, session), change }
+  else if (connection.sender.congested) {
+    const isSent = isHeld || connection.sender.hasBacklogRoom(message, limits.unsentBytes)
+    yield { check: 'queue', result: isSent ? 'ok' : 'no', found: unsentText(limits, session), change }
+  }
 }
 
 function unsentText({ unsentBytes }: Limits, { connection }: Session): string {

@@ -21,7 +21,7 @@ export interface HeldMemory {
 export interface MemoryParts {
   /** Undefined: memory is not measured or limited. */
   readonly gauge: MemoryGauge | undefined
-  readonly turn: Pick<OutputTurn, 'lowMemory' | 'input'>
+  readonly turn: Pick<OutputTurn, 'lowMemory' | 'input' | 'backlog'>
   readonly ledger: Ledger
   readonly events: Pick<EventLog, 'limitReached'>
   readonly log: Log
@@ -38,6 +38,8 @@ const slackShare = 0.1
 const criticalShare = 0.95
 /** Thousands of clients can begin large packets between two measurements, so incomplete packets have their own limit. */
 const unfinishedShare = 0.125
+/** For the QoS 0 messages that wait for congested clients. */
+const backlogShare = 0.25
 /** Garbage collection stops the process, so it may take only this share of the time. */
 const collectingShare = 0.05
 /** V8 lets about this much of unused buffers pile up. They are collected earlier if that would reach the first step. */
@@ -108,6 +110,7 @@ export class MemoryGuard {
   setLimit(limitBytes: number): void {
     this.#limitBytes = limitBytes
     this.#parts.turn.input.maxBytes = limitBytes * unfinishedShare
+    this.#parts.turn.backlog.maxBytes = limitBytes * backlogShare
   }
 
   /** Refuses a new client with 0x89: it may try again. */

@@ -186,7 +186,7 @@ export class Connection<S> implements StreamEvents {
   data(chunk: Bytes): void {
     if (this.#state === 'closed') return
     this.output.traffic.bytesIn += chunk.length
-    if (this.output.waitingBytes > 2 * this.#limits.unsentBytes) this.#stopReading()
+    if (this.output.waitingBytes > 2 * this.output.limitBytes) this.#stopReading()
     // The stream is paused only when more data arrives during a hold: most holds are shorter.
     if (this.#holds > 0 && !this.#streamPaused) this.#stream.pause((this.#streamPaused = true))
     try {
@@ -245,7 +245,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Stops reading from a client that does not read its answers. Deliveries have limits of their own. */
   #stopReading(): void {
-    if (this.#outputFull || this.output.answerBytes * 16 < this.#limits.unsentBytes) return
+    if (this.#outputFull || this.output.answerBytes * 16 < this.output.limitBytes) return
     this.#outputFull = true
     this.hold()
   }

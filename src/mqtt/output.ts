@@ -13,6 +13,10 @@ import { assert } from '../message/reason.ts'
 // A page has 256 bytes, and is replaced by a larger one when more is needed. An idle client has no page. Large payloads are not
 // copied: they are written together with the pages between them.
 
+/** With so much waiting data, a client is congested, unless its maximum is lower. */
+export const congestedBytes = 1024 * 1024
+/** A client's backlog may be so many times what is left of the total. Large messages stop earlier, which leaves room for states. */
+const backlogRatio = { small: 9, large: 3 }
 /** Most data that may wait for a client while memory is low. */
 const lowMemoryBytes = 64 * 1024
 /** Payloads and runs from this size on may be written to the stream without a copy. */
@@ -60,6 +64,8 @@ export class OutputTurn {
   lowMemory = false
   /** The `inputBytes` of all clients. `makeRoom` closes clients until they are below the limit. */
   readonly input = { bytes: 0, maxBytes: Infinity, makeRoom: (): void => {} }
+  /** The QoS 0 messages that wait for congested clients; see `Output.addToBacklog`. */
+  readonly backlog = { bytes: 0, maxBytes: Infinity }
   /** Bytes of full pages and large payloads that wait for the end of the turn. */
   gatheredBytes = 0
   readonly traffic = new Traffic()
@@ -101,6 +107,8 @@ interface OpenWrites {
   /** The last of them, which the stream has not got yet. */
   readonly gathered: Uint8Array[]
   gatheredBytes: number
+  /** The part of the waiting bytes that does not count towards `limitBytes`. */
+  backlogBytes: number
   /** True during `stream.write`. */
   isWriting: boolean
 }
@@ -130,8 +138,9 @@ export class Output {
   /** Bytes of packets other than PUBLISH. The listener resets it. */
   answerBytes = 0
 
-  constructor(stream: ByteStream, turn: OutputTurn, limitBytes = 0) {
-    this.limitBytes = limitBytes
+  /** @param maxBytes most data that may wait for the socket, including the backlog */
+  constructor(stream: ByteStream, turn: OutputTurn, maxBytes = 0) {
+    this.limitBytes = Math.min(maxBytes, congestedBytes)
     this.#stream = stream
     this.#turn = turn
     this.traffic = turn.traffic
@@ -147,9 +156,9 @@ export class Output {
     return this.writes + (this.#open?.lengths.length ?? 0)
   }
 
-  /** The client reads too slowly: QoS 1 and 2 messages are queued, QoS 0 messages are dropped. */
+  /** The client reads too slowly: QoS 1 and 2 messages are queued, and QoS 0 messages need room in the backlog. */
   get congested(): boolean {
-    return this.holdsAtLeast(this.limitBytes)
+    return this.holdsAtLeast(this.limitBytes + this.#backlogBytes)
   }
 
   /** Whether at least `bytes` are waiting. While memory is low, less is enough. */
@@ -157,6 +166,35 @@ export class Output {
     // Called for each copy of a message, so the local fields come first.
     const { waitingBytes } = this
     return waitingBytes >= bytes || (waitingBytes >= lowMemoryBytes && this.#turn.lowMemory)
+  }
+
+  get #backlogBytes(): number {
+    return this.#open?.backlogBytes ?? 0
+  }
+
+  /** Whether a QoS 0 message may be sent although the client is congested. @param maxBytes as in the constructor */
+  hasBacklogRoom(message: Message, maxBytes: number): boolean {
+    const { backlog, lowMemory } = this.#turn
+    if (lowMemory || this.#closed || this.waitingBytes >= maxBytes) return false
+    const bytes = packetBytesOf(message)
+    const ratio = bytes < alwaysDirectBytes ? backlogRatio.small : backlogRatio.large
+    return this.#backlogBytes + bytes <= ratio * (backlog.maxBytes - backlog.bytes - bytes)
+  }
+
+  /**
+   * Counts a QoS 0 message that is about to be sent to a congested client. The backlog does not make the client more congested,
+   * or a steady flow of QoS 0 messages would hold back its queue for ever.
+   * @returns false when there is no room
+   */
+  addToBacklog(message: Message, maxBytes: number): boolean {
+    if (!this.hasBacklogRoom(message, maxBytes)) return false
+    this.#setBacklog(this.#backlogBytes + packetBytesOf(message))
+    return true
+  }
+
+  #setBacklog(bytes: number): void {
+    this.#turn.backlog.bytes += bytes - this.#backlogBytes
+    this.#openWrites().backlogBytes = bytes
   }
 
   /**
@@ -333,6 +371,7 @@ export class Output {
   /** Drops all data, as the stream is closed. */
   close(): void {
     this.#closed = true
+    if (this.#backlogBytes > 0) this.#setBacklog(0)
     this.#dropPage()
     this.#dropGathered()
     this.#runSource = undefined
@@ -423,19 +462,24 @@ export class Output {
     if (this.#closed) return
     this.unsentBytes += bytes.length
     this.traffic.bytesOut += bytes.length
-    const open = (this.#open ??= {
-      pages: [],
-      lengths: [],
-      written: this.#written.bind(this),
-      gathered: [],
-      gatheredBytes: 0,
-      isWriting: false,
-    })
+    const open = this.#openWrites()
     open.pages.push(page)
     open.lengths.push(bytes.length)
     open.gathered.push(bytes)
     open.gatheredBytes += bytes.length
     this.#turn.gatheredBytes += bytes.length
+  }
+
+  #openWrites(): OpenWrites {
+    return (this.#open ??= {
+      pages: [],
+      lengths: [],
+      written: this.#written.bind(this),
+      gathered: [],
+      gatheredBytes: 0,
+      backlogBytes: 0,
+      isWriting: false,
+    })
   }
 
   #writeIfDue(): void {
@@ -488,7 +532,8 @@ export class Output {
     const page = open.pages.shift()
     this.unsentBytes -= open.lengths.shift() ?? 0
     if (page) this.#turn.pages.release(page)
-    if (this.#closed || this.unsentBytes > this.limitBytes) return
+    if (this.#backlogBytes > this.unsentBytes) this.#setBacklog(this.unsentBytes)
+    if (this.#closed || this.unsentBytes > this.limitBytes + this.#backlogBytes) return
     if (this.unsentBytes === 0 && this.#used > 0 && !this.#dirty) this.#writePage()
     this.listener?.drained()
   }
@@ -498,6 +543,11 @@ export class Output {
     this.#page = undefined
     this.#used = 0
   }
+}
+
+/** About the size of a message's PUBLISH with QoS 0. */
+function packetBytesOf({ topic, properties, payloadLength }: Message): number {
+  return 4 + topic.wire.length + (properties?.length ?? 0) + payloadLength
 }
 
 function writeU16(page: Uint8Array, at: number, id: number, value: number): number {

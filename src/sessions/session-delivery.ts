@@ -114,7 +114,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain, isLimited)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
-    if (connection.sender.congested && !this.#holdPublisher(message)) return this.#drop('congested', message)
+    if (connection.sender.congested && !this.#findRoom(connection, message)) return this.#drop('congested', message)
     if (!connection.sender.send(message, 0, retain, false, 0, delivery.subscriptionIds))
       return this.#drop('too-large', message)
     ledger.delivered++
@@ -250,9 +250,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
         this.context.pumpWhenDurable(this)
       }
     }
-    const { unsentBytes } = this.context.limits
-    if (connection.output.waitingBytes * 2 < unsentBytes && this.outbox?.halfEmpty !== false)
-      this.context.backpressure.release(this)
+    const { waitingBytes, limitBytes } = connection.output
+    if (waitingBytes * 2 < limitBytes && this.outbox?.halfEmpty !== false) this.context.backpressure.release(this)
     this.retainedFeeds?.pump(connection.output, nowMs)
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
@@ -319,6 +318,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    */
   #connected(): Connection<Session> | undefined {
     return this.connection?.state === 'connected' ? this.connection : undefined
+  }
+
+  /** For a QoS 0 message to a congested client. Pausing the publisher comes first, because that takes no memory. */
+  #findRoom({ sender }: Connection<Session>, message: Message): boolean {
+    return this.#holdPublisher(message) || sender.addToBacklog(message, this.context.limits.unsentBytes)
   }
 
   /** Pauses the publisher until this session has room again. False when it cannot be paused. */

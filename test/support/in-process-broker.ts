@@ -158,9 +158,9 @@ export class InProcessClient {
     this.#bytes = []
   }
 
-  /** Confirms all writes that are still pending. */
-  confirmWrites(): void {
-    for (const written of this.#unread.splice(0)) written()
+  /** Confirms the writes that are still pending, or the first of them. */
+  confirmWrites(count = Infinity): void {
+    for (const written of this.#unread.splice(0, count)) written()
     this.#server.runTurns()
   }
 

@@ -3,6 +3,7 @@ import type { ReadEnd } from '../../destinations/consumers/offset-reader.ts'
 import { usedOffsets } from '../../destinations/log/gaps.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
+import { congestedBytes } from '../../mqtt/output.ts'
 import type { Quota } from '../../store/quotas.ts'
 import { MiB } from '../../util/units.ts'
 import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
@@ -272,7 +273,7 @@ class OpenFetch implements PositionHolder {
     const { consuming, parts } = this.#context.broker
     const { batch, stream } = cursor
     const others = this.#bytes - batch.bytes
-    const limit = parts.turn.lowMemory ? smallBytes : parts.limits.unsentBytes
+    const limit = parts.turn.lowMemory ? smallBytes : Math.min(parts.limits.unsentBytes, congestedBytes)
     const maxBytes = Math.min(cursor.maxBytes, Math.min(this.#request.maxBytes, limit) - others)
     // Otherwise each partition would read a segment, only to find that nothing fits.
     if (others > 0 && maxBytes - batch.bytes < Math.min(cursor.maxBytes, 1024)) return 'full'
