@@ -5,6 +5,12 @@ import type { PendingConnections } from './pending-connections.ts'
 import type { IoThreads } from './threads/io-threads.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
 
+/**
+ * Idle time before TCP checks whether a client is still there, which frees the sockets of clients without a keep alive. A modem
+ * that sleeps within its keep alive answers no probes, so this is the most that Linux allows.
+ */
+export const probeAfterSeconds = 32_767
+
 /** Settings that a reload can change. They apply to new connections. */
 export interface ListenSettings {
   /** For tls and wss. */

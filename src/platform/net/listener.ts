@@ -6,7 +6,14 @@ import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
-import { isHttp, isSecure, type ListenOptions, type ListenSettings, type OpenListener } from './listen-options.ts'
+import {
+  isHttp,
+  isSecure,
+  type ListenOptions,
+  type ListenSettings,
+  type OpenListener,
+  probeAfterSeconds,
+} from './listen-options.ts'
 import { type PendingConnection, plainBytes, tlsBytes } from './pending-connections.ts'
 import { listening } from './sockets.ts'
 import { readProxyHeader } from './trusted-proxies.ts'
@@ -44,7 +51,8 @@ async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
     options,
     isHttp(options) ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
   )
-  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, (socket) => {
+  const keepAliveInitialDelay = probeAfterSeconds * 1000
+  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay }, (socket) => {
     turns.accepted()
     acceptor.accept(socket)
   })

@@ -1,4 +1,5 @@
 import { isIPv6 } from 'node:net'
+import { probeAfterSeconds } from '../listen-options.ts'
 import type { PeerAddress } from '../proxy-header.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
@@ -13,8 +14,8 @@ const socketOptions = [
   [1, 2, 1], // SO_REUSEADDR
   [1, 9, 1], // SO_KEEPALIVE
   [6, 1, 1], // TCP_NODELAY
-  [6, 4, 60], // TCP_KEEPIDLE
-  [6, 5, 1], // TCP_KEEPINTVL, as Node.js sets it
+  [6, 4, probeAfterSeconds], // TCP_KEEPIDLE
+  [6, 5, 7200], // TCP_KEEPINTVL: the probes end after 1.5 times the longest keep alive of MQTT
   [6, 6, 10], // TCP_KEEPCNT
 ] as const
 
