@@ -10,7 +10,7 @@ export interface ConnectionRateLimits {
   readonly perSecond: number
   /** Most new connections at once; default: `perSecond`. */
   readonly burst?: number
-  /** Number of addresses to remember. */
+  /** Number of addresses above which idle ones are forgotten early. */
   readonly neighbours: number
 }
 
@@ -27,7 +27,7 @@ export const defaultConnectionRates: ConnectionRateLimits = {
 }
 
 /** Why a connection was refused. */
-export type ConnectionRefusal = 'too-many-at-once' | 'too-many-before-connect' | 'too-fast' | 'too-many-neighbours'
+export type ConnectionRefusal = 'too-many-at-once' | 'too-many-before-connect' | 'too-fast'
 
 /** The configuration key of each limit. */
 const settings: Partial<Record<string, string>> = {
@@ -51,7 +51,7 @@ const checksPerConnection = 2
  *
  *   busy (has connections) ⇄ idle, oldest first ─▶ removed when its token bucket is full, or when space is needed
  *
- * The table has a maximum size. When all its addresses have connections, new addresses are refused.
+ * Only idle addresses are removed. The busy ones are as many as the connections at most, which have their own limits.
  */
 export class ConnectionRates {
   /** Number of refused connections by reason. */
@@ -59,7 +59,6 @@ export class ConnectionRates {
     'too-many-at-once': 0,
     'too-many-before-connect': 0,
     'too-fast': 0,
-    'too-many-neighbours': 0,
   }
   readonly settings = settings
   #limits: ConnectionRateLimits
@@ -87,7 +86,6 @@ export class ConnectionRates {
     this.#forgetSome(nowMs)
     const key = addressKey(address)
     const state = this.#busy.get(key) ?? this.#idle.get(key) ?? this.#add(key, nowMs)
-    if (state === undefined) return this.#refuse('too-many-neighbours')
     if (state.open >= this.#limits.atOnce) return this.#refuse('too-many-at-once')
     if (state.waiting >= (this.#limits.beforeConnect ?? Infinity)) return this.#refuse('too-many-before-connect')
     if (!state.bucket.take(1, nowMs)) return this.#refuse('too-fast')
@@ -123,11 +121,10 @@ export class ConnectionRates {
       for (const state of known.values()) state.bucket = bucketOf(limits, nowMs)
   }
 
-  #add(key: string, nowMs: number): AddressState | undefined {
+  #add(key: string, nowMs: number): AddressState {
     if (this.size >= this.#limits.neighbours) {
       const [oldest] = this.#idle.keys()
-      if (oldest === undefined) return undefined
-      this.#idle.delete(oldest)
+      if (oldest !== undefined) this.#idle.delete(oldest)
     }
     const state = { open: 0, waiting: 0, bucket: bucketOf(this.#limits, nowMs) }
     this.#idle.set(key, state)
