@@ -38,7 +38,7 @@ export interface Limits {
   readonly sessionExpirySeconds: number
   /** Longest keep alive of v5 clients: it replaces 0 and longer values. */
   readonly keepAliveSeconds: number
-  /** If a client's socket has more unsent bytes, QoS 0 messages are dropped and others wait. */
+  /** If a client's socket has more unsent bytes, QoS 0 messages are dropped. Others wait in the queue from 1 MiB on. */
   readonly unsentBytes: number
   /** A client whose socket accepts no bytes for so long is disconnected. */
   readonly stallSeconds: number
@@ -82,17 +82,22 @@ export interface Limits {
   readonly sysSeconds: number
 }
 
+/** What Mosquitto 2.0 accepts by default is accepted. `limitsWithin` fits the sizes to the memory, which bounds the counts. */
 export const defaultLimits: Limits = {
-  packetBytes: 2_000_000,
-  packetBytesBeforeConnect: 65_536,
+  packetBytes: 268_435_460,
+  // The five fields of a CONNECT can have 64 KiB each.
+  packetBytesBeforeConnect: 6 * 65_536,
   payloadBytes: 268_435_455,
   bytesBeforeConnectTotal: 64 * MiB,
-  connectSeconds: 10,
+  // A modem sends CONNECT up to a minute after it has opened the socket. Mosquitto waits 90 seconds.
+  connectSeconds: 120,
   hookSeconds: 5,
-  clientIdBytes: 256,
-  userProperties: 64,
-  userPropertyBytes: 8192,
-  subscriptionsPerSession: 1000,
+  // The id is stored with each retained message of its client, where no limit counts it.
+  clientIdBytes: 4096,
+  // They are parsed in one step, also before the log-in.
+  userProperties: 10_000,
+  userPropertyBytes: 268_435_455,
+  subscriptionsPerSession: 10_000_000,
   topicAliases: 32,
   receiveMaximum: 1024,
   inflightMessages: 1024,
@@ -101,11 +106,11 @@ export const defaultLimits: Limits = {
   queueBytesTotal: automatic,
   queueDiskPercent: automatic,
   sessionBytes: 4096 * MiB,
-  sessionExpirySeconds: 7 * 24 * 3600,
-  keepAliveSeconds: 600,
-  unsentBytes: MiB,
-  stallSeconds: 30,
-  retainedMessages: 1_000_000,
+  sessionExpirySeconds: 2 ** 32 - 1,
+  keepAliveSeconds: 65_535,
+  unsentBytes: 512 * MiB,
+  stallSeconds: 600,
+  retainedMessages: 1_000_000_000,
   retainedBytes: 256 * MiB,
   delayedMessages: 1_000_000,
   delayedBytes: 1024 * MiB,

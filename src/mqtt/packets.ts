@@ -295,9 +295,9 @@ export class PacketDecoder {
     return this.#check(PropertyPlace.publish)
   }
 
-  // A packet within the size limit could have half a million filters.
+  // A packet within the size limit could have millions of filters, which are all decoded at once.
   #checkFilters(count: number): void {
-    const maxFilters = Math.max(1000, this.#limits.subscriptionsPerSession)
+    const maxFilters = Math.min(Math.max(1000, this.#limits.subscriptionsPerSession), 50_000)
     if (count > maxFilters)
       throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`)
   }

@@ -4,7 +4,7 @@ import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
 import type { DeliveryOptions, MoveMessage, OutboxContext, OutboxOwner } from './outbox-context.ts'
-import { automatic, memoryLimits, type QueueLimit } from './queue-limits.ts'
+import { automatic, memoryLimits, type QueueLimit, smallQueueBytes } from './queue-limits.ts'
 import { Ring } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
 
@@ -201,7 +201,7 @@ export abstract class DeliveryQueue extends Ring {
     const { limits } = this.context
     if (this.waitingCount * 2 > limits.queueMessages || this.bytes * 2 > limits.queueBytes) return false
     // A short queue cannot make room in a share that others have used up.
-    const isShort = this.waitingCount * 2 < memoryLimits.queueMessages && this.bytes * 2 < memoryLimits.queueBytes
+    const isShort = this.waitingCount * 2 < memoryLimits.queueMessages && this.bytes * 2 < smallQueueBytes
     return isShort || (this.#memoryLimit(0.5) === undefined && this.shares?.exhausted(this, true) === undefined)
   }
 

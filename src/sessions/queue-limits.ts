@@ -9,7 +9,10 @@ import type { OutboxLimits } from './outbox-context.ts'
 export const automatic = Number.MAX_SAFE_INTEGER
 
 /** What the automatic limits allow in memory. The total applies where the memory limit of the process is not known. */
-export const memoryLimits = { queueMessages: 1000, queueBytes: 2 ** 24, queueBytesTotal: 2 ** 30 } as const
+export const memoryLimits = { queueMessages: 1000, queueBytes: 2 ** 29, queueBytesTotal: 2 ** 30 } as const
+
+/** A queue with less is not the cause of a full share. */
+export const smallQueueBytes = 2 ** 24
 
 /** Memory for a message on disk: a slot with its state, lsn and expiry, in a ring that may be half empty. */
 export const entryBytes = 32
@@ -139,9 +142,10 @@ export class QueueShares {
 
   /** The share that has no room for another message of a queue. @param isStored the message would be on disk */
   exhausted(queue: QueueContents, isStored: boolean): Share | undefined {
+    const memoryBytes = queue.bytes - queue.storedBytes + queue.storedMessages * entryBytes
     if (this.#quotas.limits.queueBytesTotal !== automatic) {
       if (this.#size.isFull) return this.#size
-    } else if (isUsedUp(this.#memory, queue.storedMessages * entryBytes)) return this.#memory
+    } else if (isUsedUp(this.#memory, memoryBytes)) return this.#memory
     return isStored && this.#lacksDiskSpace(queue) ? this.#disk : undefined
   }
 
@@ -155,13 +159,13 @@ export class QueueShares {
 
   /** The messages in memory are so far above their total that no more may be added, whatever the overflow policy is. */
   get isMemoryOverrun(): boolean {
-    return this.#memory.used > this.#quotas.totalBytes + 4 * memoryLimits.queueBytes
+    return this.#memory.used > this.#quotas.totalBytes + 4 * smallQueueBytes
   }
 
   /** An owner with little on the disk has not filled it, and loses nothing: a full disk refuses the publishers instead. */
   #lacksDiskSpace(queue: QueueContents): boolean {
     const disk = this.#disk
-    if (disk.used < memoryLimits.queueBytes) return false
+    if (disk.used < smallQueueBytes) return false
     const { limits, totalBytes, store } = this.#quotas
     // A configured size of a queue is granted too, as far as the total would allow it in memory.
     const isGranted = limits.queueBytes !== automatic && disk.used < Math.min(limits.queueBytes, totalBytes)

@@ -32,8 +32,8 @@ describe('abuse 1: huge and unfinished packets before CONNECT', () => {
   })
 
   for (const version of versions)
-    test(`version ${version}: a socket may send at most 64 KiB for its CONNECT`, async () => {
-      const broker = await startBroker()
+    test(`version ${version}: a CONNECT may have at most limits.packetBytesBeforeConnect`, async () => {
+      const broker = await startBroker({ limits: { packetBytesBeforeConnect: 65_536 } })
       const others = await connectNormalClients(broker, version)
       for (const [length, taken] of [
         [65_536, true],

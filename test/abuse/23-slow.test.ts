@@ -4,7 +4,6 @@ import { runInNewContext } from 'node:vm'
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'
-import { defaultLimits } from '../../src/limits/limits.ts'
 import { defaultStore } from '../../src/config/store.ts'
 import type { ByteStream } from '../../src/host.ts'
 import { Condition } from '../support/condition.ts'
@@ -19,7 +18,7 @@ const mebibyte = 2 ** 20
 describe('abuse 23: a subscriber that stops reading', () => {
   for (const qos of [0, 1] as const)
     test(`QoS ${qos}: limits its memory, serves the others, and disconnects it after the timeout`, () => {
-      const server = new InProcessBroker()
+      const server = new InProcessBroker({ limits: { unsentBytes: mebibyte, stallSeconds: 30 } })
       const [deaf, well] = [server.client('deaf').subscribe('a', qos), server.client('well').subscribe('a', qos)]
       const from = server.client('from')
       deaf.confirmsWrites = false
@@ -46,7 +45,7 @@ describe('abuse 23: a subscriber that stops reading', () => {
         server.advance(1000)
       }
       expect(deaf.closed).toBe(false)
-      expect(most).toBeLessThan(defaultLimits.unsentBytes + 2 * payload.length)
+      expect(most).toBeLessThan(mebibyte + 2 * payload.length)
       server.advance(20_000)
       send(0)
       expect(deaf.closed).toBe(true)
@@ -88,14 +87,14 @@ describe('abuse 23: a subscriber that stops reading', () => {
 
   test(`${count} queued messages of 1 KiB stay on disk: memory holds only the unsent data, and nothing is lost`, async () => {
     const { unsent, queued, wrong, ledger } = await behind(temporaryFolder(), 2 * count * bytes, 8 * mebibyte)
-    expect(unsent).toBeLessThan(defaultLimits.unsentBytes + 2 * bytes)
+    expect(unsent).toBeLessThan(mebibyte + 2 * bytes)
     expect(queued).toBeGreaterThan(0.9 * count * bytes)
     expect([...wrong, ledger.lostTotal]).toEqual([0, 0, 0])
   })
 
   test('without a disk its queue is limited to `queueBytes`; further messages are dropped for it alone, and counted', async () => {
     const { unsent, queued, wrong, ledger } = await behind(undefined, 4 * mebibyte, 12 * mebibyte)
-    expect(unsent).toBeLessThan(defaultLimits.unsentBytes + 2 * bytes)
+    expect(unsent).toBeLessThan(mebibyte + 2 * bytes)
     // Messages that arrived before the publishers were delayed also need memory.
     expect(queued).toBeLessThan(5 * mebibyte)
     expect([wrong[1], ledger.lostTotal - ledger.lost['queue-full']]).toEqual([0, 0])

@@ -5,9 +5,11 @@ import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { connectNormalClients } from './kit.ts'
 
+const limits = { keepAliveSeconds: 600, connectSeconds: 10 }
+
 describe('abuse 25: slow connections', () => {
   test('limits a keep alive of 0 or 65535, and tells MQTT 5 clients in CONNACK', async () => {
-    const broker = await startBroker()
+    const broker = await startBroker({ limits })
     for (const keepalive of [0, 601, 65_535]) {
       const client = await RawClient.open(broker)
       client.bytes(connect(5, { keepAliveSeconds: keepalive }))
@@ -35,7 +37,7 @@ describe('abuse 25: slow connections', () => {
     })
 
   test('closes a connection without a complete CONNECT after the timeout, even if bytes still arrive', async () => {
-    const broker = await startBroker()
+    const broker = await startBroker({ limits })
     const others = await connectNormalClients(broker)
     const whole = connect(5)
     const slow = await Promise.all(
@@ -59,7 +61,7 @@ describe('abuse 25: slow connections', () => {
   })
 
   test('accepts other clients while 400 connections wait without CONNECT, and closes these after the timeout', async () => {
-    const broker = await startBroker()
+    const broker = await startBroker({ limits })
     const half = connect(5).subarray(0, 8)
     const held = await Promise.all(
       Array.from({ length: 400 }, async (_, at) => {

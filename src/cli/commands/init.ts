@@ -17,7 +17,7 @@ listeners:
   # Only programs on this machine can connect here.
   - url: tcp://127.0.0.1:1883
   # WebSocket, which the test client of the dashboard needs.
-  - url: ws://127.0.0.1:8083/mqtt
+  - url: ws://127.0.0.1:8083
   # For other machines:
   # - url: tls://0.0.0.0:8883
   #   tls: { cert: broker.pem, key: broker.key }
@@ -47,7 +47,8 @@ permissions:
     who: { groups: [admins] }
     actions: [subscribe, receive, shared]
     topics: ['$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#']
-  # %u is the user name.
+  # Other users may use only their own topics; %u is the user name. If they share topics,
+  # as Home Assistant and its devices do, write ['#'] here.
   - effect: allow
     who: everybody
     actions: [publish, retain, will, subscribe, receive]
@@ -89,7 +90,11 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
     rmSync(users)
     throw error
   }
-  note(io, `wrote ${config} and ${users}. Next:`)
+  note(io, `wrote ${config} and ${users}.`)
+  note(
+    io,
+    'Users of the group admins may use all topics, others only those below devices/NAME (see "permissions"). Next:',
+  )
   const flag = resolve(directory) === resolve() ? '' : ` --config ${shellWord(config)}`
   if (user === undefined) note(io, `  ${io.invocation} users add NAME --group admins${flag}`)
   note(io, `  ${io.invocation} start${flag}`)

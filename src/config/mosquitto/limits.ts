@@ -16,18 +16,7 @@ export const limitKeys = new Map<string, readonly [key: keyof Limits, zero: numb
 ])
 
 /** Mosquitto has no such limits by default, so those of godwit would lose data or refuse clients. */
-const unlimited: Partial<Limits> = {
-  packetBytes: 268_435_460,
-  queueBytes: 2 ** 40,
-  keepAliveSeconds: 65_535,
-  sessionExpirySeconds: 2 ** 32 - 1,
-  clientIdBytes: 65_535,
-  subscriptionsPerSession: 10_000_000,
-  retainedMessages: 1_000_000_000,
-  userProperties: 65_535,
-  userPropertyBytes: 268_435_455,
-  sharePercent: 100,
-}
+const unlimited: Partial<Limits> = { queueBytes: 2 ** 40, clientIdBytes: 65_535, sharePercent: 100 }
 
 /** The default of `max_queued_messages`. */
 const defaultQueueMessages = 1000

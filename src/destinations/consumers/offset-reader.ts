@@ -10,6 +10,9 @@ import { authorizeFilters, countRefusedFilter, type FilterToCheck } from './subs
 /** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. */
 export type ReadEnd = 'end' | 'full' | 'disk' | 'slice'
 
+/** With more allowed streams, the hook is asked again. */
+const maxRemembered = 1000
+
 /** The checks of `ConsumePort` for a peer that asks for offsets of the streams of this node, and keeps its own position. */
 export class OffsetReader {
   readonly #parts: ConsumePortParts
@@ -25,7 +28,7 @@ export class OffsetReader {
   /** Asks the rules and the hook. `mayRead` then has the result. @param addresses in the tenant of the peer */
   authorize(addresses: readonly string[], then: () => void): void {
     const peer = this.#peer
-    if (this.#allowed.size > this.#parts.limits.subscriptionsPerSession) this.#allowed.clear()
+    if (this.#allowed.size > maxRemembered) this.#allowed.clear()
     const checks = [...new Set(addresses)]
       .filter((address) => !this.mayRead(address))
       .map((address): FilterToCheck => ({

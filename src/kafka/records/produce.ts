@@ -91,8 +91,8 @@ const errorCodes = {
   'out-of-order': ErrorCode.outOfOrderSequenceNumber,
 } as const
 
-/** The records of a request may expand to this multiple of `limits.packetBytes`. */
-const maxExpansion = 8
+/** The records of a request may expand to this multiple of `limits.packetBytes`, but exceed it by no more than these bytes. */
+const maxExpansion = { factor: 8, bytes: 14 * MiB }
 /** The heap of a decoded record. */
 const messageBytes = 256
 
@@ -136,7 +136,8 @@ export class Producers implements KafkaService {
   }
 
   #produce({ acks, topics }: RequestOf<typeof produce>, { peer, respond }: Call<typeof produce>): void {
-    const budget = new Budget(maxExpansion * Math.max(MiB, this.#context.broker.parts.limits.packetBytes))
+    const packetBytes = Math.max(MiB, this.#context.broker.parts.limits.packetBytes)
+    const budget = new Budget(Math.min(maxExpansion.factor * packetBytes, packetBytes + maxExpansion.bytes))
     const byTopic = topics.map(({ name, partitions }) =>
       partitions.map(({ index, records }): ProducedPartition => ({ name, records, answer: { index } })),
     )

@@ -121,8 +121,12 @@ export function forHost<T>(hosts: ReadonlyMap<string, T>, host: string): T | und
   return hosts.get(name) ?? hosts.get(`*${name.slice(name.indexOf('.'))}`)
 }
 
-/** For TLS 1.2: forward secrecy and authenticated encryption, which TLS 1.3 always has. */
-export const defaultCiphers = 'ECDHE+AESGCM:ECDHE+CHACHA20'
+/**
+ * For TLS 1.2, in the order of preference. Clients get forward secrecy and authenticated encryption if they can. Old modems have
+ * only CBC or RSA key exchange, which Mosquitto accepts too.
+ */
+export const defaultCiphers =
+  'ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:DHE+AES:DHE+CHACHA20:!AESCCM:!aDSS'
 
 export function secureOptions({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
   // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.

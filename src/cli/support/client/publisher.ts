@@ -1,5 +1,4 @@
 import type { IClientPublishOptions, MqttClient, Packet } from 'mqtt'
-import { defaultLimits } from '../../../limits/limits.ts'
 import type { QoS } from '../../../message/topic.ts'
 import { CliError, Exit } from '../io.ts'
 import { causeOf, codeOf, reasonWords } from './fault.ts'
@@ -79,7 +78,7 @@ export class Publisher {
   /** A hint that a message may have been too long, which brokers do not report before MQTT 5. */
   get sizeHint(): string {
     if (this.#largestSentBytes < largeBytes || this.#limitSource !== 'MQTT') return ''
-    return `; a message of ${this.#largestSentBytes} bytes may be over its limit (${limitKey}, ${defaultLimits.packetBytes} by default)`
+    return `; a message of ${this.#largestSentBytes} bytes may be over its limit (${limitKey})`
   }
 
   #ping(): Promise<void> {
