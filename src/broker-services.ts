@@ -33,6 +33,7 @@ import type { TopicActivity } from './monitoring/topic-activity.ts'
 import type { Tracing } from './monitoring/trace.ts'
 import type { Watchdog } from './limits/watchdog.ts'
 import type { Formats } from './formats/formats.ts'
+import type { Refusals } from './monitoring/refusals.ts'
 
 /** The parts of a broker that its handlers share. A handler picks the members that it uses. */
 export interface BrokerServices {
@@ -57,6 +58,7 @@ export interface BrokerServices {
   readonly collections: Collections
   readonly ledger: Ledger
   readonly events: EventLog
+  readonly refusals: Refusals
   readonly packetTrace: Tracing
   readonly activity: TopicActivity
   /** One for each open connection, before CONNECT and after. */

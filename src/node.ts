@@ -239,6 +239,7 @@ export class RunningNode {
     const pending = (this.#pending = new PendingConnections({
       clock,
       log: listenerHost.log,
+      report: (remote, refusal) => this.broker.parts.refusals.socket(remote, refusal),
       admission,
       limits,
       maxSockets: maxSockets(),

@@ -1,5 +1,6 @@
 import { MqttError, Reason } from '../message/reason.ts'
 import type { QoS } from '../message/topic.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** The client that a request comes from. */
 export interface ClientInfo {
@@ -74,7 +75,7 @@ export interface Hooks {
 /** Thrown by a hook to deny a request with a reason code and a text. */
 export class Denied extends MqttError {
   constructor(reason: Reason = Reason.notAuthorized, message = 'denied') {
-    super(reason, 'MQTT-3.1.4-2', message)
+    super(reason, 'MQTT-3.1.4-2', message, { remedy: remedies.hook })
   }
 }
 

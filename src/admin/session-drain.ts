@@ -39,7 +39,9 @@ export async function drainClients(
         const client = clients[next]!
         if (client.state !== 'connected') continue
         if (disconnected >= allowed) return
-        client.close(Reason.useAnotherServer, 'balancing the load', servers[disconnected++ % servers.length])
+        client.close(Reason.useAnotherServer, 'balancing the load', {
+          serverReference: servers[disconnected++ % servers.length],
+        })
       }
       stop()
       resolve(disconnected)

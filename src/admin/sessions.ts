@@ -30,6 +30,7 @@ import { sessionConditions, sessionTest } from './session-filter.ts'
 import { positionOf, SessionIndex, type SessionQuery } from './session-index.ts'
 import { joinPages, pageSteps, showPage } from './pages.ts'
 import { refuseStalled } from './full-disk.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
@@ -284,7 +285,7 @@ function disconnect(
   { connection }: ListedSession,
   { reasonCode = Reason.administrativeAction, reason }: DisconnectOptions,
 ): void {
-  connection?.close(reasonCode, reason)
+  connection?.close(reasonCode, reason, { remedy: remedies.kicked })
 }
 
 /** The options of a subscription of a session, without the tenant's prefix. */

@@ -38,12 +38,15 @@ const event = z.object({
   at: z.string().describe('Time in UTC.'),
   type: z.enum(eventTypes),
   client: z.string().describe('Empty: no client is known.'),
+  user: z.string().optional().describe('For refusals and disconnects by the broker. An unknown user is left out.'),
   tenant: z.string().optional(),
   remote: z.string().optional().describe('Address and port of the client.'),
   by: z.string().optional().describe('For `taken-over`: the address that has the client id now, or `node NAME`.'),
   packet: z.enum(['CONNECT', 'SUBSCRIBE', 'PUBLISH']).optional().describe('For `refused`: what the client has sent.'),
   topic: z.string().optional(),
   reason: z.string().optional(),
+  detail: z.string().optional().describe('The cause of a refusal or disconnect, with the value at fault.'),
+  remedy: z.string().optional().describe('The configuration key or the command that changes the outcome.'),
   count: int.describe('Repetitions within a second are counted in one event.'),
 })
 export type EventRecord = z.infer<typeof event>

@@ -8,6 +8,7 @@ import type { Rights } from '../sessions/rights.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Peer, PeerSession } from '../clients/peer.ts'
 import type { ClientIdentities } from './identities.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** Permissions of all users; a reload replaces it. */
 export interface PolicySet {
@@ -17,6 +18,8 @@ export interface PolicySet {
   named(user: string): Holder | undefined
   /** Whether a file or the store has this user, with this tenant. Default: no. */
   lists?(user: string, tenant: string | undefined): boolean
+  /** As `lists`, with any tenant. */
+  has?(user: string): boolean
   /** What replaces this set for some listeners, by their `authName`. */
   readonly byListener?: ReadonlyMap<string, PolicySet>
   /** Each listener has its own set, so this one says nothing about a client that is not connected. */
@@ -32,10 +35,14 @@ export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) 
 
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
-  publish: new MqttError(Reason.notAuthorized, 'MQTT-3.3.5-2', 'no permission to publish to this topic'),
-  retain: new MqttError(Reason.notAuthorized, 'MQTT-3.3.5-2', 'no permission to publish to this topic and retain it'),
-  will: new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'no permission to leave this will'),
-  subscribe: new MqttError(Reason.notAuthorized, 'MQTT-3.9.3', 'no permission to subscribe to this filter'),
+  publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
+  retain: denial('MQTT-3.3.5-2', 'no permission to publish to this topic and retain it', remedies.retain),
+  will: denial('MQTT-3.1.4-2', 'no permission to leave this will', remedies.will),
+  subscribe: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe),
+}
+
+function denial(clause: string, why: string, remedy: string): MqttError {
+  return new MqttError(Reason.notAuthorized, clause, why, { remedy })
 }
 
 /** Sessions whose permissions are renewed in one tick after a reload: about a millisecond. */
@@ -101,6 +108,11 @@ export class SessionPermissions {
     if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)
     const holder = rules.policySet.named(username)
     return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)
+  }
+
+  /** Whether the files or the store have a user for the listener of a client. */
+  hasUser({ listener }: Peer, user: string): boolean {
+    return this.#rules.get(listener.authName)?.policySet.has?.(user) === true
   }
 
   lists(user: string, tenant: string | undefined, authName: string | undefined): boolean {

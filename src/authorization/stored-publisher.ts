@@ -2,6 +2,7 @@ import { type BanTarget, hostOf } from '../access/bans/bans.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../store/quotas.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** Who has sent a delayed or half message. Stored with it as JSON, so that its permissions can be checked when it is published. */
 export interface StoredPublisher {
@@ -35,7 +36,9 @@ export function banFactsOf({ client, username = '', remote, willRemote = remote 
   return { client: clientIdOf(client), user: username, address: hostOf(willRemote), tenant: tenantOf(client) ?? '' }
 }
 
-export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted')
+export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted', {
+  remedy: remedies.userSettings,
+})
 
 /** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'

@@ -40,6 +40,7 @@ import { TrafficRates } from './monitoring/traffic-rates.ts'
 import { Wills } from './connect/wills.ts'
 import { ConnectedPeers } from './connect/connected-peers.ts'
 import { MqttHandler } from './mqtt-handler.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** A message that the host program publishes. */
 export interface OwnMessage {
@@ -302,7 +303,8 @@ export class Broker implements BrokerSide {
   reviewLogIns(judge: IdentityReview): () => void {
     const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
-      for (const client of toDisconnect) client.close(Reason.notAuthorized, 'log in again')
+      for (const client of toDisconnect)
+        client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain })
       this.parts.turn.flush()
     }
   }

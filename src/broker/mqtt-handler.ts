@@ -2,7 +2,6 @@ import type { ByteStream } from '../host.ts'
 import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
-import { LogThrottle } from '../util/log-throttle.ts'
 import type { Message } from '../message/message.ts'
 import {
   type AuthPacket,
@@ -61,7 +60,6 @@ export class MqttHandler implements ConnectionEvents<Session> {
       events: this,
       createSender,
       decoder: new PacketDecoder(limits),
-      wrongProtocolLog: new LogThrottle(clock),
       limits: { ...limits },
       topics,
       turn,
@@ -184,7 +182,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     void from.session?.rights
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
     this.#consuming.closed(from, error)
-    this.parts.peers.closed(from, error)
+    const report = this.parts.peers.closed(from, error)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
     if (session?.connection !== from) return
@@ -192,7 +190,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const reason = error?.message ?? 'disconnected'
     this.parts.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)
-    events.disconnected(from, reason)
+    events.disconnected(from, reason, report)
     this.parts.presence.closed(session.clientId, error)
   }
 }

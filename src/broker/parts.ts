@@ -45,6 +45,7 @@ import type { Broker } from './broker.ts'
 import type { RouterParts } from '../publish/message-router.ts'
 import { Formats } from '../formats/formats.ts'
 import { SparkplugBirths } from '../publish/sparkplug/births.ts'
+import { Refusals } from '../monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
@@ -144,6 +145,7 @@ export function createParts(
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
+  const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)
   const collections = options.collections ?? new Collections(store, clock)
   const formats = new Formats(options.formats)
   const senders = new Senders()
@@ -185,6 +187,7 @@ export function createParts(
     pastBans: new PastBans(collections, clock),
     ledger,
     events,
+    refusals: new Refusals({ log, clock, events, hasUser: (peer, user) => permissions.hasUser(peer, user) }),
     activity,
     packetTrace: new Tracing({ clock, store }),
     watchdogs,
@@ -194,7 +197,7 @@ export function createParts(
     gate,
     identities,
     memory,
-    permissions: new SessionPermissions(options.policySet ?? openToAll, identities),
+    permissions,
     audit: new ClientAudit(access, identities),
     hookRunner: new HookRunner(wheel, now, limits),
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),

@@ -1,7 +1,7 @@
 import type { SubscribeEntry, SubscribePacket, UnsubscribePacket, ProtocolVersion } from '../mqtt/packets.ts'
 import { Message } from '../message/message.ts'
 import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../message/retained-end.ts'
-import { MqttError, Reason, allowedReason, subscribeReasons } from '../message/reason.ts'
+import { MqttError, Reason, allowedReason, subscribeReasons, errorOf } from '../message/reason.ts'
 import { maxTopicBytes, parseFilter } from '../message/topic.ts'
 import { parseDestinationFilter, shownAddress, whyNoDestination } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
@@ -13,7 +13,7 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf, partitionCondition, selectedPartition } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Lsn, whyFull } from '../store/port.ts'
+import { fullStore, type Lsn } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import type { Client } from '../clients/client.ts'
 import {
@@ -25,6 +25,7 @@ import {
 import { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../broker-services.ts'
+import { remedies, raiseLimit } from '../message/remedies.ts'
 
 type SubscribeParts = Pick<
   BrokerServices,
@@ -38,7 +39,7 @@ type SubscribeParts = Pick<
   | 'retained'
   | 'topics'
   | 'ledger'
-  | 'events'
+  | 'refusals'
   | 'gate'
   | 'audit'
   | 'hookRunner'
@@ -228,25 +229,23 @@ export class SubscribeHandler {
   }
 
   #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
-    if (session.persistent && this.#parts.store.full)
-      return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(this.#parts.store))
+    if (session.persistent && this.#parts.store.full) return errorOf(fullStore(this.#parts.store), 'MQTT-3.9.3')
     const noRoom = (): MqttError | undefined => {
       const why = this.#parts.sessions.refuseSubscription(session, filter, conditions)
       return why === undefined ? undefined : tooMany(why)
     }
     if (session.subscriptions.has(filter)) return noRoom()
     if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
-    if (this.#parts.memory.refusesNew) return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', 'memory is short')
+    if (this.#parts.memory.refusesNew) return tooMany('memory is short', remedies.memory)
     const { limits, warnings } = this.#parts
     const most = limits.subscriptionsPerSession
     if (session.subscriptions.size >= most) {
-      warnings.subscriptionRefused(session, filter, 'subscriptionsPerSession')
-      return tooMany(`a session may have ${most} subscriptions`)
+      warnings.subscriptionLimit(session, filter, 'subscriptionsPerSession')
+      return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
     }
     const why = this.#parts.sessions.tenantShares.subscriptionRefusal(session)
     if (why === undefined) return noRoom()
-    warnings.subscriptionRefused(session, filter, 'subscriptions')
-    return tooMany(why)
+    return tooMany(why, raiseLimit(warnings.subscriptionLimit(session, filter, 'subscriptions')))
   }
 }
 
@@ -262,8 +261,8 @@ function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscripti
   return { qos, noLocal, retainAsPublished, subscriptionId }
 }
 
-function tooMany(why: string): MqttError {
-  return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why)
+function tooMany(why: string, remedy?: string): MqttError {
+  return new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why, { remedy })
 }
 
 function requestOf(entry: SubscribeEntry, { topicPrefix, version }: Client): RequestedFilter {

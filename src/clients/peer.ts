@@ -4,7 +4,7 @@ import type { CredentialSource } from '../access/identity.ts'
 import type { ByteStream } from '../host.ts'
 import type { Allowance } from '../message/allowance.ts'
 import type { ProducerState } from '../message/producer-offset.ts'
-import { asError, type Reason } from '../message/reason.ts'
+import { asError, type Reason, type RefusalFacts } from '../message/reason.ts'
 import type { QoS } from '../message/topic.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
@@ -30,6 +30,8 @@ export interface Peer {
   clientId: string
   /** What the client claims, until the log-in replaces it. */
   username: string | undefined
+  /** Its log-in is accepted, or it needs none. */
+  isIdentified?: boolean
   /** That of its `PeerLogIn`. */
   readonly authenticationMethod: string | undefined
   /** Undefined: it has no tenant. */
@@ -71,7 +73,7 @@ export interface Peer {
   receipt(id: number, qos: QoS, reason: number, why?: string, durability?: Durability): void
 
   /** `close` and `fail` set the state `closed` and call `ConnectedPeers.closed`, unless that was done before. */
-  close(reason: Reason, why?: string): void
+  close(reason: Reason, why?: string, facts?: RefusalFacts): void
   fail(error: Error): void
   /** Closes the socket, and discards what was not sent. */
   destroy(): void

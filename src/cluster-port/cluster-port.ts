@@ -13,6 +13,7 @@ import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, RecoveredSession } from '../store/port.ts'
 import type { ReservedAhead } from '../store/reservations.ts'
 import type { Client } from '../clients/client.ts'
+import type { CloseOptions } from '../mqtt/closed-by-broker.ts'
 
 export interface RemoteAckListener {
   /** All nodes have confirmed. */
@@ -151,8 +152,7 @@ export interface SessionRequest {
 
 /** The session is here, or a new one can begin with this epoch; or why the client is refused. */
 export type SessionDecision =
-  | { readonly epoch: number }
-  | { readonly refused: Reason; readonly why: string; readonly serverReference?: string | undefined }
+  { readonly epoch: number } | { readonly refused: Reason; readonly why: string; readonly options?: CloseOptions }
 
 /** The sessions that other nodes have for a client id. */
 export interface SessionsElsewhere {

@@ -248,7 +248,8 @@ export class ClusterNode implements Cluster {
         now: () => this.#options.host.clock.now(),
         targets: () => nodes.drainTargets(),
         addressOf: (node) => nodes.clientAddress(node),
-        disconnect: (session, reference) => session.connection?.close(Reason.serverMoved, drainingText, reference),
+        disconnect: (session, serverReference) =>
+          session.connection?.close(Reason.serverMoved, drainingText, { serverReference }),
         handOver: (session, to) => handover.invite(session, to),
         transfers: () => handover.counts,
         backlogs: () =>
@@ -580,5 +581,5 @@ export class ClusterNode implements Cluster {
 const drainingText = 'this node is being drained'
 
 function useAnotherServer(serverReference: string | undefined): SessionDecision {
-  return { refused: Reason.serverMoved, why: drainingText, serverReference }
+  return { refused: Reason.serverMoved, why: drainingText, options: { serverReference } }
 }

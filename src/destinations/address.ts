@@ -4,6 +4,7 @@ import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { type ParsedFilter, parseFilter } from '../message/topic.ts'
 import { bindingsOf, type ClientDefinition, type Definition } from './definition.ts'
 import { ownText } from '../message/own-text.ts'
+import { remedies } from '../message/remedies.ts'
 
 // An address names a queue or stream in the store, between nodes and for operators.
 //
@@ -174,6 +175,7 @@ export function noSuchDestination(address: string): MqttError {
     Reason.topicFilterInvalid,
     'MQTT-3.9.3',
     `${address} does not exist; ${address}/FILTER creates it`,
+    { remedy: remedies.noDestination },
   )
 }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
-import { MqttError, Reason } from '../message/reason.ts'
+import { MqttError, Reason, errorOf } from '../message/reason.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
 import { BufferStream } from './output/buffer-stream.ts'
 import { OutputNodes } from './output/output-nodes.ts'
@@ -38,7 +38,7 @@ import {
 } from './tables.ts'
 import { StoredMessages } from '../sessions/stored/stored-messages.ts'
 import type { Tasks } from '../util/tasks.ts'
-import { type RecoveredSession, whyFull } from '../store/port.ts'
+import { type RecoveredSession, fullStore } from '../store/port.ts'
 import { anonymous } from '../store/quotas.ts'
 import { MessageStream } from './stream/stream.ts'
 import { destinationContext, type DestinationParts, spaceQuota } from './context.ts'
@@ -385,7 +385,7 @@ export class Destinations {
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
-    if (store.full) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', whyFull(store))
+    if (store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
     const { clientDestinations } = this.#context
     const share = clientDestinations.refuse(owner)
     const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`

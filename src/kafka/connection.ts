@@ -2,12 +2,13 @@ import type { BrokerParts } from '../broker/parts.ts'
 import { checkClient, type Peer } from '../clients/peer.ts'
 import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
 import type { Reason } from '../message/reason.ts'
-import { ClosedByBroker } from '../mqtt/connection.ts'
+import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Output } from '../mqtt/output.ts'
 import { largeMessageBytes, RoomAccount } from '../sessions/message-room.ts'
 import type { Durability } from '../store/port.ts'
 import { RequestFrames } from './wire/request-frames.ts'
+import type { RefusalFacts } from '../message/reason.ts'
 
 export interface KafkaListener {
   /** See `KafkaBrokers`. */
@@ -59,6 +60,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   readonly keepAliveSeconds = 400
   clientId = ''
   username: Peer['username']
+  isIdentified = false
   authenticationMethod: Peer['authenticationMethod']
   topicPrefix: Peer['topicPrefix']
   session: Peer['session']
@@ -180,8 +182,8 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#events.challenge(this, data)
   }
 
-  close(reason: Reason, why?: string): void {
-    this.fail(new ClosedByBroker(reason, why))
+  close(reason: Reason, why?: string, facts?: RefusalFacts): void {
+    this.fail(new ClosedByBroker(reason, why, facts))
   }
 
   fail(error: Error): void {

@@ -3,7 +3,7 @@ import { addressOf, checkClient } from '../clients/peer.ts'
 import type { ByteStream } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
 import { MqttError, Reason, reasonName } from '../message/reason.ts'
-import { ClosedByBroker } from '../mqtt/connection.ts'
+import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { apiVersions } from './api-versions.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
@@ -124,8 +124,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
 
   failing(peer: KafkaConnection, error: Error): void {
     const { log } = this.broker.parts.host
-    if (error instanceof MqttError) this.#warn(peer, error)
-    else if (!(error instanceof ClosedByBroker))
+    if (!(error instanceof MqttError || error instanceof ClosedByBroker))
       log.error({ ...logFields(peer), err: error }, 'the broker failed; the connection is closed')
     this.#logIns.failing(peer, error)
   }

@@ -51,13 +51,12 @@ export class LimitWarnings {
     })
   }
 
-  subscriptionRefused(session: Session, filter: string, limit: 'subscriptionsPerSession' | 'subscriptions'): void {
+  /** Records the event `limit`; `Refusals` logs the subscription. @returns the key of the limit */
+  subscriptionLimit(session: Session, filter: string, limit: 'subscriptionsPerSession' | 'subscriptions'): string {
     const { clientId, tenant } = session
-    this.#subscriptions.log(clientId, (more) => {
-      const key = limit === 'subscriptions' ? this.#parts.tenants.keyOf(tenant!.name) : 'limits'
-      const fields = { client: clientIdOf(clientId), filter, limit: `${key}.${limit}` }
-      this.#warn({ ...fields, ...more }, 'a subscription is refused: the client has too many')
-    })
+    const key = `${limit === 'subscriptions' ? this.#parts.tenants.keyOf(tenant!.name) : 'limits'}.${limit}`
+    this.#subscriptions.log(clientId, () => this.#parts.events.limitReached(key, clientIdOf(clientId), filter))
+    return key
   }
 
   /** The client never sees the message, so only the broker's log can say why a queue or stream does not go on. */
@@ -101,11 +100,8 @@ export class LimitWarnings {
     })
   }
 
-  #warn(
-    fields: { client: string | undefined; topic?: string | undefined; filter?: string; limit: string },
-    text: string,
-  ): void {
-    this.#parts.events.limitReached(fields.limit, fields.client, fields.topic ?? fields.filter)
+  #warn(fields: { client: string | undefined; topic?: string | undefined; limit: string }, text: string): void {
+    this.#parts.events.limitReached(fields.limit, fields.client, fields.topic)
     this.#parts.log.warn(fields, text)
   }
 

@@ -4,6 +4,7 @@ import type { OutputTurn } from '../mqtt/output.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Peer } from '../clients/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** Memory by purpose, in bytes. */
 export interface HeldMemory {
@@ -196,6 +197,7 @@ export class MemoryGuard {
       Reason.quotaExceeded,
       'MQTT-4.13.2-1',
       'incomplete packets and topic aliases use too much memory',
+      { remedy: remedies.memory },
     )
     while (holders.length > 0 && input.bytes > 0.9 * input.maxBytes) holders.pop()!.client.fail(error)
   }
@@ -213,7 +215,9 @@ export class MemoryGuard {
       left -= heldBytes
       this.disconnected++
       ledger.refusal(Reason.quotaExceeded)
-      client.close(Reason.quotaExceeded, 'the broker is short of memory, and this client holds much of it')
+      client.close(Reason.quotaExceeded, 'the broker is short of memory, and this client holds much of it', {
+        remedy: remedies.memory,
+      })
       // Also frees the unsent bytes, which the client would not read.
       client.destroy()
     }

@@ -2,6 +2,7 @@ import { MqttError, Reason } from '../message/reason.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { Limits } from './limits.ts'
 import type { Peer } from '../clients/peer.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** Closes a connection without CONNECT in time, after 1.5 times its keep alive [MQTT-3.1.2-22], or when its socket stalls. */
 export class Watchdog implements Timed {
@@ -49,7 +50,9 @@ export class Watchdog implements Timed {
       this.#progress = progress
       if (nowMs >= this.#progressMs + this.#limits.stallSeconds * 1000) {
         connection.fail(
-          new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', `${unsentBytes} bytes wait and the client takes none`),
+          new MqttError(Reason.quotaExceeded, 'MQTT-4.13.2-1', `${unsentBytes} bytes wait and the client takes none`, {
+            remedy: remedies.stallSeconds,
+          }),
         )
         // The client would not read DISCONNECT either.
         return connection.destroy()
@@ -87,6 +90,9 @@ function connectTimeout(hasWaited: boolean): MqttError {
         Reason.serverUnavailable,
         'MQTT-3.1.4',
         'the broker did not answer CONNECT within limits.connectSeconds',
+        { remedy: remedies.connectSeconds },
       )
-    : new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time')
+    : new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time', {
+        remedy: remedies.connectSeconds,
+      })
 }

@@ -1,6 +1,7 @@
 import { copyBytes } from './bytes.ts'
 import { malformed, protocolError, type ByteReader } from './reader.ts'
 import { MqttError, Reason } from './reason.ts'
+import { remedies } from './remedies.ts'
 
 // The properties of MQTT 5.0 (table 2-4): identifier, name, type, and the packets that may have them.
 
@@ -142,7 +143,9 @@ export function checkProperties(
       reader.skipText()
       pairBytes += reader.at - at
       if (++pairs > limits.userProperties || pairBytes > limits.userPropertyBytes)
-        throw new MqttError(Reason.quotaExceeded, 'MQTT-2.2.2.2', tooManyProperties)
+        throw new MqttError(Reason.quotaExceeded, 'MQTT-2.2.2.2', tooManyProperties, {
+          remedy: remedies.userProperties,
+        })
       continue
     }
     const bit = id === 0x0b && place === PropertyPlace.delivery ? 0 : 1 << (id & 31)

@@ -1,5 +1,6 @@
 import { MqttError, Reason } from './reason.ts'
 import { checkText, readText } from './text.ts'
+import { asBuffer } from './bytes.ts'
 
 /** Reads the fields of a packet. Each method throws MqttError 0x81 when the packet is too short. */
 export class ByteReader {
@@ -52,6 +53,17 @@ export class ByteReader {
   text(): string {
     const start = this.skipPrefixed()
     return readText(this.bytes, start, this.at)
+  }
+
+  /** As `text`, for a topic or a filter. An error names it. */
+  topic(): string {
+    const start = this.skipPrefixed()
+    try {
+      return readText(this.bytes, start, this.at)
+    } catch (error) {
+      const topic = asBuffer(this.bytes).toString('utf8', start, this.at)
+      throw error instanceof MqttError ? error.with({ topic }) : error
+    }
   }
 
   /** Checks a string that is only forwarded. It may contain control characters. */

@@ -99,22 +99,59 @@ export function reasonName(code: number): string {
   return names.get(code) ?? `0x${code.toString(16).padStart(2, '0')}`
 }
 
+/** Why the broker refuses a connection, a subscription or a message, or ends a connection. */
+export interface Refusal {
+  readonly reason: Reason
+  /** What is wrong, with the value at fault. */
+  readonly message: string
+  /** The statement of MQTT that applies. */
+  readonly clause?: string | undefined
+  readonly facts?: RefusalFacts | undefined
+}
+
+/** What the log and `godwit events` add to a refusal. Clients are never told these facts. */
+export interface RefusalFacts {
+  /** One of `remedies`. Default: the remedy for the reason code. */
+  readonly remedy?: string | undefined
+  /** Replaces the message, if the operator may know more than the client. */
+  readonly detail?: string | undefined
+  /** The topic or filter at fault, as the client has sent it. */
+  readonly topic?: string | undefined
+  /** The client id of a CONNECT that could not be decoded. */
+  readonly client?: string | undefined
+  /** The user of a denied log-in. It must be known to exist: an unknown name may be a mistyped password. */
+  readonly user?: string | undefined
+}
+
 /** An error of the client, with the reason code for the answer and the clause of the standard. */
-export class MqttError extends Error {
+export class MqttError extends Error implements Refusal {
   override readonly name = 'MqttError'
   /** The reason string for the client. */
   readonly peerMessage: string
+  readonly facts: RefusalFacts | undefined
 
-  /** @param peerMessage when the client must not see the whole message */
+  /** @param more the reason string if the client must not see the whole message, or facts for the operator */
   constructor(
     readonly reason: Reason,
     readonly clause: string,
     message: string,
-    peerMessage?: string,
+    more?: string | RefusalFacts,
   ) {
     super(shortened(message))
-    this.peerMessage = peerMessage ?? this.message
+    this.peerMessage = typeof more === 'string' ? more : this.message
+    this.facts = typeof more === 'string' ? undefined : more
   }
+
+  /** A copy with further facts. Many errors are shared constants, so they never change. */
+  with(facts: RefusalFacts): MqttError {
+    const copy = new MqttError(this.reason, this.clause, this.message, this.peerMessage)
+    return Object.assign(copy, { facts: { ...facts, ...this.facts } })
+  }
+}
+
+/** For a refusal that ends a connection, or is thrown. */
+export function errorOf({ reason, message, facts }: Refusal, clause: string): MqttError {
+  return new MqttError(reason, clause, message, facts)
 }
 
 /** Shortens texts that quote the client, as a reason string has 65,535 bytes at most. */

@@ -107,7 +107,8 @@ function isShared(text: string): boolean {
  */
 export function parseTopicName(text: string): string {
   const error = topicFault(text)
-  if (error) throw new MqttError(Reason.topicNameInvalid, error[0], error[1])
+  if (error)
+    throw new MqttError(Reason.topicNameInvalid, error[0], error[1], { topic: text.slice(hiddenPrefixLength(text)) })
   return text
 }
 

@@ -1,7 +1,5 @@
 import type { Clock } from '../host.ts'
-import { ClosedByBroker } from '../mqtt/connection.ts'
 import type { Message } from '../message/message.ts'
-import { MqttError, reasonName } from '../message/reason.ts'
 import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
 import type { Peer } from '../clients/peer.ts'
@@ -18,18 +16,30 @@ export interface BrokerEvent {
   readonly type: EventType
   /** Empty: no client is known. */
   readonly client: string
+  /** Undefined: the client has none, or it is not known to exist. */
+  readonly user?: string | undefined
   readonly tenant?: string | undefined
   /** Address and port of the client. */
   readonly remote?: string | undefined
   /** `taken-over`: the address that has the client id now, or `node NAME` if the client is connected there. */
   readonly by?: string | undefined
   /** `refused`: what the client has sent. */
-  readonly packet?: 'CONNECT' | 'SUBSCRIBE' | 'PUBLISH'
+  readonly packet?: 'CONNECT' | 'SUBSCRIBE' | 'PUBLISH' | undefined
   /** Topic, or filter of SUBSCRIBE. */
   readonly topic?: string | undefined
   readonly reason?: string | undefined
+  /** For refusals and disconnects by the broker: the cause as a sentence, with the value at fault. */
+  readonly detail?: string | undefined
+  /** For the same events: the configuration key or the command that changes the outcome. */
+  readonly remedy?: string | undefined
   /** How often it happened: the repetitions of an event within a second are one more event. */
   readonly count: number
+}
+
+/** What the log and the events say about a refusal or a disconnect by the broker. */
+export interface RefusalReport extends Pick<BrokerEvent, 'client' | 'user' | 'tenant' | 'remote' | 'packet' | 'topic'> {
+  readonly detail: string
+  readonly remedy: string
 }
 
 export interface EventQuery {
@@ -54,7 +64,7 @@ type EventFields = Omit<BrokerEvent, 'number' | 'wallMs' | 'count'>
 /** Size of each ring. Connections and messages have separate ones, so that neither kind overwrites the other. */
 const ringEvents = 4096
 /** Longer texts of clients are cut, so that the memory is bounded. */
-const maxText = 500
+export const maxText = 500
 const windowMs = 1000
 /** In one window: different events of messages for one client, and for all. What is above is only counted. */
 const maxPerClient = 8
@@ -83,7 +93,7 @@ class EventRing {
 /** A refusal or loss in the current window, and how often it was repeated. */
 interface Repeated {
   /** Topic or address. */
-  readonly detail: string | undefined
+  readonly subject: string | undefined
   readonly fields: EventFields
   more: number
 }
@@ -105,9 +115,8 @@ export class EventLog {
   readonly #window = new Map<string, Repeated[]>()
   #windowEvents = 0
   #windowEndMs = 0
-  /** Losses in this window that were not recorded one by one. */
-  #others = 0
-  #otherLetters = 0
+  /** The numbers of events in this window that were not recorded one by one. */
+  readonly #others = new Map<EventType, number>()
   #last: number
 
   constructor(clock: Pick<Clock, 'now' | 'wall' | 'endOfTurn'>, observer: Observer) {
@@ -124,8 +133,9 @@ export class EventLog {
     this.#observer.connected?.({ id, username, tenant, remote })
   }
 
-  disconnected({ clientId: id, remote, topicPrefix }: Peer, reason: string): void {
-    this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason })
+  /** @param report undefined: the client or the network has ended the connection */
+  disconnected({ clientId: id, remote, topicPrefix }: Peer, reason: string, report?: RefusalReport): void {
+    this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason, ...report })
     this.#observer.disconnected?.({ id, reason })
   }
 
@@ -135,25 +145,16 @@ export class EventLog {
     this.#add({ type: 'taken-over', client, tenant: topicPrefix?.tenant, remote, by })
   }
 
-  /** A connection has ended before its client was accepted. Ignored if the client has closed it. */
-  refused({ clientId: client, remote, topicPrefix }: Peer, error: Error | undefined): void {
-    if (!(error instanceof MqttError || error instanceof ClosedByBroker)) return
-    const why = error instanceof MqttError ? error.message : error.why
-    const reason = `${reasonName(error.reason)}${why === undefined ? '' : `: ${why}`}`
-    if (this.#isRepeated(client, reason, remote)) return
-    const tenant = topicPrefix?.tenant
-    this.#addFirst(client, remote, { type: 'refused', packet: 'CONNECT', client, tenant, remote, reason })
-  }
-
-  subscriptionRefused({ clientId: client, remote, topicPrefix }: Peer, topic: string, reason: string): void {
-    if (this.#isRepeated(client, reason, topic)) return
-    const common = { client, tenant: topicPrefix?.tenant, remote, topic, reason }
-    this.#addFirst(client, topic, { type: 'refused', packet: 'SUBSCRIBE', ...common })
+  /** A connection, a subscription or a message is refused. */
+  refused(report: RefusalReport, reason: string, type: 'refused' | 'dropped' = 'refused'): void {
+    const key = report.tenant === undefined ? report.client : `${report.tenant}\0${report.client}`
+    const subject = report.packet === 'CONNECT' ? report.remote : report.topic
+    if (!this.#isRepeated(type, key, reason, subject)) this.#addFirst(key, subject, { type, ...report, reason })
   }
 
   /** A subscription is accepted, but does not do what its client probably expects. @param key session key */
   subscriptionWarning(key: string, topic: string, reason: string): void {
-    if (this.#isRepeated(key, reason, topic)) return
+    if (this.#isRepeated('warning', key, reason, topic)) return
     const common = { client: clientIdOf(key), tenant: tenantOf(key), topic, reason }
     this.#addFirst(key, topic, { type: 'warning', packet: 'SUBSCRIBE', ...common })
   }
@@ -161,15 +162,11 @@ export class EventLog {
   /** A message was refused, or did not reach a subscriber. @param key session key or client id @param isKept as a dead letter */
   lost(problem: MessageProblem, key: string, message: Message | undefined, isKept = false): void {
     if (this.#observer.lost) this.#notifyLost(problem, key, message, isKept)
+    const type = isKept ? 'dead-letter' : 'dropped'
     const topic = message?.topic.name
-    if (this.#isRepeated(key, problem, topic, isKept)) return
-    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown, reason: problem }
-    const refused = { type: 'refused', packet: 'PUBLISH', ...common } as const
-    this.#addFirst(
-      key,
-      topic,
-      refusals.has(problem) ? refused : { type: isKept ? 'dead-letter' : 'dropped', ...common },
-    )
+    if (refusals.has(problem) || this.#isRepeated(type, key, problem, topic)) return
+    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic: message?.topic.shown }
+    this.#addFirst(key, topic, { type, ...common, reason: problem })
   }
 
   /** At the end of the turn: the observer may publish, which must not happen in the middle of a delivery. */
@@ -189,9 +186,8 @@ export class EventLog {
     for (const repeated of this.#window.values())
       for (const { fields, more } of repeated) if (more > 0) this.#add(fields, more)
     this.#window.clear()
-    if (this.#others > 0) this.#add({ type: 'dropped', client: '', reason: 'various' }, this.#others)
-    if (this.#otherLetters > 0) this.#add({ type: 'dead-letter', client: '', reason: 'various' }, this.#otherLetters)
-    this.#others = this.#otherLetters = 0
+    for (const [type, count] of this.#others) this.#add({ type, client: '', reason: 'various' }, count)
+    this.#others.clear()
   }
 
   read({ after, type, client, limit }: EventQuery): EventPage {
@@ -216,27 +212,26 @@ export class EventLog {
     }
   }
 
-  /** Counts a problem if it is already in this window, or if there are too many. @param detail topic or address */
-  #isRepeated(key: string, problem: string, detail: string | undefined, isKept = false): boolean {
+  /** Counts a problem if it is already in this window, or if there are too many. @param subject topic or address */
+  #isRepeated(type: EventType, key: string, problem: string, subject: string | undefined): boolean {
     if (this.#windowEvents < maxPerWindow) {
       const known = this.#window.get(key)
       if (known === undefined) return false
       for (const one of known)
-        if (one.fields.reason === problem && one.detail === detail && (one.fields.type === 'dead-letter') === isKept) {
+        if (one.fields.reason === problem && one.subject === subject && one.fields.type === type) {
           one.more++
           return true
         }
       if (known.length < maxPerClient) return false
     }
-    if (isKept) this.#otherLetters++
-    else this.#others++
+    this.#others.set(type, (this.#others.get(type) ?? 0) + 1)
     return true
   }
 
-  #addFirst(key: string, detail: string | undefined, fields: EventFields): void {
+  #addFirst(key: string, subject: string | undefined, fields: EventFields): void {
     if (this.#windowEvents++ === 0) this.#windowEndMs = this.#clock.now() + windowMs
     const known = this.#window.get(key)
-    const first = { detail, fields, more: 0 }
+    const first = { subject, fields, more: 0 }
     if (known === undefined) this.#window.set(key, [first])
     else known.push(first)
     this.#add(fields)
@@ -259,10 +254,12 @@ export class EventLog {
   }
 }
 
+/** `Refusals` reports these problems, with their causes. */
 const refusals: ReadonlySet<MessageProblem> = new Set([
   'not-authorized',
   'quota-exceeded',
   'over-rate',
   'invalid-topic',
   'transaction-failed',
+  'withdrawn',
 ])

@@ -15,12 +15,13 @@ import type { ProducerState } from '../message/producer-offset.ts'
 import { asError, connackCodes, connackReasons, connectReasons, disconnectReasons } from '../message/reason.ts'
 import { MqttError, Reason, reasonName, allowedReason } from '../message/reason.ts'
 import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
-import type { LogThrottle } from '../util/log-throttle.ts'
 import { maxUncountedTopicBytes, TopicAliases } from './topic-aliases.ts'
 import { PacketSender } from './sender.ts'
 import { defaultListenerRules, type ListenerRules, unsupportedBy } from './listener-rules.ts'
-import { isTls, wrongProtocolMessage } from './wrong-protocol.ts'
+import { isTls, wrongProtocol } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from '../message/topic.ts'
+import { ClosedByBroker, type CloseOptions } from './closed-by-broker.ts'
+import { answerTooLarge, packetTooLarge, withPacketFacts } from './refused-packet.ts'
 
 /** Services that all connections of a broker share. */
 export interface ConnectionContext<S> {
@@ -31,8 +32,6 @@ export interface ConnectionContext<S> {
   readonly pace: Pace
   readonly clock: Clock
   readonly log: Log
-  /** Limits the log lines for connections that begin with another protocol. */
-  readonly wrongProtocolLog: LogThrottle
   /** Default: creates a `PacketSender`. */
   readonly createSender?:
     ((client: Connection<S>, ...options: ConstructorParameters<typeof PacketSender>) => PacketSender) | undefined
@@ -49,20 +48,6 @@ export interface ConnectionContext<S> {
 //                         │  ▲ AUTH
 //                         └──┘
 type ConnectionState = 'opened' | 'connecting' | 'connected' | 'closed'
-
-/** The broker has closed a connection with a reason code. */
-export class ClosedByBroker extends Error {
-  constructor(
-    readonly reason: Reason,
-    readonly why: string | undefined,
-  ) {
-    // A stack trace takes longer than the rest of a disconnect.
-    const { stackTraceLimit } = Error
-    Error.stackTraceLimit = 0
-    super(`sent away: ${reasonName(reason)}`)
-    Error.stackTraceLimit = stackTraceLimit
-  }
-}
 
 /**
  * The server's side of one MQTT connection. It decodes packets and passes them to `ConnectionEvents`, and sends packets
@@ -82,6 +67,7 @@ export class Connection<S> implements StreamEvents {
   /** Undefined: the client does not number its messages. */
   producer: ProducerState | undefined = undefined
   username: string | undefined = undefined
+  isIdentified = false
   keepAliveSeconds = 0
   /** The client has asked for a new session. */
   cleanStart = false
@@ -194,7 +180,7 @@ export class Connection<S> implements StreamEvents {
       const body = this.#frames === undefined && this.#holds === 0 ? bodyOfSinglePacket(chunk) : 0
       if (body === 0) return this.#decode(chunk)
       this.#lastSeenMs = this.#context.clock.now()
-      this.checkHeader(chunk[0]!, chunk.length - body)
+      this.checkHeader(chunk[0]!, chunk.length - body, chunk, body)
       this.frame(chunk, 0, body, chunk.length)
     } catch (error) {
       this.fail(asError(error))
@@ -281,10 +267,14 @@ export class Connection<S> implements StreamEvents {
 
   /** Handles one complete packet, `chunk[start, end)`, with its content from `body`. Called by `FrameDecoder`. */
   frame(chunk: Uint8Array, start: number, body: number, end: number): void {
-    if (chunk[start]! >> 4 === 3 && this.#state === 'connected') {
-      this.output.traffic.messagesIn++
-      this.#publish(chunk, start, body, end)
-    } else this.#control(chunk, start, body, end)
+    try {
+      if (chunk[start]! >> 4 === 3 && this.#state === 'connected') {
+        this.output.traffic.messagesIn++
+        this.#publish(chunk, start, body, end)
+      } else this.#control(chunk, start, body, end)
+    } catch (error) {
+      throw withPacketFacts(error, chunk[start]!, chunk, body, end)
+    }
     // Other clients may be due before the rest of the chunk.
     const { pace } = this.#context
     if (--pace.steps < 0 && end < chunk.length && pace.mustWait(this, this.#lastSeenMs)) this.hold()
@@ -298,16 +288,18 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** Checks a packet by its first byte and remaining length, before it is buffered. */
-  checkHeader(first: number, length: number): void {
-    if (this.#state !== 'connected' || length + 5 > this.#limits.packetBytes) this.#checkRareHeader(first, length)
+  checkHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
+    if (this.#state !== 'connected' || length + 5 > this.#limits.packetBytes)
+      this.#checkRareHeader(first, length, chunk, body)
   }
 
-  #checkRareHeader(first: number, length: number): void {
+  #checkRareHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
     if (this.#state === 'opened' && (first >> 4 !== 1 || isTls(first, length)))
-      throw protocolError('MQTT-3.1.0-1', wrongProtocolMessage(first, length, this.#stream.protocol))
-    const limit = this.#state === 'connected' ? this.#limits.packetBytes : this.#limits.packetBytesBeforeConnect
+      throw wrongProtocol(first, length, this.#stream.protocol)
+    const isConnected = this.#state === 'connected'
+    const limit = isConnected ? this.#limits.packetBytes : this.#limits.packetBytesBeforeConnect
     if (1 + varintLength(length) + length > limit)
-      throw new MqttError(Reason.packetTooLarge, 'MQTT-3.2.2-15', `a packet of ${length} bytes; ${limit} are allowed`)
+      throw withPacketFacts(packetTooLarge(length, limit, isConnected), first, chunk, body, chunk.length)
   }
 
   #beforeConnack(chunk: Uint8Array, start: number, body: number, end: number): void {
@@ -470,23 +462,11 @@ export class Connection<S> implements StreamEvents {
     this.#send({ cmd: 'auth', reasonCode: reason, properties })
   }
 
-  /** Closes the connection because of an error of the client (`MqttError`) or of the broker, and logs it. */
+  /** Closes the connection because of an error of the client (`MqttError`) or of the broker. */
   fail(error: Error): void {
     if (this.#state === 'closed') return
-    if (error instanceof MqttError) {
-      const fields = { client: this.clientId, remote: this.remote }
-      const { clause, reason, message } = error
-      const writeLine = (more: object): void =>
-        this.#context.log.warn({ ...fields, clause, reason: reasonName(reason), ...more }, message)
-      // Clients that use another protocol often retry, so these lines are limited.
-      if (clause !== 'MQTT-3.1.0-1') writeLine({})
-      else
-        this.#context.wrongProtocolLog.log(
-          `${this.remote.slice(0, this.remote.lastIndexOf(':'))} ${message}`,
-          writeLine,
-        )
-      this.#sendRefusal(error.reason, error.peerMessage)
-    } else {
+    if (error instanceof MqttError) this.#sendRefusal(error.reason, error.peerMessage)
+    else {
       this.#logFailure(error)
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
@@ -500,12 +480,12 @@ export class Connection<S> implements StreamEvents {
   }
 
   /** Closes the connection with a reason code: in CONNACK before the client is accepted, else in DISCONNECT (v5). */
-  close(reason: Reason, why?: string, serverReference?: string): void {
+  close(reason: Reason, why?: string, options?: CloseOptions): void {
     // Packets that have already arrived are handled first; one may be a DISCONNECT.
     this.#context.pace.runNow(this)
     if (this.#state === 'closed') return
-    this.#sendRefusal(reason, why, serverReference)
-    this.#finish(new ClosedByBroker(reason, why))
+    this.#sendRefusal(reason, why, options?.serverReference)
+    this.#finish(new ClosedByBroker(reason, why, options))
   }
 
   /** Closes the connection after a DISCONNECT of the client. */
@@ -543,11 +523,7 @@ export class Connection<S> implements StreamEvents {
    */
   #send(packet: Packet): void {
     if (this.sender.packet(packet)) return
-    this.#context.log.warn(
-      { client: this.clientId, remote: this.remote, clause: 'MQTT-3.1.2-24' },
-      `${packet.cmd} is larger than the client accepts`,
-    )
-    this.#finish(new Error(`${packet.cmd} is larger than the client accepts`))
+    this.#finish(answerTooLarge(packet.cmd))
   }
 
   #streamEnded(ended: Error): void {

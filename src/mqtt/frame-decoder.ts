@@ -8,7 +8,7 @@ const maxSpareBytes = 64 * 1024 * 1024
 /** Receives the packets. */
 export interface FrameSink {
   /** Called with the first byte and the remaining length before a packet is buffered. Throws to refuse it. */
-  checkHeader(first: number, length: number): void
+  checkHeader(first: number, length: number, chunk: Uint8Array, body: number): void
   /** A complete packet, `chunk[start, end)`, with its content from `body`. `chunk` does not change afterwards. */
   frame(chunk: Uint8Array, start: number, body: number, end: number): void
 }
@@ -126,12 +126,12 @@ export class FrameDecoder {
       if (length >= 0x80) {
         length = this.#longLength(chunk, at, end)
         if (length < 0) {
-          this.#sink.checkHeader(first, 0)
+          this.#sink.checkHeader(first, 0, chunk, end)
           break
         }
         body = at + 1 + varintLength(length)
       }
-      this.#sink.checkHeader(first, length)
+      this.#sink.checkHeader(first, length, chunk, body)
       const next = body + length
       if (next > end) break
       this.#sink.frame(chunk, at, body, next)
@@ -186,7 +186,8 @@ export class FrameDecoder {
     if (length < 0) return
     this.#bodyStart = 1 + varintLength(length)
     this.#frameBytes = this.#bodyStart + length
-    this.#sink.checkHeader(bytes[start]!, length)
+    // The buffer of an incomplete packet has no part of its body yet.
+    this.#sink.checkHeader(bytes[start]!, length, bytes, bytes.length)
   }
 
   #setPartial(partial: Uint8Array | undefined): void {

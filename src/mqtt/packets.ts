@@ -20,6 +20,7 @@ import { malformed, protocolError, ByteReader } from '../message/reader.ts'
 import { MqttError, publishReasons, Reason } from '../message/reason.ts'
 import { ReferenceDecoder } from './reference-decoder.ts'
 import { parseTopicName, type QoS } from '../message/topic.ts'
+import { remedies } from '../message/remedies.ts'
 
 // Decoding of all packets except PUBLISH. They are checked here where mqtt-packet accepts more than the standard
 // allows, then decoded by mqtt-packet.
@@ -142,7 +143,7 @@ export class PacketDecoder {
     if (flags & 0x04) {
       this.#willProperties.clear()
       if (version === 5) checkProperties(reader, PropertyPlace.will, this.#limits, this.#willProperties)
-      parseTopicName(reader.text())
+      parseTopicName(reader.topic())
       reader.skipPrefixed()
     }
     let announced = flags & ~1
@@ -214,7 +215,7 @@ export class PacketDecoder {
     if (reader.left === 0) throw protocolError('MQTT-3.8.3-2', 'SUBSCRIBE without a topic filter')
     for (let filters = 1; reader.left > 0; filters++) {
       this.#checkFilters(filters)
-      const filter = reader.text()
+      const filter = reader.topic()
       const options = reader.u8()
       if ((options & 3) === 3) throw malformed('MQTT-3.8.3-5', 'subscription QoS 3')
       if (options & (version === 5 ? 0xc0 : 0xfc)) throw malformed('MQTT-3.8.3-5', 'reserved subscription options')
@@ -247,7 +248,7 @@ export class PacketDecoder {
     if (reader.left === 0) throw protocolError('MQTT-3.10.3-2', 'UNSUBSCRIBE without a topic filter')
     for (let filters = 1; reader.left > 0; filters++) {
       this.#checkFilters(filters)
-      reader.text()
+      reader.topic()
     }
     const packet = this.#reference.decode(frame, version) as IUnsubscribePacket
     return { packetId: packet.messageId!, filters: packet.unsubscriptions }
@@ -299,7 +300,9 @@ export class PacketDecoder {
   #checkFilters(count: number): void {
     const maxFilters = Math.min(Math.max(1000, this.#limits.subscriptionsPerSession), 50_000)
     if (count > maxFilters)
-      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`, {
+        remedy: remedies.subscriptions,
+      })
   }
 
   #check(place: PropertyPlace): CheckedProperties {

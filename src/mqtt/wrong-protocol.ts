@@ -1,3 +1,6 @@
+import { remedies } from '../message/remedies.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+
 /** A TLS handshake begins with 0x16 0x03. As an MQTT packet, this would be a CONNECT of 3 bytes, which is too short. */
 export function isTls(first: number, second: number): boolean {
   return first === 0x16 && second === 3
@@ -5,11 +8,13 @@ export function isTls(first: number, second: number): boolean {
 
 const httpMethods = ['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'OPTIONS', 'PATCH', 'CONNECT', 'TRACE', 'PRI']
 
-/**
- * The error message for a connection whose first two bytes are not those of a CONNECT. Names the listener to use
- * instead.
- */
-export function wrongProtocolMessage(first: number, second: number, protocol = 'tcp'): string {
+/** The error for a connection whose first two bytes are not those of a CONNECT. Names the listener to use instead. */
+export function wrongProtocol(first: number, second: number, protocol = 'tcp'): MqttError {
+  const why = wrongProtocolMessage(first, second, protocol)
+  return new MqttError(Reason.protocolError, 'MQTT-3.1.0-1', why, { remedy: remedies.wrongListener })
+}
+
+function wrongProtocolMessage(first: number, second: number, protocol: string): string {
   if (isTls(first, second))
     return `TLS came to a ${protocol}:// listener: TLS clients need a tls:// listener, or wss:// for WebSockets`
   const start = String.fromCharCode(first, second)

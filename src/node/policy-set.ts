@@ -32,6 +32,7 @@ function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks, store
       const known = userOf(user)
       return known ? known.tenant === tenant : auth?.mosquitto?.has(user) === true
     },
+    has: (user) => userOf(user) !== undefined || auth?.mosquitto?.has(user) === true,
     named(user) {
       const known = userOf(user)
       if (known) return { user, ...(known.groups && { groups: known.groups }) }

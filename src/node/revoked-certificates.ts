@@ -3,6 +3,7 @@ import type { Log } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { TlsContexts } from '../platform/tls/contexts.ts'
 import { checkClient, type Peer } from '../clients/peer.ts'
+import { remedies } from '../message/remedies.ts'
 
 /** TLS checks revocation lists only in the handshake, so a new list is also applied to the connected clients of its listener. */
 export function* disconnectRevoked(clients: readonly Peer[], tls: TlsContexts, log: Log): Steps<void> {
@@ -15,7 +16,7 @@ export function* disconnectRevoked(clients: readonly Peer[], tls: TlsContexts, l
         'a client with a revoked certificate is disconnected',
       )
       if (client.session) client.session.will = undefined
-      client.close(Reason.notAuthorized, 'the certificate is revoked')
+      client.close(Reason.notAuthorized, 'the certificate is revoked', { remedy: remedies.revoked })
     })
   }
 }

@@ -11,15 +11,16 @@ import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-
 import type { DeliveryOptions } from '../sessions/outbox-context.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Durability, type Lsn, takesDeletions, whyFull } from '../store/port.ts'
+import { type Durability, type Lsn, takesDeletions, fullStore } from '../store/port.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import type { PeerSession } from '../clients/peer.ts'
 import { wrap, wrappedFor } from '../destinations/partitions/envelope.ts'
 import type { PartitionRoutes, PartitionTarget } from '../destinations/partitions/routes.ts'
 import { PartitionCopies } from './partition-copies.ts'
-import { assert } from '../message/reason.ts'
+import { assert, type Refusal } from '../message/reason.ts'
 import type { SparkplugBirths } from './sparkplug/births.ts'
+import { remedies, noRoom } from '../message/remedies.ts'
 
 export interface RouterParts extends Pick<
   BrokerServices,
@@ -434,7 +435,7 @@ export class MessageRouter {
     durability: Durability,
     isPublished = true,
     ignoresShares = false,
-  ): string | undefined {
+  ): Refusal | undefined {
     const { partitionRoutes } = this.#parts
     let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)
     if (partitionRoutes.any)
@@ -449,43 +450,44 @@ export class MessageRouter {
     durability: Durability,
     isPublished: boolean,
     ignoresShares: boolean,
-  ): string | undefined {
+  ): Refusal | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     if (fullQueues.any) this.#parts.senders.note(message, publisher)
     const queue =
       fullQueues.any && message.qos > 0
         ? fullQueues.matching(message.topic.name, message.sender, ignoresShares)
         : undefined
-    if (queue !== undefined) return `${queue} is full`
+    if (queue !== undefined) return noRoom(`${queue} is full`, remedies.destinationFull)
     if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0 && !ignoresShares) {
       this.#parts.senders.note(message, publisher)
-      const noRoom = fullQueues.rooms.refusal(message, publisher === undefined, fullQueues.reservations.ahead)
-      if (noRoom !== undefined) return noRoom
+      const lack = fullQueues.rooms.refusal(message, publisher === undefined, fullQueues.reservations.ahead)
+      if (lack !== undefined) return noRoom(lack, remedies.destinationFull)
     }
     const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
-    if (absence !== undefined) return absence
+    if (absence !== undefined) return this.#clusterRefusal(absence, remedies.nodeUnreachable)
     const share =
       message.retain && message.qos > 0
         ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
         : undefined
-    if (share !== undefined) return share
+    if (share !== undefined) return noRoom(share)
     let match = tree.match(message.topic)
     if (this.#clustered && match.groups.length > 0) match = this.#withoutFullGroups(match, message, durability)
     const why = this.#clustered && isPublished ? cluster.forwarding.refusal(message, durability, match) : undefined
-    if (why !== undefined || !(store.full || limits.overflow === 'reject')) return why
+    if (why !== undefined) return this.#clusterRefusal(why, remedies.nodeQueueFull)
+    if (!store.full && limits.overflow !== 'reject') return undefined
     const needsDisk = store.full && durability !== 'memory'
     if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) {
       const deletes = message.retain && message.payloadLength === 0 && retained.get(message.topic.name) !== undefined
-      if (!deletes || !takesDeletions(store)) return whyFull(store)
+      if (!deletes || !takesDeletions(store)) return fullStore(store)
     }
     const { deliveries, groups } = match
-    const refusedBy = ({ subscriber, qos }: Match<LocalSubscriber>['deliveries'][number]): string | undefined => {
+    const refusedBy = ({ subscriber, qos }: Match<LocalSubscriber>['deliveries'][number]): Refusal | undefined => {
       const copyQos = Math.min(message.qos, qos)
       // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
-      if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return whyFull(store)
+      if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return fullStore(store)
       if (!subscriber.rejectsOverflow(copyQos, this.#stores && durability !== 'memory')) return undefined
       if (isPublished) warnings.queueFull(subscriber.clientId, message)
-      return 'the queue of a subscriber is full'
+      return subscriberFull
     }
     for (const delivery of deliveries) {
       const own = delivery.subscriber === (publisher as object | undefined) ? delivery.own : delivery
@@ -499,7 +501,15 @@ export class MessageRouter {
     }
     return undefined
   }
+
+  /** Messages for other nodes wait in the store, so a full store is the first thing to repair. */
+  #clusterRefusal(why: string, remedy: string): Refusal {
+    const { store } = this.#parts
+    return noRoom(why, store.full ? fullStore(store).facts?.remedy : remedy)
+  }
 }
+
+const subscriberFull = noRoom('the queue of a subscriber is full', remedies.subscriberFull)
 
 /** Fewer recipients are not worth a prefetch. */
 const prefetchMinimum = 64

@@ -4,12 +4,13 @@ import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { BatchSequence, SequenceRefusal } from '../destinations/log/producer-sequences.ts'
 import { MessageStream } from '../destinations/stream/stream.ts'
 import type { Message } from '../message/message.ts'
-import { assert, MqttError, Reason } from '../message/reason.ts'
+import { assert, MqttError, Reason, type Refusal } from '../message/reason.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import { whyFull } from '../store/port.ts'
+import { fullStore } from '../store/port.ts'
 import { inOrder } from '../util/in-order.ts'
-import { type Admission, noRoom } from './admission/admission.ts'
+import type { Admission } from './admission/admission.ts'
 import type { Receipts } from './receipts.ts'
+import { remedies, noRoom } from '../message/remedies.ts'
 
 type BatchParts = Pick<BrokerServices, 'hooks' | 'limits' | 'store' | 'ledger' | 'observer' | 'activity'>
 
@@ -94,11 +95,13 @@ export class PublishBatch {
     messages: readonly Message[],
     owner: string,
     sequence: BatchSequence | undefined,
-  ): MqttError | undefined {
+  ): Refusal | undefined {
     const { store, limits } = this.#parts
     if (messages.some(({ payloadLength }) => payloadLength > limits.payloadBytes)) return payloadTooLarge
-    if (store.full) return noRoom(whyFull(store))
-    const why = hosted.refusalOf(messages) ?? (sequence && hosted.destination.producers!.makeRoom(owner, sequence))
+    if (store.full) return fullStore(store)
+    const full = hosted.refusalOf(messages)
+    if (full !== undefined) return noRoom(full, remedies.streamFull)
+    const why = sequence && hosted.destination.producers!.makeRoom(owner, sequence)
     return why === undefined ? undefined : noRoom(why)
   }
 
@@ -125,4 +128,5 @@ export const payloadTooLarge = new MqttError(
   Reason.packetTooLarge,
   'godwit',
   'the payload is larger than limits.payloadBytes',
+  { remedy: remedies.payloadBytes },
 )

@@ -1,10 +1,10 @@
 import type { Message } from '../message/message.ts'
-import { MqttError, Reason, assert } from '../message/reason.ts'
+import { MqttError, Reason, assert, errorOf } from '../message/reason.ts'
 import type { Peer, PeerSession } from '../clients/peer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
-import { Admission, withoutBrokerProperties, type AdmissionRules, noRoom } from './admission/admission.ts'
+import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
 import { publishActions } from './admission/permission-checks.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
@@ -21,6 +21,7 @@ import { StateTransfer } from './transfer/state-transfer.ts'
 import type { StoredPublisher } from '../authorization/stored-publisher.ts'
 import { type Origin, origins } from './admission/origins.ts'
 import type { BrokerServices } from '../broker-services.ts'
+import { noRoom } from '../message/remedies.ts'
 
 type PublishParts = BrokerServices & RouterParts & PublishDelayedParts
 
@@ -129,11 +130,11 @@ export class PublishPort {
     if (origins[origin].whenFull === 'skip') return this.#routePastFull(message, durability)
     // All overdue messages arrive at the start, and they can wait.
     if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
-      return noRoom('the shares of the buffer of an output are not counted yet')
+      return errorOf(noRoom('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
     const why = router.refusal(message, undefined, durability, true, options?.ignoresShares)
     if (why !== undefined) {
       if (origin !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
-      return noRoom(why)
+      return errorOf(why, 'MQTT-4.3.2')
     }
     const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
@@ -172,7 +173,7 @@ export class PublishPort {
 
   #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, error)
-    else this.receipts.reject(from, message, id, error.message, error.reason)
+    else this.receipts.reject(from, message, id, error)
   }
 
   #authorize(from: Peer, message: Message, id: number, address: Address): void {

@@ -1,9 +1,7 @@
 import { Denied } from '../access/hooks.ts'
-import { LogThrottle } from '../util/log-throttle.ts'
 import type { Message } from '../message/message.ts'
-import { allowedReason, MqttError, publishReasons, Reason, assert } from '../message/reason.ts'
+import { allowedReason, MqttError, publishReasons, Reason, assert, type Refusal } from '../message/reason.ts'
 import type { StoredPublisher } from '../authorization/stored-publisher.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
 import type { Origin } from './admission/origins.ts'
 import type { Peer } from '../clients/peer.ts'
@@ -14,21 +12,20 @@ import type { QoS } from '../message/topic.ts'
 import type { AckSender } from '../durability/ack-gate.ts'
 import type { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import type { SparkplugBirths } from './sparkplug/births.ts'
+import { remedies } from '../message/remedies.ts'
 
-type ReceiptParts = Pick<BrokerServices, 'host' | 'clock' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & {
+type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & {
   readonly births: SparkplugBirths
 }
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {
   readonly #parts: ReceiptParts
-  readonly #log: LogThrottle
   /** Publishers that are held while too much waits for the disk. */
   readonly #slowed: Peer[] = []
 
   constructor(parts: ReceiptParts) {
     this.#parts = parts
-    this.#log = new LogThrottle(parts.clock)
   }
 
   /** Reports success when the message is durable. Holds the peer if disk or memory require it. */
@@ -54,9 +51,10 @@ export class Receipts {
   }
 
   /** Counts messages that are refused together. Their protocol answers. */
-  refuseBatch(from: Peer, messages: readonly Message[], { reason, message: why }: MqttError, isDenied: boolean): void {
-    for (const message of messages) this.#count(from, message, reason, isDenied ? undefined : problemOf(reason))
-    if (isDenied) this.#parts.audit.refused(from, 'publish', messages[0]!.topic.shown, why)
+  refuseBatch(from: Peer, messages: readonly Message[], refusal: Refusal, isDenied: boolean): void {
+    const problem = isDenied ? problemOfDenial(refusal.reason) : problemOf(refusal.reason)
+    for (const message of messages) this.#count(from, message, refusal, problem)
+    if (isDenied) this.#parts.audit.refused(from, 'publish', messages[0]!.topic.shown, refusal.message)
   }
 
   /** Sends the receipt when `lsn` is durable and `wait` is over. */
@@ -87,18 +85,19 @@ export class Receipts {
   }
 
   /** A v5 publisher gets the reason code; 3.x has no such code, so the connection is closed. */
-  reject(from: Peer, message: Message, id: number, why: string, reason: Reason = Reason.quotaExceeded): void {
-    this.#count(from, message, reason, problemOf(reason))
-    if (reason === Reason.topicNameInvalid) this.#warn('publish', from.clientId, message, why)
+  reject(from: Peer, message: Message, id: number, refusal: Refusal): void {
+    const { reason, message: why, facts } = refusal
+    this.#count(from, message, refusal, problemOf(reason))
     if (message.qos === 0) return
-    if (from.version !== 5) return from.fail(new MqttError(reason, 'MQTT-4.3.2', why))
+    if (from.version !== 5)
+      return from.fail(new MqttError(reason, 'MQTT-4.3.2', why, { ...facts, topic: message.topic.shown }))
     this.#answer(from, message.qos, id, publishReasons.includes(reason) ? reason : Reason.quotaExceeded, why)
   }
 
   /** The client may not publish the message, or its address is not valid. */
   deny(from: Peer, message: Message, id: number, denied: MqttError): void {
-    if (isInvalid(denied)) return this.reject(from, message, id, denied.message, denied.reason)
-    this.#count(from, message, denied.reason, undefined)
+    if (isInvalid(denied)) return this.reject(from, message, id, denied)
+    this.#count(from, message, denied, problemOfDenial(denied.reason))
     this.#parts.audit.refused(from, 'publish', message.topic.shown, denied.message)
     // 3.x has no code for a refusal, so the message is acknowledged [MQTT-3.3.5-2 of 3.1.1].
     const reason = allowedReason(publishReasons, denied.reason)
@@ -110,27 +109,31 @@ export class Receipts {
     origin: Origin,
     { client, username }: Pick<StoredPublisher, 'client' | 'username'>,
     message: Message,
-    { reason, message: why }: MqttError,
+    refusal: Refusal,
   ): void {
-    const { ledger, audit } = this.#parts
-    const problem = reason === Reason.topicNameInvalid ? 'invalid-topic' : undefined
+    const { ledger, audit, refusals } = this.#parts
+    const { reason, message: why } = refusal
+    const cause = reason === Reason.topicNameInvalid ? 'invalid-topic' : problemOfDenial(reason)
+    const problem = origin === 'delayed' ? 'withdrawn' : cause
     // A commit is counted when its client gets the answer.
-    if (origin !== 'commit') ledger.refuse(reason, client, message, origin === 'delayed' ? 'withdrawn' : problem)
+    if (origin !== 'commit') ledger.refuse(reason, client, message, problem)
     if (client !== '') audit.refusedLater(origin, client, username, message.topic.shown, why)
-    this.#warn(origin, clientIdOf(client), message, why)
-  }
-
-  #warn(origin: Origin, client: string, { topic }: Message, why: string): void {
-    this.#log.log(`${origin} ${client}`, (more) =>
-      this.#parts.host.log.warn({ origin, client, topic: topic.shown, why, ...more }, 'a message is not published'),
+    const detail = `a message is not published (${origin}): ${why}`
+    refusals.storedMessage(
+      client,
+      username,
+      message.topic.shown,
+      { reason, message: why, facts: { ...refusal.facts, detail } },
+      problem,
     )
   }
 
-  #count(from: Peer, message: Message, reason: Reason, problem: MessageProblem | undefined): void {
+  #count(from: Peer, message: Message, refusal: Refusal, problem: MessageProblem): void {
     const session = from.session!
     from.producer?.refused()
     this.#parts.births.withheld(from, message.topic)
-    this.#parts.ledger.refuse(reason, from.clientId, message, problem)
+    this.#parts.ledger.refuse(refusal.reason, from.clientId, message, problem)
+    this.#parts.refusals.message(from, message.topic.shown, refusal, problem)
     session.published++
     session.refused++
     if (session.tenant) session.tenant.refused++
@@ -148,14 +151,22 @@ function isInvalid(error: MqttError): boolean {
   return error.reason === Reason.topicNameInvalid && !(error instanceof Denied)
 }
 
-/** Undefined: the ledger knows it by the reason code. */
-function problemOf(reason: Reason): MessageProblem | undefined {
+function problemOf(reason: Reason): MessageProblem {
   if (reason === Reason.topicNameInvalid) return 'invalid-topic'
   if (reason === Reason.packetTooLarge) return 'quota-exceeded'
-  const isKnown =
-    reason === Reason.quotaExceeded || reason === Reason.messageRateTooHigh || reason === Reason.notAuthorized
-  return isKnown ? undefined : 'transaction-failed'
+  if (reason === Reason.notAuthorized) return 'not-authorized'
+  return limitProblems.get(reason) ?? 'transaction-failed'
 }
+
+/** A hook may deny with any reason code. */
+function problemOfDenial(reason: Reason): MessageProblem {
+  return limitProblems.get(reason) ?? 'not-authorized'
+}
+
+const limitProblems = new Map<Reason, MessageProblem>([
+  [Reason.quotaExceeded, 'quota-exceeded'],
+  [Reason.messageRateTooHigh, 'over-rate'],
+])
 
 // By durability and QoS, created once: a message creates no closure.
 const senders = {
@@ -180,5 +191,5 @@ function sendersOf(durability: Durability): Record<1 | 2, AckSender<Peer>> {
 function refuseForFullDisk(peer: Peer, id: number, qos: QoS): void {
   const why = 'the disk is full'
   if (qos === 1 && peer.version === 5) peer.receipt(id, qos, Reason.quotaExceeded, why)
-  else peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why))
+  else peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why, { remedy: remedies.diskFull }))
 }

@@ -1,5 +1,5 @@
 import type { Message } from '../message/message.ts'
-import { assert, Reason, reasonName } from '../message/reason.ts'
+import { assert, reasonName } from '../message/reason.ts'
 import { type LossCounts, lossCounts, type MessageLoss, totalOf } from './losses.ts'
 import { TopicAccounts } from './topic-accounts.ts'
 
@@ -38,11 +38,6 @@ export interface LosingSubscriber {
   /** Its copies that have become dead letters, if it counts them. */
   deadLetters?: number
 }
-
-const problemsByReason = new Map<number, MessageProblem>([
-  [Reason.quotaExceeded, 'quota-exceeded'],
-  [Reason.messageRateTooHigh, 'over-rate'],
-])
 
 /**
  * Counts every message from its acceptance to its end. These sums always hold:
@@ -113,12 +108,7 @@ export class Ledger {
   }
 
   /** Counts a publish that is refused before any copy is made. */
-  refuse(
-    reason: number,
-    clientId: string,
-    message: Message,
-    problem: MessageProblem = problemsByReason.get(reason) ?? 'not-authorized',
-  ): void {
+  refuse(reason: number, clientId: string, message: Message, problem: MessageProblem): void {
     this.refused++
     const account = this.topics.of(message.topic)
     account.published++

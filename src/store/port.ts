@@ -4,6 +4,8 @@ import type { PackedRetained } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'
 import type { TableName } from './tables/names.ts'
 import type { Codec, Table } from './tables/table.ts'
+import { remedies, noRoom } from '../message/remedies.ts'
+import type { Refusal } from '../message/reason.ts'
 
 /**
  * Log sequence number: the position of a record in the log, in bytes. Later changes have higher ones. 0: not in the
@@ -173,9 +175,17 @@ export interface StoreReplica {
   }): void
 }
 
+const diskFull = noRoom('the disk is full', remedies.diskFull)
+const replicaUnreachable = noRoom('the replica is not reachable', remedies.replicaUnreachable)
+
+/** The refusal of what a full store cannot take. */
+export function fullStore({ replica }: Pick<Store, 'replica'>): Refusal {
+  return replica?.refuses === true ? replicaUnreachable : diskFull
+}
+
 /** Why `Store.full` is true, for clients and logs. */
-export function whyFull({ replica }: Pick<Store, 'replica'>): string {
-  return replica?.refuses === true ? 'the replica is not reachable' : 'the disk is full'
+export function whyFull(store: Pick<Store, 'replica'>): string {
+  return fullStore(store).message
 }
 
 /**

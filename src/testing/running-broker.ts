@@ -16,6 +16,7 @@ import { version } from '../version.ts'
 import type { TestClock } from './clock.ts'
 import { type Faults, FaultyHandler } from './faults.ts'
 import { MiB } from '../util/units.ts'
+import type { Refusal } from '../message/reason.ts'
 
 export interface RunningBrokerOptions {
   readonly disk: Disk
@@ -56,7 +57,8 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
   const broker = new Broker({ ...parts, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
   broker.restore(recovered)
-  const pending = new PendingConnections({ clock, log, admission: unlimited, limits, maxSockets: Infinity })
+  const report = (remote: string, refusal: Refusal): void => broker.parts.refusals.socket(remote, refusal)
+  const pending = new PendingConnections({ clock, log, report, admission: unlimited, limits, maxSockets: Infinity })
   const listeners = new ClientListeners({ broker, host, pending, config: { threads: 0, listeners: [] } })
   const close = async (): Promise<void> => {
     const closing = listeners.close()

@@ -292,8 +292,9 @@ describe('the audit log', () => {
     expect(lines()).toMatchObject([
       { event: 'log-in', client: 'anna', user: 'anna', by: 'users', protocol: 'tcp' },
       { event: 'log-in-denied', client: 'bert', user: 'bert', by: 'users', why: 'wrong password' },
-      { event: 'log-in-denied', user: 'no"body\u00ad', why: 'unknown user' },
+      { event: 'log-in-denied', why: 'unknown user' },
     ])
+    expect(lines()[2]).not.toHaveProperty('user')
     expect(readFileSync(join(files.folder, 'audit.log'), 'utf8')).not.toContain('planted')
   })
 

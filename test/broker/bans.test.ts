@@ -47,8 +47,8 @@ test('the commands ban a connected client without auth, and the log, metrics and
   await other.expectQuiet()
   expect(await visit(broker, { clientId: 'lamp' })).toBe(0x8a)
   await expect(RawClient.connect(broker, 4, { clientId: 'lamp' })).rejects.toThrow('refused with 5')
-  expect(broker.log.filter(({ message }) => message === 'a banned client is refused')).toMatchObject([
-    { fields: { client: 'lamp', ban: 'client lamp', why: 'floods' } },
+  expect(broker.log.filter(({ message }) => message.startsWith('a banned client is refused'))).toMatchObject([
+    { fields: { client: 'lamp' }, message: 'a banned client is refused: client lamp (floods)' },
   ])
   expect(cells((await run(['bans', 'ls', '--no-headers'])).out)).toEqual([
     ['lamp', '', '', '', expect.stringMatching(/Z$/), 'floods'],

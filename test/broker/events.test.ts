@@ -5,10 +5,10 @@ import { connectPacket } from '../support/raw.ts'
 
 const kept = { clean: false, properties: { sessionExpiryInterval: 3600 } }
 
-/** The events, without their numbers and times. */
+/** The events, without their numbers and times. test/monitoring/refusals.test.ts checks details and remedies. */
 function eventsOf({ broker }: InProcessBroker, query = {}): object[] {
   const { events } = broker.parts.events.read({ limit: 1000, ...query })
-  return events.map(({ number, wallMs, remote, ...event }) => {
+  return events.map(({ number, wallMs, remote, detail: _detail, remedy: _remedy, ...event }) => {
     expect([number > 0, wallMs >= 0, remote === undefined || remote === '192.0.2.1:1']).toEqual([true, true, true])
     return Object.fromEntries(Object.entries(event).filter(([, value]) => value !== undefined))
   })

@@ -32,13 +32,15 @@ describe.each(['drop-newest', 'drop-oldest', 'reject'] as const)('warns about a 
     publish(publisher, 5)
     const message = 'the queue of a client is full: messages are dropped or refused'
     const line = { fields: { client: 'sub', topic: 'a', limit: `limits.${key}` }, message }
-    expect(server.log).toEqual([line])
+    // With `reject`, the publisher has lines of its own.
+    const lines = () => server.log.filter(({ fields }) => fields['client'] === 'sub')
+    expect(lines()).toEqual([line])
     server.advance(59_900)
     publish(publisher, 1)
-    expect(server.log).toHaveLength(1)
+    expect(lines()).toHaveLength(1)
     server.advance(100)
     publish(publisher, 1)
-    expect(server.log.slice(1)).toEqual([{ ...line, fields: { ...line.fields, unsaid: 5 } }])
+    expect(lines().slice(1)).toEqual([{ ...line, fields: { ...line.fields, unsaid: 5 } }])
   })
 })
 
@@ -58,8 +60,8 @@ test('names each client once per minute', () => {
 test('warns about a subscription above the limit', () => {
   const server = new InProcessBroker({ limits: { subscriptionsPerSession: 1 } })
   server.client('sub').subscribe('a').subscribe('a').subscribe('b').subscribe('c')
-  const fields = { client: 'sub', filter: 'b', limit: 'limits.subscriptionsPerSession' }
-  expect(server.log).toEqual([{ fields, message: 'a subscription is refused: the client has too many' }])
+  const remedy = expect.stringContaining('limits.subscriptionsPerSession') as string
+  expect(server.log).toMatchObject(['b', 'c'].map((topic) => ({ fields: { client: 'sub', topic, remedy } })))
 })
 
 test.each([

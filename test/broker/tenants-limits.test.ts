@@ -120,7 +120,10 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
       subscriptions: 3,
       times: 3,
     })
-    expect(limitsNamed(broker)).toEqual(['tenants.*.subscriptions'])
+    const raised = broker.log.flatMap(({ fields }) => /^raise (tenants[^,]+)/.exec(String(fields['remedy']))?.[1] ?? [])
+    expect(new Set(raised)).toEqual(
+      new Set(['connections', 'sessions', 'subscriptions'].map((key) => `tenants.*.${key}`)),
+    )
   })
 })
 

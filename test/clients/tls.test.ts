@@ -59,9 +59,9 @@ for (const transport of ['tls', 'wss'] as const)
           const broker = await start()
           await expect(join(broker, own())).rejects.toThrow()
           expect(broker.node.broker.connections).toBe(0)
-          const failed = () => broker.log.find(({ message }) => message === 'a TLS handshake failed')
+          const failed = () => broker.log.find(({ message }) => message.startsWith('a TLS handshake failed'))
           // Only the reason, without the file names and codes of OpenSSL.
-          await expect.poll(() => failed()?.fields['why']).toMatch(/^[\w -]+$/)
+          await expect.poll(() => failed()?.message).toMatch(/^a TLS handshake failed: [\w -]+$/)
           // The listener still works.
           expect((await join(broker, { cert: ours.clientCert, key: ours.clientKey })).connack.reasonCode).toBe(0)
         })

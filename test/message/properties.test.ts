@@ -22,7 +22,7 @@ const places: [place: PlaceName, first: number, before: string, after: string][]
 const good: Record<PropertyKind, string> = {
   flag: '01',
   u16: '0001',
-  u32: '00000001',
+  u32: '00000100',
   varint: '01',
   text: '00016d',
   binary: '000200ff',

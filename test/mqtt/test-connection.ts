@@ -6,9 +6,9 @@ import type { Message } from '../../src/message/message.ts'
 import { OutputTurn } from '../../src/mqtt/output.ts'
 import { Pace } from '../../src/util/pace.ts'
 import { PacketDecoder, type ProtocolVersion } from '../../src/mqtt/packets.ts'
-import { LogThrottle } from '../../src/util/log-throttle.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import * as read from './readings.ts'
+import { MqttError } from '../../src/message/reason.ts'
 
 /** A stream that records writes, and completes them when the test says so. */
 export class FakeStream implements ByteStream {
@@ -62,7 +62,7 @@ export class TestContext {
   nowMs = 1_000_000
   /** Logged internal errors. */
   readonly errors: unknown[] = []
-  /** Clauses of the logged protocol errors. */
+  /** Clauses of the protocol errors that have ended connections. */
   readonly clauses: string[] = []
   readonly turn = new OutputTurn(() => {})
   readonly context: ConnectionContext<TestConnection>
@@ -71,7 +71,7 @@ export class TestContext {
     const log: Log = {
       debug() {},
       info() {},
-      warn: (fields) => void this.clauses.push((fields as { clause: string }).clause),
+      warn() {},
       error: (fields) => void this.errors.push((fields as { err: unknown }).err),
     }
     const clock: Clock = { now: () => this.nowMs, wall: () => 0, every: () => () => {}, endOfTurn: (run) => run() }
@@ -87,7 +87,6 @@ export class TestContext {
       pace: new Pace(clock, () => this.turn.flush()),
       clock,
       log,
-      wrongProtocolLog: new LogThrottle({ now: () => this.nowMs }),
       limits: {
         packetBytes: options.packetBytes ?? 16_384,
         packetBytesBeforeConnect: options.packetBytesBeforeConnect ?? 65_536,
@@ -169,6 +168,7 @@ const recorder: ConnectionEvents<TestConnection> = {
   closed(from, fault) {
     from.session!.ends++
     from.session!.fault = fault
+    if (fault instanceof MqttError) from.session!.setup.clauses.push(fault.clause)
   },
 }
 

@@ -11,6 +11,7 @@ import { AuthFiles } from '../support/auth.ts'
 import { makeCertificates } from '../support/certificates.ts'
 import { connectPacket } from '../support/raw.ts'
 import { mayPublish, nodeOf, openAt } from './kit.ts'
+import { raiseLimit } from '../../src/message/remedies.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
 
@@ -60,7 +61,9 @@ test('maxConnections of a listener and of the broker close further connections',
   await connect(1)
   await (await openAt(ports[1]!)).expectClosed()
   await expect(connectAsync(`ws://127.0.0.1:${ports[2]}`, { reconnectPeriod: 0 }, false)).rejects.toThrow()
-  expect(warnings).toMatchObject([{ setting: 'listeners.maxConnections' }, { setting: 'maxConnections' }])
+  expect(warnings).toMatchObject(
+    ['listeners.maxConnections', 'maxConnections'].map((key) => ({ remedy: raiseLimit(key) })),
+  )
   first.send({ cmd: 'disconnect' })
   await vi.waitFor(() => connect(0), 10_000)
   await reload(text.replace('maxConnections: 1', 'maxConnections: 2').replace(/2$/, '3'))

@@ -36,7 +36,7 @@ test('the check of the ledger detects a missing copy, and a message without a to
   const ledger = new Ledger()
   ledger.copies = 2
   ledger.lose('offline', { clientId: 'c' }, message())
-  ledger.refuse(0x87, 'c', message())
+  ledger.refuse(0x87, 'c', message(), 'not-authorized')
   ledger.checkInvariants(1)
   expect(() => ledger.checkInvariants(0)).toThrow('does not account for each copy')
   ledger.matched++

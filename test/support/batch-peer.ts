@@ -3,7 +3,7 @@ import type { Broker } from '../../src/broker/broker.ts'
 import type { Peer } from '../../src/clients/peer.ts'
 import { Message } from '../../src/message/message.ts'
 import { MqttError, type Reason } from '../../src/message/reason.ts'
-import { ClosedByBroker } from '../../src/mqtt/connection.ts'
+import { ClosedByBroker } from '../../src/mqtt/closed-by-broker.ts'
 import { defaultListenerRules } from '../../src/mqtt/listener-rules.ts'
 
 /** A protocol without packets: its client sends batches of topics. */

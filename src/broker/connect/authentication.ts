@@ -7,7 +7,6 @@ import {
   type Credentials,
   type CredentialSource,
   type Denial,
-  type DenyingSource,
   type Identity,
   type IdentityReview,
   type LogInLimits,
@@ -30,6 +29,7 @@ import {
 import type { ClientBans } from './client-bans.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { isCheckedElsewhere, type LogInDenial, logInError } from './log-in-denial.ts'
 
 interface AuthenticationParts
   extends
@@ -83,11 +83,6 @@ export interface LogInCounts {
   /** Pairs of address and user with failed attempts, and those that were dropped because there were too many. */
   readonly failing: number
   readonly forgotten: number
-}
-
-type LogInDenial = Omit<Denial, 'busy'> & {
-  readonly busy?: boolean | undefined
-  readonly by: DenyingSource | undefined
 }
 
 /** An enhanced authentication that has begun. */
@@ -209,7 +204,8 @@ export class ClientAuthentication {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
     const refusal = this.#refusal(client, identity)
-    if (refusal !== undefined) return this.#deny(client, username, { denied: refusal, by: identity.source })
+    if (refusal !== undefined)
+      return this.#deny(client, username, { denied: refusal, by: identity.source, verifiedUser: identity.user })
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
     if (!this.#parts.hooks.authenticate || client.state === 'connected')
       this.#backoff.succeeded(addressOf(client), username ?? '')
@@ -354,7 +350,7 @@ export class ClientAuthentication {
   /** A hook that is busy or does not answer in time says nothing about the client: that is no failed attempt. */
   #deniedByHost(client: Peer, denied: MqttError): void {
     const isLate = denied instanceof HookTimeoutError
-    const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message) : denied
+    const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message, denied.facts) : denied
     const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
     const backoffUser = this.#parts.identities.get(client)?.backoffUser
     this.#recordDenial(client, client.username, { denied: error.message, busy, by: 'host-program' }, backoffUser)
@@ -365,26 +361,21 @@ export class ClientAuthentication {
 
   #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
-    const { denied, busy, by } = denial
-    const reason = busy
-      ? Reason.serverBusy
-      : username === undefined
-        ? Reason.notAuthorized
-        : Reason.badUserNameOrPassword
-    const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
-    // The client gets the same text in all cases, so that it cannot learn which part was wrong.
-    client.fail(new MqttError(reason, 'MQTT-3.1.4-2', why, busy ? 'try again later' : 'not authorized'))
+    client.fail(logInError(denial, username, this.#knownUser(client, username, denial)))
   }
 
-  #recordDenial(
-    client: Peer,
-    username: string | undefined,
-    { denied, busy, by }: LogInDenial,
-    backoffUser = username ?? '',
-  ): void {
+  #recordDenial(client: Peer, username: string | undefined, denial: LogInDenial, backoffUser = username ?? ''): void {
+    const { denied, busy, by } = denial
     if (!busy) this.#backoff.failed(addressOf(client), backoffUser, this.#parts.clock.now())
     this.#denied[busy ? 'busy' : (by ?? 'nobody')]++
-    this.#parts.audit.logInDenied(client, by, username, denied)
+    const user = isCheckedElsewhere(denial) ? username : this.#knownUser(client, username, denial)
+    this.#parts.audit.logInDenied(client, by, user, denied)
+  }
+
+  /** Undefined: the name is not known to be a user's, and may be a mistyped password. */
+  #knownUser(client: Peer, username: string | undefined, { verifiedUser }: LogInDenial): string | undefined {
+    const isListed = username !== undefined && this.#parts.permissions.hasUser(client, username)
+    return verifiedUser ?? (isListed ? username : undefined)
   }
 
   /** A client that the configuration has authenticated has waited already. */

@@ -11,12 +11,13 @@ import {
 } from '../../access/bans/bans.ts'
 import { ReconnectLoops } from '../../access/rates/reconnect-loops.ts'
 import { inSlices, type Steps } from '../../util/steps.ts'
-import { ClosedByBroker } from '../../mqtt/connection.ts'
+import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
-import { Reason } from '../../message/reason.ts'
+import { Reason, type RefusalFacts } from '../../message/reason.ts'
 import { checkClient, type Peer } from '../../clients/peer.ts'
 import type { Collection } from '../../collections/collections.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { remedies } from '../../message/remedies.ts'
 
 type BanParts = Pick<
   BrokerServices,
@@ -170,19 +171,14 @@ export class ClientBans {
     this.counts.refused++
     ledger.refusal(Reason.banned)
     audit.refused(client, 'connect', '', `banned: ${banTargetText(ban)}`)
-    this.#report(client, facts, ban, 'a banned client is refused')
-    // The reason of the ban is for operators.
-    client.close(Reason.banned)
+    this.#remember(client, facts)
+    client.close(Reason.banned, undefined, reportedBan('a banned client is refused', ban))
     return true
   }
 
-  #report({ clientId: client, remote }: Peer, facts: BanTarget, ban: Ban, message: string): void {
+  #remember({ clientId: client }: Peer, facts: BanTarget): void {
     if ((facts.user ?? '').length <= maxBannedName) this.#refusals.set(client, facts)
     if (this.#refusals.size > maxRefusals) this.#refusals.delete(this.#refusals.keys().next().value!)
-    // Banned devices try again and again.
-    this.#log.log(`${message} ${client}`, (more) =>
-      this.#parts.host.log.warn({ client, remote, ban: banTargetText(ban), why: ban.reason, ...more }, message),
-    )
   }
 
   #banLoop(facts: BanTarget): void {
@@ -240,11 +236,18 @@ export class ClientBans {
       this.index.find(facts, clock.wall()) ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
     if (!ban) return
     this.counts.disconnected++
-    this.#report(client, facts, ban, 'a banned client is disconnected')
+    this.#remember(client, facts)
     this.#beforeDisconnect(client)
     // 0x8A is not allowed in DISCONNECT.
-    client.close(client.state === 'connected' ? Reason.administrativeAction : Reason.banned, 'banned')
+    const reason = client.state === 'connected' ? Reason.administrativeAction : Reason.banned
+    client.close(reason, 'banned', reportedBan('a banned client is disconnected', ban))
   }
+}
+
+/** The reason of a ban is for operators, so the client is not told. */
+function reportedBan(what: string, ban: Ban): RefusalFacts {
+  const why = ban.reason ? ` (${ban.reason})` : ''
+  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned }
 }
 
 function factsOf(client: Peer): BanTarget {

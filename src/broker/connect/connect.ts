@@ -1,19 +1,19 @@
 import type { IConnackPacket } from 'mqtt-packet'
 import type { Host } from '../../host.ts'
 import { unsupportedBy } from '../../mqtt/listener-rules.ts'
-import { LogThrottle } from '../../util/log-throttle.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
 import { retainedCopiesProperty } from '../../routing/bridge-id.ts'
 import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../message/producer-offset.ts'
-import { MqttError, Reason, reasonName } from '../../message/reason.ts'
+import { errorOf, MqttError, Reason } from '../../message/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../message/retained-end.ts'
 import type { Session } from '../../sessions/session.ts'
-import { Entry, isAlive, type Lsn, skipsWaiting, whyFull } from '../../store/port.ts'
+import { Entry, isAlive, type Lsn, skipsWaiting, fullStore } from '../../store/port.ts'
 import type { Client } from '../../clients/client.ts'
 import { holdUntilAnswered, holdWhileConnected } from '../../clients/peer.ts'
 import type { SessionDecision } from '../../cluster-port/cluster-port.ts'
 import type { Limits } from '../../limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
+import { remedies } from '../../message/remedies.ts'
 
 /**
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
@@ -24,11 +24,9 @@ import type { MqttParts } from '../mqtt-handler.ts'
 export class ConnectHandshake {
   readonly #parts: MqttParts
   readonly #takeoverLoops: TakeoverLoops
-  readonly #refusalLog: LogThrottle
 
   constructor(parts: MqttParts) {
     this.#parts = parts
-    this.#refusalLog = new LogThrottle(parts.host.clock)
     this.#takeoverLoops = new TakeoverLoops(parts.host)
   }
 
@@ -52,14 +50,14 @@ export class ConnectHandshake {
   #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
     if (!will) return then(undefined)
     const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
-    if (unsupported) return client.fail(unsupported)
-    if (will.payload.length > this.#parts.limits.payloadBytes)
-      return client.fail(new MqttError(Reason.packetTooLarge, 'godwit', 'the will is larger than limits.payloadBytes'))
+    const refuse = (error: MqttError): void => client.fail(error.with({ topic: will.topic }))
+    if (unsupported) return refuse(unsupported)
+    if (will.payload.length > this.#parts.limits.payloadBytes) return refuse(willTooLarge)
     const { topicPrefix } = client
     const prefixed = topicPrefix ? { ...will, topic: topicPrefix.topic(will.topic) } : will
     this.#parts.wills.authorize(client, prefixed, (denied) => {
       const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
-      if (denied && !isTolerated) client.fail(denied)
+      if (denied && !isTolerated) refuse(denied)
       else then(prefixed)
     })
   }
@@ -101,17 +99,9 @@ export class ConnectHandshake {
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
       (decision) => {
         if ('epoch' in decision) then(decision.epoch)
-        else this.#refusedByCluster(client, decision)
+        else client.close(decision.refused, decision.why, decision.options)
       },
     )
-  }
-
-  #refusedByCluster(client: Client, refusal: Extract<SessionDecision, { refused: Reason }>): void {
-    const { refused, why, serverReference } = refusal
-    const fields = { client: client.clientId, remote: client.remote, reason: reasonName(refused) }
-    // All clients of a failed node try again and again.
-    this.#refusalLog.log(`${why} ${client.clientId}`, (more) => this.#parts.host.log.warn({ ...fields, ...more }, why))
-    client.close(refused, why, serverReference)
   }
 
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
@@ -129,7 +119,7 @@ export class ConnectHandshake {
     const isNew = packet.clean || !sessions.get(sessionId)
     const mustRecord = store.full && needsRecord(sessions.get(sessionId), packet, expirySeconds)
     if ((store.stalled && mustRecord) || (store.full && isNew && (expirySeconds > 0 || packet.will)))
-      return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', whyFull(store)))
+      return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
     const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
     if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
     if (holder) {
@@ -186,6 +176,10 @@ export class ConnectHandshake {
     if (client.state === 'connected') this.#parts.presence.connected(client)
   }
 }
+
+const willTooLarge = new MqttError(Reason.packetTooLarge, 'godwit', 'the will is larger than limits.payloadBytes', {
+  remedy: remedies.payloadBytes,
+})
 
 /** Clients of 3.x cannot be told a shorter keep alive, so they keep their own; TCP finds dead connections. */
 function keepAliveOf({ keepAliveSeconds, version }: ConnectPacket, limits: Limits): number {

@@ -3,15 +3,17 @@ import { TransientSession } from './transient-session.ts'
 import type { Peer, PeerSession } from '../../clients/peer.ts'
 import { isMqttClient } from '../../clients/client.ts'
 import type { ConsumePort } from '../../destinations/consumers/consume-port.ts'
-import { ClosedByBroker } from '../../mqtt/connection.ts'
+import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { Watchdog } from '../../limits/watchdog.ts'
-import { assert, MqttError, Reason } from '../../message/reason.ts'
+import { assert, MqttError, Reason, type RefusalFacts } from '../../message/reason.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { BrokerParts } from '../parts.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Revocation } from './revocation.ts'
+import { remedies, raiseLimit, foreignSession } from '../../message/remedies.ts'
+import type { RefusalReport } from '../../monitoring/events.ts'
 
 /**
  * Admits the clients of all protocols, and frees what they have used.
@@ -74,12 +76,13 @@ export class ConnectedPeers {
     const refusal = clientIdRefusal(request.clientId, limits)
     if (refusal) return peer.fail(refusal)
     if (request.clientId === '' && listener.requireClientId)
-      return peer.fail(new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'this listener needs a client id'))
+      return peer.fail(invalidClientId('this listener needs a client id', { remedy: remedies.requiredClientId }))
     peer.clientId = request.clientId || `auto-${Buffer.from(host.random.bytes(12)).toString('hex')}`
     // For Mosquitto, an empty user name is none.
     peer.username = request.username === '' && listener.trustUserNames ? undefined : request.username
     if (this.#bans.refusesBeforeLogIn(peer)) return
     this.authentication.connect(peer, request, (data) => {
+      peer.isIdentified = true
       if (!listener.userNameAsClientId || this.#useNameAsClientId(peer)) then(data)
     })
   }
@@ -89,7 +92,9 @@ export class ConnectedPeers {
     const { username = '' } = peer
     const refusal =
       username === ''
-        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id')
+        ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', 'this listener needs a user name as client id', {
+            remedy: remedies.userAsClientId,
+          })
         : clientIdRefusal(username, this.#parts.limits)
     if (refusal) peer.fail(refusal)
     else peer.clientId = username
@@ -125,11 +130,8 @@ export class ConnectedPeers {
     // It may have expired since the last tick.
     sessions.due(session, host.clock.now())
     if (!this.#isForeign(peer, sessions.get(sessionId))) return undefined
-    return new MqttError(
-      Reason.clientIdNotValid,
-      'MQTT-3.1.3-8',
-      'the session of this client id belongs to another user',
-    )
+    const { message, facts } = foreignSession(session.username)
+    return invalidClientId(message, facts)
   }
 
   /** A session that began without a user name belongs to every user. */
@@ -151,14 +153,13 @@ export class ConnectedPeers {
     const tenant = tenants.get(peer.topicPrefix.tenant)
     const session = this.#takenSession(peer, sessionId)
     const { limits } = tenant
-    let why: string
-    if (tenant.connections >= limits.connections && session?.connection === undefined)
-      why = `its tenant may have ${limits.connections} connections`
-    else if (tenant.sessions >= limits.sessions && session === undefined)
-      why = `its tenant may have ${limits.sessions} sessions`
+    let key: 'connections' | 'sessions'
+    if (tenant.connections >= limits.connections && session?.connection === undefined) key = 'connections'
+    else if (tenant.sessions >= limits.sessions && session === undefined) key = 'sessions'
     else return undefined
     tenant.refused++
-    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+    const remedy = raiseLimit(`${tenants.keyOf(tenant.name)}.${key}`)
+    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', `its tenant may have ${limits[key]} ${key}`, { remedy })
   }
 
   /** A takeover needs no further connection. */
@@ -192,9 +193,12 @@ export class ConnectedPeers {
     connectionShares.connected(peer)
   }
 
-  /** @param error undefined: the client has left in an orderly way. After `Peer.close` it is a `ClosedByBroker` */
-  closed(peer: Peer, error: Error | undefined): void {
-    const { watchdogs, connectionShares, ledger, events } = this.#parts
+  /**
+   * @param error undefined: the client has left in an orderly way. After `Peer.close` it is a `ClosedByBroker`
+   * @returns the result of `Refusals.closed`
+   */
+  closed(peer: Peer, error: Error | undefined): RefusalReport | undefined {
+    const { watchdogs, connectionShares, ledger, events, refusals } = this.#parts
     const { session } = peer
     watchdogs.get(peer)?.connectionClosed()
     watchdogs.delete(peer)
@@ -204,22 +208,29 @@ export class ConnectedPeers {
     peer.allowance?.end()
     connectionShares.closed(peer)
     if (error instanceof MqttError) ledger.refusal(error.reason)
-    if (session === undefined) events.refused(peer, error)
-    if (!(session instanceof TransientSession)) return
+    const report = refusals.closed(peer, error)
+    if (!(session instanceof TransientSession)) return report
     this.#consumers.closed(peer, error !== undefined && !(error instanceof ClosedByBroker))
     session.end()
     this.transient.delete(session)
-    events.disconnected(peer, error?.message ?? 'disconnected')
+    events.disconnected(peer, error?.message ?? 'disconnected', report)
+    return report
   }
 }
 
 /** The reason code is 0x85, or 2 in 3.x [MQTT-3.1.3-8, -9]. */
+function invalidClientId(why: string, facts?: RefusalFacts): MqttError {
+  return new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', why, facts)
+}
+
 function clientIdRefusal(clientId: string, limits: Limits): MqttError | undefined {
-  const refusal = (why: string): MqttError => new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', why)
   const bytes = Buffer.byteLength(clientId)
-  if (bytes > limits.clientIdBytes) return refusal(`a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`)
+  if (bytes > limits.clientIdBytes)
+    return invalidClientId(`a client id of ${bytes} bytes; ${limits.clientIdBytes} are allowed`, {
+      remedy: remedies.clientIdBytes,
+    })
   // They could forge output, and two of them mark session keys. Not every protocol forbids them.
-  return /\p{Cc}/u.test(clientId) ? refusal('a control character in the id') : undefined
+  return /\p{Cc}/u.test(clientId) ? invalidClientId('a control character in the id') : undefined
 }
 
 /** The name is stored with sessions and messages. Some clients send a token as their name. */
@@ -229,5 +240,5 @@ const maxUserNameChars = 8192
 function userNameRefusal({ username = '' }: Peer): MqttError | undefined {
   if (username.length <= maxUserNameChars) return undefined
   const why = `the user name has more than ${maxUserNameChars} characters`
-  return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why)
+  return new MqttError(Reason.badUserNameOrPassword, 'MQTT-3.1.4-2', why, { remedy: remedies.faultyClient })
 }

@@ -11,6 +11,7 @@ import type { ClientBans } from './client-bans.ts'
 import type { Wills } from './wills.ts'
 import type { PublishPort } from '../../publish/publish-port.ts'
 import { TransientSession } from './transient-session.ts'
+import { remedies } from '../../message/remedies.ts'
 
 type RevocationParts = Pick<
   BrokerServices,
@@ -102,7 +103,7 @@ export class Revocation {
     }
     for (const peer of watchdogs.keys()) {
       if (peer.session instanceof TransientSession && this.#hasEnded(peer.session))
-        checkClient(peer, () => peer.close(Reason.notAuthorized, 'log in again'))
+        checkClient(peer, () => peer.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain }))
       if (++steps % itemsPerStep === 0) yield
     }
     if (ended > 0) host.log.info({ sessions: ended }, 'sessions of deleted users were ended')
@@ -116,7 +117,8 @@ export class Revocation {
   #end(session: Session): void {
     const { sessions } = this.#parts
     const client = session.connection
-    if (client) checkClient(client, () => client.close(Reason.notAuthorized, 'log in again'))
+    if (client)
+      checkClient(client, () => client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain }))
     // One that is not persistent has ended with its connection.
     if (sessions.get(session.clientId) === session) sessions.end(session)
   }
@@ -151,9 +153,11 @@ export class Revocation {
     if (this.#hasEnded(by) || (!mayReturn && accounts.isMissing(by.username, by.account))) return userDeleted
     // A sweep removes nothing for this, as the user may be enabled again.
     if (!this.#isInStep && this.#isDisabled(by))
-      return new MqttError(Reason.notAuthorized, 'godwit', 'its user is disabled')
+      return new MqttError(Reason.notAuthorized, 'godwit', 'its user is disabled', { remedy: remedies.userSettings })
     const { bans } = this.#steps
     const ban = bans.withdrawsNothing ? undefined : bans.withdrawing(banFactsOf(by), by.leftMs)
-    return ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`)
+    return (
+      ban && new MqttError(Reason.notAuthorized, 'godwit', `banned: ${banTargetText(ban)}`, { remedy: remedies.banned })
+    )
   }
 }

@@ -1,4 +1,4 @@
-import { ClosedByBroker } from '../../mqtt/connection.ts'
+import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import { eventLevel } from '../../message/event-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { tenantLevel } from '../../message/tenant-name.ts'

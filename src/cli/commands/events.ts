@@ -66,17 +66,21 @@ function textOf(events: readonly ShownEvent[], flags: ShowFlags, io: Io): string
 }
 
 /** `12:03:44 a refused      lamp-7 from 10.0.0.7:4711: PUBLISH to lamp/7: not-authorized (12 times)` */
-function sentence({ at, node, type, client, tenant, remote, by, packet, topic, reason, count }: ShownEvent): string {
-  const who = `${client === '' ? '-' : client}${tenant === undefined ? '' : ` of tenant ${tenant}`}`
+function sentence(event: ShownEvent): string {
+  const { at, node, type, client, user, tenant, remote, by, packet, topic, reason, detail, remedy, count } = event
+  const ofUser = user === undefined ? '' : ` (user ${user})`
+  const who = `${client === '' ? '-' : client}${ofUser}${tenant === undefined ? '' : ` of tenant ${tenant}`}`
   const details = [
     by === undefined ? undefined : `now at ${by}`,
     packet === undefined ? topic : `${packet}${topic === undefined ? '' : ` ${topic}`}`,
     reason,
+    detail === undefined || reason?.includes(detail) ? undefined : detail,
   ].filter((text) => text !== undefined)
   const from = remote === undefined ? '' : ` from ${remote}`
   const times = count === 1 ? '' : ` (${count} times)`
   const time = clockText(at)
-  return `${time} ${node} ${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}`
+  const advice = remedy === undefined ? '' : `; remedy: ${remedy}`
+  return `${time} ${node} ${type.padEnd(12)} ${who}${from}${details.length > 0 ? ': ' : ''}${details.join(': ')}${times}${advice}`
 }
 
 const columns: readonly Column<ShownEvent>[] = [
@@ -91,4 +95,7 @@ const columns: readonly Column<ShownEvent>[] = [
   'topic',
   'reason',
   'count',
+  'user',
+  'detail',
+  'remedy',
 ]

@@ -24,6 +24,7 @@ import type { EvictedSenders } from './evicted-senders.ts'
 import { HeldPacketIds } from './held-packet-ids.ts'
 import type { RetainedCorrections } from '../retained/corrections.ts'
 import { ExportWindow } from './export-window.ts'
+import { remedies } from '../../message/remedies.ts'
 
 export interface HandoverParts extends Pick<
   ForwardingParts,
@@ -65,6 +66,7 @@ export interface WaitingClient {
 export const refusedOtherUser: SessionDecision = {
   refused: Reason.clientIdNotValid,
   why: 'the session of this client id belongs to another user',
+  options: { remedy: remedies.foreignSession },
 }
 
 export const refusedTakenOver: SessionDecision = {
@@ -75,12 +77,14 @@ export const refusedTakenOver: SessionDecision = {
 export const refusedNoRoom: SessionDecision = {
   refused: Reason.quotaExceeded,
   why: 'the disk of this node has no room for the queue of the session; connect to another node',
+  options: { remedy: remedies.diskFull },
 }
 
 export function refusedUnmerged(node: NodeId): SessionDecision {
   return {
     refused: Reason.quotaExceeded,
     why: `the session is merged into one on node ${node}, whose disk has no room for the rest of the queue; connect to that node`,
+    options: { remedy: remedies.diskFull },
   }
 }
 

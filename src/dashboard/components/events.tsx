@@ -14,11 +14,16 @@ const columns: Column<EventRecord & { node: string }>[] = [
   { head: 'Node', cell: (row) => row.node },
   {
     head: 'Details',
-    cell: ({ packet, topic, reason, by }) =>
-      [packet, topic, reason && words(reason), by && `by ${by}`].filter(Boolean).join(' · '),
+    cell: detailsOf,
   },
   { head: 'Count', cell: (row) => row.count, right: true },
 ]
+
+function detailsOf({ packet, user, topic, reason, detail, by, remedy }: EventRecord): string {
+  const cause = detail ?? (reason && words(reason))
+  const parts = [packet, user && `user ${user}`, topic, cause, by && `by ${by}`, remedy && `remedy: ${remedy}`]
+  return parts.filter(Boolean).join(' · ')
+}
 
 const limit = 25
 

@@ -1,4 +1,4 @@
-import { ClosedByBroker } from '../../mqtt/connection.ts'
+import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import type { Message } from '../../message/message.ts'
 import { Reason } from '../../message/reason.ts'
 import type { QoS } from '../../message/topic.ts'

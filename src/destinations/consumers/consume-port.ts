@@ -17,6 +17,7 @@ import {
   maxGroupChars,
   type SubscribeCheckParts,
 } from './subscribe-checks.ts'
+import { remedies } from '../../message/remedies.ts'
 
 export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<BrokerServices, 'limits' | 'gate' | 'now'>
 export type FeedOptions = Omit<FeedRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
@@ -188,7 +189,10 @@ export class ConsumePort {
   }
 
   #deleted(peer: Peer, { client, address, closesOnDelete }: AttachRequest): void {
-    if (closesOnDelete === true) peer.close(Reason.administrativeAction, `${shownAddress(address)} no longer exists`)
+    if (closesOnDelete === true)
+      peer.close(Reason.administrativeAction, `${shownAddress(address)} no longer exists`, {
+        remedy: remedies.noDestination,
+      })
     else this.#parts.warnings.destinationDeleted(client, address)
   }
 
@@ -199,8 +203,13 @@ export class ConsumePort {
       if (own.rulesVersion === rulesVersion) continue
       checkClient(peer, () => {
         for (const [feed, filter] of own.cancelled) if (!mayConsume(peer, filter)) feed.close()
-        if ([...own.feeds.keys()].every((filter) => mayConsume(peer, filter))) own.rulesVersion = rulesVersion
-        else peer.close(Reason.notAuthorized, 'may no longer read a queue or stream')
+        const deniedFilter = [...own.feeds.keys()].find((filter) => !mayConsume(peer, filter))
+        if (deniedFilter === undefined) own.rulesVersion = rulesVersion
+        else
+          peer.close(Reason.notAuthorized, 'may no longer read a queue or stream', {
+            topic: deniedFilter,
+            remedy: remedies.subscribe,
+          })
       })
     }
   }

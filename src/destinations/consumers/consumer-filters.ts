@@ -11,6 +11,7 @@ import type { AttachRequest } from '../consumer.ts'
 import { bindingsOf, type Definition } from '../definition.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { anonymous, shareUsedUp } from '../../store/quotas.ts'
+import { remedies, raiseLimit } from '../../message/remedies.ts'
 
 export type ConsumerFilterParts = Pick<BrokerServices, 'host' | 'clock' | 'events' | 'topics' | 'tenants' | 'sessions'>
 
@@ -46,6 +47,7 @@ export class ConsumerFilters {
         Reason.topicFilterInvalid,
         'MQTT-3.9.3',
         `${has}, which the filter in the subscription must cover`,
+        { remedy: remedies.destinationFilter },
       )
     return undefined
   }
@@ -98,13 +100,15 @@ export function checkTenantLimit(
   const created = [...hosted].filter(isOwn)
   const ofUser = created.filter(([, { shareOwner }]) => shareOwner === owner).length
   if (ofUser < sessions.quotas.shareInTenant(most, created.length, ofUser)) return
-  events.limitReached(`${tenants.keyOf(tenant!)}.queues`, clientIdOf(client), address)
+  const key = `${tenants.keyOf(tenant!)}.queues`
+  events.limitReached(key, clientIdOf(client), address)
   throw new MqttError(
     Reason.quotaExceeded,
     'MQTT-3.9.3',
     created.length < most
       ? shareUsedUp(owner, `tenants.${tenant}.queues`)
       : `the clients of its tenant may create ${most} queues and streams`,
+    { remedy: raiseLimit(key) },
   )
 }
 

@@ -10,10 +10,11 @@ import { isPropertyEntry } from '../../sessions/property-entries.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import { type DestinationFilter, parseDestinationFilter } from '../address.ts'
 import { hasOriginal } from '../../message/original-topic.ts'
+import { remedies } from '../../message/remedies.ts'
 
 // Decides what a peer may subscribe to: for every protocol, and for `godwit acl test`.
 
-export type SubscribeCheckParts = Pick<BrokerServices, 'hooks' | 'hookRunner' | 'ledger' | 'audit' | 'events'>
+export type SubscribeCheckParts = Pick<BrokerServices, 'hooks' | 'hookRunner' | 'ledger' | 'audit' | 'refusals'>
 
 export interface FilterToCheck {
   /** As the client sent it. */
@@ -40,12 +41,15 @@ export const reservedFilter = new MqttError(
   Reason.notAuthorized,
   'MQTT-4.7.2',
   'topics that begin with this belong to the broker',
+  { remedy: remedies.reservedTopic },
 )
 const mayNotCreate = new MqttError(
   Reason.notAuthorized,
   'MQTT-3.9.3',
   'no permission to subscribe to the filter after the name; leave it out to read an existing queue or stream',
+  { remedy: remedies.subscribe },
 )
+const invalidFilter = new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', 'the filter is not valid')
 
 /**
  * Checks the rules, and asks the host program about each filter, in order, as if each had come in its own packet [MQTT-3.8.4-5]. Hooks that answer at once
@@ -89,16 +93,16 @@ export function authorizeFilters(
 }
 
 export function countRefusedFilter(
-  { ledger, audit, events }: SubscribeCheckParts,
+  { ledger, audit, refusals }: SubscribeCheckParts,
   from: Peer,
   filter: string,
-  denied: MqttError | undefined,
+  denied: MqttError = invalidFilter,
 ): void {
   const { tenant } = from.session!
-  events.subscriptionRefused(from, filter, denied?.message ?? 'the filter is not valid')
+  refusals.subscription(from, filter, denied)
   if (tenant) tenant.refused++
-  if (denied?.reason === Reason.notAuthorized) audit.refused(from, 'subscribe', filter, denied.message)
-  ledger.refusal(denied?.reason ?? Reason.topicFilterInvalid)
+  if (denied.reason === Reason.notAuthorized) audit.refused(from, 'subscribe', filter, denied.message)
+  ledger.refusal(denied.reason)
 }
 
 /**

@@ -20,6 +20,7 @@ import { partitionIndex } from '../address.ts'
 import type { GroupStarts } from './group-starts.ts'
 import { StreamReader } from './reader.ts'
 import { offsetOf } from './start.ts'
+import { remedies } from '../../message/remedies.ts'
 
 const offsetName = propertyName('stream-offset')
 const partitionName = propertyName('stream-partition')
@@ -307,7 +308,8 @@ export class MessageStream extends Destination<StreamDefinition> {
   /** @param key undefined: the offset is not stored */
   #newReader(key: string | undefined, offset: number, owner: string | undefined): StreamReader {
     const why = key === undefined ? undefined : this.#offsetRefusal(key, owner)
-    if (why !== undefined) throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why)
+    if (why !== undefined)
+      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', why, { remedy: remedies.storedOffsets })
     return this.#addReader(key, offset, owner)
   }
 

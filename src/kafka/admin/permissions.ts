@@ -18,14 +18,16 @@ export function authorizeChange(
   then: (base: string, owner: string) => void,
 ): void {
   const { parts } = context.broker
-  const { hooks, hookRunner, audit } = parts
+  const { hooks, hookRunner, audit, refusals } = parts
   const base = context.topics.baseOf(peer, name)
   if (base === undefined) return refuse(refused(ErrorCode.invalidTopic, `a name has ${destinationNameRule}`))
   const session = peer.session!
   const filter = shownAddress(base)
   const topic = topicOfAddress(base)
-  const deny = (action: 'publish' | 'subscribe', { message }: MqttError): void => {
-    audit.refused(peer, action, filter, message)
+  const deny = (action: 'publish' | 'subscribe', denied: MqttError): void => {
+    audit.refused(peer, action, filter, denied.message)
+    if (action === 'subscribe') refusals.subscription(peer, filter, denied)
+    else refusals.message(peer, filter, denied, 'not-authorized')
     refuse(refused(ErrorCode.topicAuthorizationFailed, `no permission to ${action} to ${filter}`))
   }
   const reading: FilterToCheck = { entry: { filter, qos: 1 }, parsed: parseFilter(topic), denied: undefined }

@@ -28,6 +28,7 @@ import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
 import { readBatch, RefusedBatch } from './read-batch.ts'
 import { ResumedProducers } from './resumed-producers.ts'
 import { TemporaryRefusals } from './temporary-refusals.ts'
+import { remedies } from '../../message/remedies.ts'
 
 const partitionAnswer = struct({
   index: int32,
@@ -198,9 +199,23 @@ export class Producers implements KafkaService {
     const hosted = peer.session!.mayPublish(topic) ? find() : undefined
     if (typeof hosted === 'number') return refuse(hosted)
     const batch = this.#read(peer, topic, records, budget)
-    if (batch instanceof RefusedBatch) return refuse(errorCodeOf(batch.refusal, records), batch.message)
+    const refuseRecords = ({ refusal, message }: RefusedBatch): void => {
+      const isTooLarge = refusal === 'too-large'
+      const reason = isTooLarge ? Reason.packetTooLarge : Reason.payloadFormatInvalid
+      const facts = { remedy: isTooLarge ? remedies.kafkaSizes : remedies.kafkaRecords }
+      broker.parts.refusals.message(
+        peer,
+        topic.shown,
+        { reason, message, facts },
+        isTooLarge ? 'quota-exceeded' : 'invalid-records',
+      )
+      refuse(errorCodeOf(refusal, records), message)
+    }
+    if (batch instanceof RefusedBatch) return refuseRecords(batch)
     if (hosted?.destination.definition.compact && !batch.messages.every(hasCompactableKey))
-      return refuse(ErrorCode.invalidRecord, `a compacted stream needs keys of up to ${maxKeyLength} characters`)
+      return refuseRecords(
+        new RefusedBatch('invalid', `a compacted stream needs keys of up to ${maxKeyLength} characters`),
+      )
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
     const mayResume = place !== undefined && this.#resumed.mayResume(place.key, place.first)
     const sequence = batch.sequence && { ...batch.sequence, mayResume }

@@ -3,6 +3,8 @@ import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
+import { remedies, raiseLimit } from '../../message/remedies.ts'
+import { Reason, type Refusal } from '../../message/reason.ts'
 
 /** Connection limits for each client address (without port). */
 export interface ConnectionAdmission {
@@ -24,6 +26,8 @@ export interface PendingConnectionLimits {
 export interface PendingConnectionOptions {
   readonly clock: Clock
   readonly log: Log
+  /** Reports a refused connection, or a failed handshake. */
+  readonly report: (remote: string, refusal: Refusal) => void
   readonly admission: ConnectionAdmission
   readonly limits: PendingConnectionLimits
   /** Most open sockets of clients: the limit of open files, less a reserve. */
@@ -36,12 +40,21 @@ export type ConnectionRefusalReason =
 /** What failed before CONNECT: the TLS or WebSocket handshake, or `accept` itself. */
 export type ConnectionFailure = 'bad-tls' | 'bad-web-socket' | 'not-accepted'
 
-/** Configuration key of the limit behind each reason. */
-const settings: Partial<Record<ConnectionRefusalReason, string>> = {
-  'no-room': 'limits.bytesBeforeConnectTotal',
-  'too-late': 'limits.connectSeconds',
-  'too-much': 'limits.packetBytesBeforeConnect',
-  'bad-proxy': 'listeners.proxy',
+interface Cause {
+  /** The nearest reason code. The client cannot be sent one yet. */
+  readonly reason: Reason
+  readonly remedy: string
+}
+
+const causes: Record<ConnectionRefusalReason | Exclude<ConnectionFailure, 'not-accepted'>, Cause> = {
+  'too-many-connections': { reason: Reason.quotaExceeded, remedy: remedies.openFiles },
+  'no-room': { reason: Reason.serverBusy, remedy: raiseLimit('limits.bytesBeforeConnectTotal') },
+  'too-late': { reason: Reason.protocolError, remedy: remedies.connectSeconds },
+  'too-much': { reason: Reason.packetTooLarge, remedy: remedies.connectBytes },
+  'bad-proxy': { reason: Reason.protocolError, remedy: remedies.proxy },
+  rate: { reason: Reason.connectionRateExceeded, remedy: raiseLimit('rates.connections') },
+  'bad-tls': { reason: Reason.protocolError, remedy: remedies.tls },
+  'bad-web-socket': { reason: Reason.protocolError, remedy: remedies.webSocket },
 }
 
 /** Memory of one connection without the received bytes: measured values, rounded up. */
@@ -166,7 +179,8 @@ export class PendingConnections {
     const { admission, clock } = this.#options
     const why = admission.open(connection.source.address, clock.now(), connection.isProxied)
     connection.admitted = why === undefined
-    if (why !== undefined) this.refuse(connection, 'rate', why, admission.settings[why])
+    if (why !== undefined)
+      this.refuse(connection, 'rate', why, raiseLimit(admission.settings[why] ?? 'rates.connections'))
     return connection.admitted
   }
 
@@ -202,12 +216,12 @@ export class PendingConnections {
     connection: PendingConnection,
     refusal: ConnectionRefusalReason,
     why: string,
-    setting = settings[refusal],
+    remedy = causes[refusal].remedy,
   ): void {
     if (connection.refused) return
     connection.refused = true
     this.refused[refusal]++
-    this.#warn(connection, 'a connection was refused', why, setting)
+    this.#report(connection.remote, refusal, `a connection was refused: ${why}`, remedy)
     this.#remove(connection)
     connection.socket.destroy()
   }
@@ -215,9 +229,7 @@ export class PendingConnections {
   /** Counts and logs a connection above `setting`, a configured number of connections. The caller closes it. */
   aboveMaximum(remote: string, setting: string, why: string): void {
     this.refused['too-many-connections']++
-    this.#throttle.log(why, (more) =>
-      this.#options.log.warn({ remote, why, setting, ...more }, 'a connection was refused'),
-    )
+    this.#report(remote, 'too-many-connections', `a connection was refused: ${why}`, raiseLimit(setting))
   }
 
   /** Counts and logs a failed handshake. The connection is closed by its server. */
@@ -225,14 +237,12 @@ export class PendingConnections {
     if (connection.refused || connection.failed) return
     connection.failed = true
     this.refused[failure]++
-    this.#warn(connection, failure === 'bad-tls' ? 'a TLS handshake failed' : 'a WebSocket handshake failed', why)
+    const what = failure === 'bad-tls' ? 'a TLS handshake failed' : 'a WebSocket handshake failed'
+    this.#report(connection.remote, failure, `${what}: ${why}`)
   }
 
-  /** Logs a warning; repeated ones for the same address are combined. */
-  #warn({ remote, source }: PendingConnection, message: string, why: string, setting?: string): void {
-    this.#throttle.log(`${message} ${source.address} ${why}`, (more) =>
-      this.#options.log.warn({ remote, why, ...(setting !== undefined && { setting }), ...more }, message),
-    )
+  #report(remote: string, cause: keyof typeof causes, message: string, remedy = causes[cause].remedy): void {
+    this.#options.report(remote, { reason: causes[cause].reason, message, facts: { remedy } })
   }
 
   /** The client has sent CONNECT, or the connection is closed. */

@@ -5,6 +5,7 @@ import { isTenantTopic } from '../../message/tenant-name.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import { isDelayed, parseDelayed } from '../delayed/delayed-topic.ts'
 import { isTransactional, maxIdBytes, parseTransactional } from '../transactions/topic.ts'
+import { remedies } from '../../message/remedies.ts'
 
 /** What the topic of a message asks for. */
 export interface Address {
@@ -16,13 +17,16 @@ export interface Address {
   readonly feature?: string
 }
 
-export const invalidTopic = (why: string): MqttError => new MqttError(Reason.topicNameInvalid, 'godwit', why)
+export const invalidTopic = (why: string, remedy?: string): MqttError =>
+  new MqttError(Reason.topicNameInvalid, 'godwit', why, { remedy })
 
 const wrongTransaction = invalidTopic(
   `a transaction has the topics $tx/ID/TOPIC, $tx/ID/$commit and $tx/ID/$abort, with an ID of 1 to ${maxIdBytes} bytes`,
 )
 const nested = invalidTopic('the topic of a delayed message or of a transaction cannot begin with $tx or $delayed')
-export const reservedTopic = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'such topics belong to the broker')
+export const reservedTopic = new MqttError(Reason.notAuthorized, 'MQTT-4.7.2', 'such topics belong to the broker', {
+  remedy: remedies.reservedTopic,
+})
 
 /** @returns 0x90 for a special topic that is not valid */
 export function parseAddress(sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {

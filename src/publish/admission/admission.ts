@@ -2,7 +2,7 @@ import { HookTimeoutError } from '../../access/hooks.ts'
 import { addressOfTopic } from '../../destinations/address.ts'
 import { Message } from '../../message/message.ts'
 import { producerOffsetProperty } from '../../message/producer-offset.ts'
-import { MqttError, Reason } from '../../message/reason.ts'
+import type { MqttError } from '../../message/reason.ts'
 import type { Topic } from '../../message/topic.ts'
 import { withoutUserProperties } from '../../message/user-properties.ts'
 import { deadLetterProperties } from '../../destinations/dead-letters.ts'
@@ -14,6 +14,7 @@ import { addressFor, type Origin, republishedBy } from './origins.ts'
 import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { remedies } from '../../message/remedies.ts'
 
 type AdmissionParts = PublisherParts &
   Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'>
@@ -65,7 +66,7 @@ export class Admission {
       this.rules.hasDestination(addressOfTopic(topic.name) ?? '')
     )
       return undefined
-    return invalidTopic('there is no queue or stream with this address')
+    return invalidTopic('there is no queue or stream with this address', remedies.noDestination)
   }
 
   eventDenial(address: Address): MqttError | undefined {
@@ -133,8 +134,4 @@ export function withoutBrokerProperties(message: Message): Message {
   const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, own, expiresAtMs, publisher)
   copy.sender = message.sender
   return copy
-}
-
-export function noRoom(why: string): MqttError {
-  return new MqttError(Reason.quotaExceeded, 'MQTT-4.3.2', why)
 }

@@ -3,19 +3,21 @@ import type { BridgeMesh } from './bridge-mesh.ts'
 import { Deduplication } from './deduplication.ts'
 import { formatScope, ScopeAliases } from './scopes.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { type Lsn, whyFull, type Durability } from '../../store/port.ts'
+import { type Lsn, fullStore, type Durability } from '../../store/port.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import { type Peer, holdWhileConnected } from '../../clients/peer.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
+import { remedies, noRoom } from '../../message/remedies.ts'
 
 type PublishOnceParts = Pick<
   BrokerServices,
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
 > & { readonly mesh: BridgeMesh }
 
+const afterRefusal = noRoom('an earlier message was refused', remedies.earlierRefusal)
 const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`, or `producer-offset`. */
@@ -62,7 +64,7 @@ export class PublishOnce {
     const state = from.producer!
     if (!state.read(message)) from.fail(invalidOffset)
     else if (!state.isNumbered) return true
-    else if (state.hasGap) this.#steps.receipts.reject(from, message, id, 'an earlier message was refused')
+    else if (state.hasGap) this.#steps.receipts.reject(from, message, id, afterRefusal)
     else if (state.key !== undefined) return true
     else this.#fetchMark(from, message.keep(), id)
     return false
@@ -104,7 +106,7 @@ export class PublishOnce {
   #hasRoom(from: Peer, message: Message, id: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
-    const why = store.full ? whyFull(store) : this.#steps.router.refusal(message, session, this.#durability)
+    const why = store.full ? fullStore(store) : this.#steps.router.refusal(message, session, this.#durability)
     if (why !== undefined) {
       this.#steps.receipts.reject(from, message, id, why)
       return false

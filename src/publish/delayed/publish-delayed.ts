@@ -1,9 +1,9 @@
 import type { Message } from '../../message/message.ts'
-import { MqttError, Reason, orRefusal } from '../../message/reason.ts'
+import { MqttError, Reason, orRefusal, errorOf } from '../../message/reason.ts'
 import type { DueMessage, DueTarget } from './delayed-schedule.ts'
-import { type Lsn, type Durability, whyFull } from '../../store/port.ts'
+import { type Lsn, type Durability, fullStore } from '../../store/port.ts'
 import type { Address } from '../admission/address.ts'
-import { addressed, noRoom } from '../admission/admission.ts'
+import { addressed } from '../admission/admission.ts'
 import type { Peer } from '../../clients/peer.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
@@ -11,6 +11,7 @@ import type { DelayedMessages } from './delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../util/steps.ts'
+import { noRoom } from '../../message/remedies.ts'
 
 export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections'> {
   readonly delayed: DelayedMessages
@@ -46,7 +47,7 @@ export class PublishDelayed implements DueTarget {
       key === undefined ? steps.router.durabilityOf(target.topic, from.durability) : store.highestDurability
     const publisher = steps.admission.publishers.remember(from, target.topic)
     const stored = this.#delayable(message, publisher, durability)
-    if (stored instanceof MqttError) return steps.receipts.reject(from, target, id, stored.message, stored.reason)
+    if (stored instanceof MqttError) return steps.receipts.reject(from, target, id, stored)
     const keep = (): Lsn =>
       delayed.add(stored, publisher) ? steps.router.record(stored, true, false, from.session, id, durability) : 0
     if (key === undefined) steps.receipts.accept(from, target, id, durability, keep())
@@ -66,8 +67,9 @@ export class PublishDelayed implements DueTarget {
     const stored = orRefusal(() => delayed.stored(message))
     if (stored instanceof MqttError) return stored
     stored.persistent = store.hasDisk && durability !== 'memory'
-    const why = stored.persistent && store.full ? whyFull(store) : delayed.refusal(stored, publisher)
-    return why === undefined ? stored : noRoom(why)
+    if (stored.persistent && store.full) return errorOf(fullStore(store), 'MQTT-4.3.2')
+    const why = delayed.refusal(stored, publisher)
+    return why === undefined ? stored : errorOf(noRoom(why), 'MQTT-4.3.2')
   }
 
   /** Removes the messages of deleted users and banned clients. */

@@ -240,7 +240,7 @@ export class PublishTransactional {
       fault.reason !== Reason.messageRateTooHigh
     )
       receipts.deny(from, message, receiptId, fault)
-    else receipts.reject(from, message, receiptId, fault.message, fault.reason)
+    else receipts.reject(from, message, receiptId, fault)
   }
 }
 

@@ -11,6 +11,7 @@ import { PendingConnections } from '../../../src/platform/net/pending-connection
 import { IoThreads, type IoThreadsOptions } from '../../../src/platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../../../src/platform/net/trusted-proxies.ts'
 import type { TlsContexts } from '../../../src/platform/tls/contexts.ts'
+import type { Refusal } from '../../../src/message/reason.ts'
 
 export interface Setup extends Partial<IoThreadsOptions> {
   readonly open?: (options: ListenOptions) => Promise<OpenListener>
@@ -32,12 +33,13 @@ const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
 export function listenOptions(setup: Setup = {}): Omit<ListenOptions, 'accept'> {
   const { host = '127.0.0.1', port = 0, proxies = [], tls, log = silent } = setup
+  const report = (remote: string, { message }: Refusal): void => log.warn({ remote }, message)
   const admission = { open: () => undefined, identified() {}, close() {}, settings: {} }
   const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
   return {
     ...{ transport: tls ? 'tls' : 'tcp', host, port, path: '', closed() {} },
     settings: { tls, proxies: new TrustedProxies(proxies), isOriginAllowed: () => true },
-    pending: new PendingConnections({ clock, log, admission, limits, maxSockets: 10_000 }),
+    pending: new PendingConnections({ clock, log, report, admission, limits, maxSockets: 10_000 }),
     endedSockets: new EndedSockets(clock),
     threads: new IoThreads({ threads: 0, clock, log, hasTls: tls !== undefined, hasWebSockets: false, ...setup }),
   }

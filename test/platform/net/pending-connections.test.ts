@@ -4,11 +4,11 @@ import { connect as connectTls } from 'node:tls'
 import { expect, test } from 'vitest'
 import { defaultLimits } from '../../../src/limits/limits.ts'
 import { type PendingConnection, PendingConnections } from '../../../src/platform/net/pending-connections.ts'
-import { LogThrottle } from '../../../src/util/log-throttle.ts'
 import { startBroker } from '../../support/broker.ts'
 import { listenerTls, makeCertificates } from '../../support/certificates.ts'
 import { RawClient } from '../../support/raw.ts'
 import { connectBytes, dialed, gone, greeted, transports } from './kit.ts'
+import { remedies } from '../../../src/message/remedies.ts'
 
 class FakeSocket extends EventEmitter {
   remotePort = 1
@@ -31,6 +31,7 @@ function setup(most = Infinity, limits: Partial<typeof defaultLimits> = {}) {
   const pending = new PendingConnections({
     clock: { now: () => nowMs, wall: () => 0, every: () => () => {}, endOfTurn: () => {} },
     log: { debug: said, info: said, warn: said, error: said },
+    report: (remote, { message, facts }) => said({ remote, ...facts }, message),
     admission: {
       open: (address) => void open.push(address),
       identified: () => {},
@@ -83,24 +84,14 @@ test('limits each pending socket to 64 KiB, and their number', () => {
   pending.close()
 })
 
-test('logs one line for a thousand refusals, and one with their number a minute later', () => {
-  const { pending, accept, lines, pass } = setup(0)
-  for (let i = 0; i < 1000; i++) accept()
-  expect(lines).toEqual([
-    {
-      remote: '192.0.2.1:1',
-      why: '0 connections are open, the most that the limit of open files allows',
-      message: 'a connection was refused',
-    },
-  ])
-  pass(60_000)
+test('counts and reports each refusal, with its remedy', () => {
+  const { pending, accept, lines } = setup(0)
   accept()
-  expect(lines[1]).toMatchObject({ unsaid: 999 })
-  for (let i = 0; i < 1000; i++) accept(0, `198.51.100.${i % 200}`)
-  expect(lines).toHaveLength(51)
-  expect(pending.refused['too-many-connections']).toBe(2001)
-  const repeats = new LogThrottle({ now: () => 0 })
-  repeats.log('a', (more) => expect(more).toEqual({}))
+  accept()
+  const message = 'a connection was refused: 0 connections are open, the most that the limit of open files allows'
+  const line = { remote: '192.0.2.1:1', remedy: remedies.openFiles, message }
+  expect(lines).toEqual([line, line])
+  expect(pending.refused['too-many-connections']).toBe(2)
 })
 
 test('the CONNECT timeout starts when the connection is accepted', async () => {

@@ -18,7 +18,7 @@ async function start(proxy: string[] | undefined, more: TestBrokerOptions = {}) 
 }
 
 function refusals(broker: TestBroker): unknown[] {
-  return broker.log.filter(({ message }) => message === 'a connection was refused').map(({ fields }) => fields['why'])
+  return broker.log.flatMap(({ message }) => /^a connection was refused: (.*)/.exec(message)?.[1] ?? [])
 }
 
 const line = (address: string): string =>
@@ -99,8 +99,9 @@ describe('abuse 18: PROXY and X-Forwarded-For', () => {
     ;(await greeted(broker, 'tcp', { first: line('2001:db8:0:1::1') }))!()
     for (const close of open) close!()
     expect(new Set(refusals(broker))).toEqual(new Set(['too-many-at-once']))
-    const settings = broker.log.map(({ fields }) => fields['setting']).filter((setting) => setting !== undefined)
-    expect(new Set(settings)).toEqual(new Set(['rates.connections.atOnce']))
+    const remedy = expect.stringContaining('rates.connections.atOnce') as string
+    expect(broker.log.find(({ fields }) => 'remedy' in fields)?.fields).toMatchObject({ remedy })
+    expect(broker.node.broker.parts.events.read({ type: 'refused', limit: 1 }).events).toMatchObject([{ remedy }])
   })
 
   test('a reload applies other proxies and rates to new connections', async () => {

@@ -136,8 +136,7 @@ describe('abuse 26: WebSocket', () => {
       for (let i = 0; i < 100 && !socket.destroyed; i++) socket.write(many)
       await closed
     }
-    const why = broker.log.map(({ fields, message }) => JSON.stringify(fields['why'] ?? message))
-    expect(why.some((text) => /^.\d+ bytes without a CONNECT.$/.test(text))).toBe(true)
+    expect(broker.log.some(({ message }) => /: \d+ bytes without a CONNECT$/.test(message))).toBe(true)
     ;(await greeted(broker, 'ws'))!()
   })
 })

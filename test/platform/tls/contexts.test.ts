@@ -94,10 +94,10 @@ for (const transport of ['tls', 'wss'] as const)
         expect([bad.cert.file, await isWelcome(broker, transport, bad)]).toEqual([bad.cert.file, false])
       expect(broker.node.broker.connections).toBe(0)
       expect(await isWelcome(broker, transport, device)).toBe(true)
-      const why = broker.log.filter(({ message }) => message === 'a TLS handshake failed').map(({ fields }) => fields)
+      const why = broker.log.filter(({ message }) => message.startsWith('a TLS handshake failed'))
       const codes = ['CERT_REVOKED', 'CERT_HAS_EXPIRED', 'CERT_NOT_YET_VALID', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE']
-      expect(why.map((fields) => fields['why'])).toEqual(codes)
-      expect(why[0]!['remote']).toMatch(/^127\.0\.0\.1:[1-9]/)
+      expect(why.map(({ message }) => message.split(': ')[1])).toEqual(codes)
+      expect(why[0]!.fields['remote']).toMatch(/^127\.0\.0\.1:[1-9]/)
     })
 
     test('takes the user name unchanged from an unusual common name, or refuses it', async () => {

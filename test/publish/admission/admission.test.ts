@@ -38,7 +38,7 @@ describe('an invalid address', () => {
     await old.publish(topic, 'x', { qos: 1, messageId: 1 }).expectClosed()
     const { events } = site.broker.node.broker.parts.events.read({ type: 'refused', limit: 10 })
     expect(events.map(({ reason }) => reason)).toEqual(['invalid-topic', 'invalid-topic'])
-    expect(site.broker.log.filter(({ message }) => message === 'a message is not published')).toHaveLength(2)
+    expect(site.broker.log.filter(({ fields }) => fields['packet'] === 'PUBLISH')).toHaveLength(2)
   })
 
   test.each([...invalid, '$tx/1/door/a'])('%s is refused by the admin API and the library', async (topic) => {

@@ -1,0 +1,53 @@
+import type { DenyingSource } from '../../access/identity.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
+import { remedies } from '../../message/remedies.ts'
+
+export interface LogInDenial {
+  /** The cause, for the operator. */
+  readonly denied: string
+  /** The credentials could not be checked, so the client may try again without delay. */
+  readonly busy?: boolean | undefined
+  /** Undefined: no source knew the credentials. */
+  readonly by: DenyingSource | undefined
+  /** The credentials of this user were right, but the user may not log in. */
+  readonly verifiedUser?: string
+}
+
+/**
+ * The error that ends a denied log-in.
+ * @param claimedUser the name that the client has sent
+ * @param knownUser that name if such a user exists
+ */
+export function logInError(
+  denial: LogInDenial,
+  claimedUser: string | undefined,
+  knownUser: string | undefined,
+): MqttError {
+  const { denied, busy, by } = denial
+  const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
+  const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
+  // The client gets the same text in all cases, so that it cannot learn which part was wrong.
+  const error = busy
+    ? new MqttError(Reason.serverBusy, 'MQTT-3.1.4-2', why, 'try again later')
+    : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
+  return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser) })
+}
+
+/** Whether another program has the users, so that the broker cannot know which of them exist. */
+export function isCheckedElsewhere({ by }: LogInDenial): boolean {
+  return by === 'http' || by === 'host-program'
+}
+
+function remedyOf(
+  { busy, by, verifiedUser }: LogInDenial,
+  claimedUser: string | undefined,
+  knownUser: string | undefined,
+): string {
+  if (verifiedUser !== undefined) return remedies.userSettings
+  if (by === 'http') return remedies.httpService
+  if (by === 'jwt') return remedies.token
+  if (by === 'certificate') return remedies.certificate
+  if (busy) return remedies.logInsWait
+  if (knownUser !== undefined) return remedies.password
+  return claimedUser === undefined ? remedies.noCredentials : remedies.unknownUser
+}

@@ -1,0 +1,129 @@
+import { Reason, type Refusal } from './reason.ts'
+
+const reload = 'then run godwit config reload'
+const raise = (key: string): string => `raise ${key}, ${reload}`
+const allow = (actions: string): string =>
+  `allow it with godwit acl set allow ${actions} TOPIC --user USER, or find the deciding rule with godwit acl test`
+
+/**
+ * The configuration key or the command that changes the outcome of a refusal. The texts have placeholders instead of the names that
+ * clients send, so that an operator who copies a command into a shell runs nothing that a client has chosen.
+ */
+export const remedies = {
+  // Log-in.
+  password: 'correct the password in the client, or set a new one with godwit users passwd USER',
+  unknownUser: 'correct the user name in the client; godwit users ls lists the users, and godwit users add adds one',
+  noCredentials: 'give the client a user and a password (godwit users add), or set listeners.allowAnonymous',
+  token: 'give the client a new token, or correct auth.jwt',
+  certificate: 'give the client a new certificate, or correct auth.certificate',
+  httpService: 'check the service in auth.http',
+  userSettings: 'check the user with godwit users ls, and its tenant in the section tenants',
+  logInAgain: 'the user or the log-in settings have changed; check them with godwit users ls',
+  logInsWait: 'the client can try again; godwit events --type refused lists the clients whose log-ins fail',
+  revoked: 'give the client a new certificate, or remove its certificate from listeners.tls.crl',
+  hook: 'a hook of the host program decides this, within limits.hookSeconds',
+  banned: 'godwit bans ls shows the ban, and godwit bans rm removes it',
+  // Client ids and sessions.
+  clientIdBytes: raise('limits.clientIdBytes'),
+  requiredClientId: 'give the client an id, or turn listeners.requireClientId off',
+  userAsClientId: 'give the client a user name, or turn listeners.userNameAsClientId off',
+  foreignSession: 'delete the old session with godwit sessions rm CLIENT, or set auth.sameClientId to separate',
+  kicked: 'an operator has ended the connection with godwit sessions kick; the client can connect again',
+  // Permissions.
+  publish: allow('publish'),
+  retain: allow('publish,retain'),
+  will: allow('publish,retain,will'),
+  subscribe: allow('subscribe,receive'),
+  deniedByRule: 'find the deciding rule with godwit acl test, and remove it with godwit acl rm',
+  reservedTopic: 'let the client use a topic that does not begin with $; godwit acl test checks a topic',
+  // Limits.
+  packetBytes: raise('limits.packetBytes'),
+  connectBytes: raise('limits.packetBytesBeforeConnect'),
+  payloadBytes: raise('limits.payloadBytes'),
+  userProperties: raise('limits.userProperties or limits.userPropertyBytes'),
+  subscriptions: raise('limits.subscriptionsPerSession'),
+  connectSeconds: raise('limits.connectSeconds'),
+  stallSeconds: `check why the client does not read, or ${raise('limits.stallSeconds')}`,
+  memory: raise('memory.limitBytes'),
+  openFiles: 'raise the limit of open files, which godwit doctor shows, and restart the broker',
+  diskFull: 'free space on the volume of the data directory; godwit doctor shows how much is left',
+  replicaUnreachable: 'repair the database; godwit replica status shows its state',
+  destinationFull:
+    'consume its messages, or raise its maxBytes or maxMessages; godwit queues show, godwit streams show and godwit outputs show give the figures',
+  subscriberFull:
+    'find the subscriber with godwit events --type limit, and raise the limit that the event names, or change overflow',
+  // Clusters, queues and streams.
+  nodeUnreachable: 'start the node that godwit cluster status shows as missing, or remove it with godwit cluster evict',
+  nodeQueueFull:
+    'check the nodes with godwit cluster status, or raise cluster.handoffMessages and cluster.handoffBytes',
+  noDestination: 'create it with godwit queues add or godwit streams add',
+  destinationFilter: 'correct the filter in the client; godwit queues show and godwit streams show give the stored one',
+  storedOffsets: 'remove unused groups, which godwit streams show lists, or raise limits.sessionBytes',
+  earlierRefusal: 'remove the cause of the earlier refusal, which godwit events --type refused shows',
+  streamFull:
+    'delete records or topics, or raise the limit that the reason names; godwit streams show gives the figures',
+  kafkaSizes: raise('limits.packetBytes, limits.userProperties or limits.userPropertyBytes'),
+  kafkaRecords: 'correct the producer; godwit streams show gives the settings of the topic',
+  // Before CONNECT.
+  tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that a certificate of the client matches listeners.tls.ca',
+  webSocket:
+    'let the client use the path in listeners.url and the subprotocol mqtt; a web page must be in listeners.origins',
+  proxy: 'let the proxy send the address of the client, or remove the proxy from listeners.proxy',
+  wrongListener: 'let the client use the port and the protocol of a listener in listeners.url',
+  faultyClient: 'correct the client; godwit trace client CLIENT shows what it sends',
+} as const
+
+/** The remedy for a limit whose key is only known when the broker runs. */
+export const raiseLimit = raise
+
+/** @param remedy default: to raise the limit that `why` names */
+export function noRoom(why: string, remedy?: string): Refusal {
+  return { reason: Reason.quotaExceeded, message: why, facts: { remedy } }
+}
+
+/** @param user the user of the session, whom the client must not learn. Undefined: only another node knows it */
+export function foreignSession(user?: string): Refusal {
+  const message = 'the session of this client id belongs to another user'
+  const detail = user === undefined ? undefined : `${message}: ${JSON.stringify(user)}`
+  return { reason: Reason.clientIdNotValid, message, facts: { detail, remedy: remedies.foreignSession } }
+}
+
+const transaction = 'let the client begin the transaction again; limits.transactionSeconds limits its time'
+const shutdown = 'the client can connect again when godwit status shows a node as ready'
+
+/** The remedies of refusals that name none. The broker does not send the other reason codes. */
+const remediesByReason = new Map<Reason, string>([
+  [Reason.unspecifiedError, 'the client can try again; godwit status shows the nodes and their alarms'],
+  [Reason.implementationError, transaction],
+  [Reason.notAuthorized, remedies.deniedByRule],
+  [Reason.badUserNameOrPassword, remedies.password],
+  [Reason.serverUnavailable, remedies.nodeUnreachable],
+  [Reason.serverBusy, remedies.memory],
+  [Reason.banned, remedies.banned],
+  [Reason.serverShuttingDown, shutdown],
+  [Reason.serverMoved, shutdown],
+  [Reason.useAnotherServer, shutdown],
+  [Reason.badAuthenticationMethod, 'let the client log in with a password, or turn auth.scram on for SCRAM-SHA-256'],
+  [
+    Reason.keepAliveTimeout,
+    'check the network, or give the client a longer keep alive; limits.keepAliveSeconds limits it for MQTT 5',
+  ],
+  [
+    Reason.sessionTakenOver,
+    'if two devices share this id, give each its own; godwit events --type taken-over shows their addresses',
+  ],
+  [Reason.topicAliasInvalid, `correct the client, or ${raise('limits.topicAliases')}`],
+  [Reason.packetTooLarge, remedies.packetBytes],
+  [Reason.messageRateTooHigh, raise('rates.client, rates.user or the rates of the tenant')],
+  // The texts of `Quota` name the key of their limit.
+  [Reason.quotaExceeded, raise('the limit that the reason names, or limits.sharePercent for a share of it')],
+  [Reason.administrativeAction, remedies.kicked],
+  [Reason.retainNotSupported, 'turn listeners.retainAvailable on'],
+  [Reason.qosNotSupported, raise('listeners.maxQos')],
+  [Reason.maximumConnectTime, 'give the client a new token or certificate; auth.jwt and auth.certificate check them'],
+])
+
+/** All other reason codes mean that a client has sent something invalid. */
+export function remedyFor(reason: Reason): string {
+  return remediesByReason.get(reason) ?? remedies.faultyClient
+}

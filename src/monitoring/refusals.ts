@@ -1,0 +1,143 @@
+import type { Peer } from '../clients/peer.ts'
+import type { Clock, Log } from '../host.ts'
+import { cutText } from '../message/own-text.ts'
+import { MqttError, Reason, reasonName, type Refusal } from '../message/reason.ts'
+import { remedyFor } from '../message/remedies.ts'
+import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
+import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import { type EventLog, maxText, type RefusalReport } from './events.ts'
+
+interface RefusalParts {
+  readonly log: Log
+  readonly clock: Pick<Clock, 'now'>
+  readonly events: EventLog
+  /** Whether a file or the store has the user that a peer claims to be. */
+  readonly hasUser: (peer: Peer, user: string) => boolean
+}
+
+/** The `reason` of the event. The ledger does not count Kafka's batches that cannot be read. */
+type PublishProblem = MessageProblem | 'invalid-records'
+
+/** Who is refused. */
+type Party = Pick<RefusalReport, 'client' | 'user' | 'tenant' | 'remote'>
+
+/** A site of a few hundred devices can be refused at once, and each of them needs its line. */
+const linesPerMinute = { total: 1000, perGroup: 20 }
+
+/** The reasons that are no fault of anybody. A stop is logged once by the node, so its clients need no lines. */
+const logLevels = new Map<Reason, keyof Log>([
+  [Reason.serverShuttingDown, 'debug'],
+  [Reason.serverMoved, 'info'],
+  [Reason.useAnotherServer, 'info'],
+  [Reason.sessionTakenOver, 'info'],
+  [Reason.administrativeAction, 'info'],
+])
+
+/**
+ * Reports each refusal, and each disconnect by the broker, with the same fields to the log and to `godwit events`. The log has a
+ * repeated refusal once a minute.
+ */
+export class Refusals {
+  readonly #parts: RefusalParts
+  // Separate, so that a flood of refused messages does not hide refused connections.
+  readonly #connectionLog: LogThrottle
+  readonly #packetLog: LogThrottle
+
+  constructor(parts: RefusalParts) {
+    this.#parts = parts
+    this.#connectionLog = new LogThrottle(parts.clock, linesPerMinute)
+    this.#packetLog = new LogThrottle(parts.clock, linesPerMinute)
+  }
+
+  /** A listener has closed a socket that has not sent CONNECT. */
+  socket(remote: string, refusal: Refusal): void {
+    this.#connect({ client: '', remote }, refusal)
+  }
+
+  /**
+   * A connection has ended.
+   * @returns the fields for its event `disconnected`. Undefined: the broker has not ended it, or has not accepted it
+   */
+  closed(peer: Peer, error: Error | undefined): RefusalReport | undefined {
+    const refusal = refusalOf(error)
+    if (refusal === undefined) return undefined
+    if (peer.session === undefined) return void this.#connect(this.#partyOf(peer), refusal)
+    const report = reportOf(this.#partyOf(peer), refusal)
+    this.#log(this.#connectionLog, report, refusal)
+    return report
+  }
+
+  subscription(peer: Peer, filter: string, refusal: Refusal): void {
+    const report = reportOf(this.#partyOf(peer), refusal, 'SUBSCRIBE', filter)
+    this.#parts.events.refused(report, refusal.message)
+    this.#log(this.#packetLog, report, refusal)
+  }
+
+  message(peer: Peer, topic: string, refusal: Refusal, problem: PublishProblem): void {
+    this.#message(this.#partyOf(peer), topic, refusal, problem)
+  }
+
+  /** A will or a stored message is refused when it is to be published. @param key the session key of its client */
+  storedMessage(key: string, user: string | undefined, topic: string, refusal: Refusal, problem: PublishProblem): void {
+    this.#message({ client: clientIdOf(key), user, tenant: tenantOf(key) }, topic, refusal, problem)
+  }
+
+  #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem): void {
+    const report = reportOf(party, refusal, 'PUBLISH', topic)
+    // A delayed message was acknowledged, so for its publisher it is lost.
+    this.#parts.events.refused(report, problem, problem === 'withdrawn' ? 'dropped' : 'refused')
+    this.#log(this.#packetLog, report, refusal)
+  }
+
+  #connect(party: Party, refusal: Refusal): void {
+    const report = reportOf(party, refusal, 'CONNECT')
+    const name = reasonName(refusal.reason)
+    this.#parts.events.refused(report, refusal.message === name ? name : `${name}: ${refusal.message}`)
+    this.#log(this.#connectionLog, report, refusal)
+  }
+
+  /** The name of an unknown user is left out, because it may be a mistyped password. */
+  #partyOf(peer: Peer): Party {
+    const { clientId, username, topicPrefix, remote } = peer
+    const isKnown = peer.isIdentified === true || (username !== undefined && this.#parts.hasUser(peer, username))
+    return { client: clientId, user: isKnown ? username : undefined, tenant: topicPrefix?.tenant, remote }
+  }
+
+  #log(throttle: LogThrottle, report: RefusalReport, { reason, clause }: Refusal): void {
+    const { client, tenant = '', remote = '', topic = '', detail } = report
+    const who = client === '' ? remote.slice(0, remote.lastIndexOf(':')) : `${tenant}\0${client}`
+    const write = (more: object): void => {
+      const { detail: _, ...fields } = report
+      this.#parts.log[logLevels.get(reason) ?? 'warn'](
+        { ...fields, clause, reason: reasonName(reason), ...more },
+        detail,
+      )
+    }
+    throttle.log(`${who}\0${topic}\0${detail}`, write, who)
+  }
+}
+
+/** Undefined: the client or the network has ended the connection. */
+function refusalOf(error: Error | undefined): Refusal | undefined {
+  if (error instanceof MqttError) return error
+  if (!(error instanceof ClosedByBroker)) return undefined
+  return { reason: error.reason, message: error.why ?? reasonName(error.reason), facts: error.facts }
+}
+
+function reportOf(party: Party, refusal: Refusal, packet?: RefusalReport['packet'], ownTopic?: string): RefusalReport {
+  const { reason, message, facts } = refusal
+  const user = facts?.user ?? party.user
+  const topic = ownTopic ?? facts?.topic
+  return {
+    client: cutText(party.client || (facts?.client ?? ''), maxText),
+    user: user && cutText(user, maxText),
+    tenant: party.tenant,
+    remote: party.remote,
+    packet,
+    topic: topic && cutText(topic, maxText),
+    detail: cutText(facts?.detail ?? message, 2 * maxText),
+    remedy: facts?.remedy ?? remedyFor(reason),
+  }
+}
