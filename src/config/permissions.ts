@@ -8,13 +8,14 @@ import {
   type Policy,
   refinementsOf,
   type Rule,
+  statementOf,
   type Who,
 } from '../access/rules/rules.ts'
 import { parsedText } from '../api/fields.ts'
 import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
-import { filterWarning } from './filter-warnings.ts'
 import type { Problem } from './problem.ts'
+import { spellingMistakes } from './rule-review/spelling.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -101,35 +102,25 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
   })
 }
 
-/** Rules that are valid, but probably allow more than is meant. */
-export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
+/** Settings that are valid, but probably allow more than is meant. */
+export function claimWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
   const { permissions: claim, required } = auth?.jwt?.claims ?? {}
-  if (claim !== undefined && !required?.includes('permissions') && permissions.length === 0 && !auth?.acl) {
-    const message = `unless rules are stored, a token without the claim "${claim}" may do everything; set required: [permissions]`
-    return [{ source: 'auth.jwt.claims.permissions', message }]
-  }
-  return permissions.flatMap((one, at) =>
-    ruleMistakes(one).map(([key, message]) => ({
+  if (claim === undefined || required?.includes('permissions') || permissions.length > 0 || auth?.acl) return []
+  const message = `unless rules are stored, a token without the claim "${claim}" may do everything; set required: [permissions]`
+  return [{ source: 'auth.jwt.claims.permissions', message }]
+}
+
+/** The warnings that a running broker finds without delay. `reviewRules` also compares rules and names. */
+export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
+  const misspelt = permissions.flatMap((one, at) =>
+    spellingMistakes(statementOf(one), false).map(([key, message]) => ({
       source: 'permissions',
       ...one.place,
       key: `permissions.${at}.${key}`,
       message,
     })),
   )
-}
-
-/** Topics and names that are valid, but probably match nothing. */
-export function ruleMistakes({ topics, who }: Rule): [key: string, message: string][] {
-  const found: [string, string][] = []
-  for (const [at, filter] of topics.entries()) {
-    const message = filterWarning(filter)
-    if (message !== undefined) found.push([`topics.${at}`, message])
-  }
-  // The subject of a certificate has commas between its `key=value` pairs.
-  for (const key of ['users', 'groups', 'clientIds'] as const)
-    if (who[key]?.some((name) => name.includes(',') && !name.includes('=')))
-      found.push([`who.${key}`, 'a name with a comma is one name; give several names one by one'])
-  return found
+  return [...claimWarnings({ permissions, auth }), ...misspelt]
 }
 
 /** The policies of a configuration; empty when everything is allowed. */

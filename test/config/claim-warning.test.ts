@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import type { Config } from '../../src/config/config.ts'
-import { ruleWarnings } from '../../src/config/permissions.ts'
+import { claimWarnings } from '../../src/config/permissions.ts'
 
 test('a claim for permissions gets a warning if no rule limits tokens without it', () => {
-  const warningsOf = (claims: object, more = {}) => ruleWarnings({ auth: { jwt: { claims } }, ...more } as Config)
+  const warningsOf = (claims: object, more = {}) => claimWarnings({ auth: { jwt: { claims } }, ...more } as Config)
   expect(warningsOf({ permissions: 'mqtt' })).toMatchObject([{ source: 'auth.jwt.claims.permissions' }])
   expect(warningsOf({ permissions: 'mqtt' }, { permissions: [{ who: {}, topics: ['a'] }] })).toEqual([])
   expect(warningsOf({ permissions: 'mqtt', required: ['permissions'] })).toEqual([])

@@ -183,7 +183,15 @@ function storedUserItem(name: string, user: StoredUser | undefined): UserItem | 
 }
 
 function fileRuleItem(statement: Statement, number: number | null): RuleItem {
-  return { number, ...statementFields(statement), who: whoText(statement.who), ...statement.place, readOnly: true }
+  const { plain: _, ...clients } = statement.who
+  return {
+    number,
+    ...statementFields(statement),
+    who: whoText(statement.who),
+    clients,
+    ...statement.place,
+    readOnly: true,
+  }
 }
 
 function storedRuleItem(id: string, rule: StoredRule | undefined): RuleItem | undefined {

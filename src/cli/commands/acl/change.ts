@@ -2,7 +2,7 @@ import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { type Rule, ruleText } from '../../../access/rules/rules.ts'
 import { issueText, parseFile } from '../../../config/file.ts'
-import { permissionsSchema, ruleMistakes } from '../../../config/permissions.ts'
+import { permissionsSchema } from '../../../config/permissions.ts'
 import { definedOnly } from '../../../platform/defined-only.ts'
 import { changeOwned } from '../../../platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
@@ -11,6 +11,7 @@ import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.t
 import { confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
+import { warnOfFileRule } from './review.ts'
 import { withRule } from './rules-text.ts'
 
 interface RulesFile extends ConfigFile {
@@ -26,7 +27,7 @@ export interface RuleArguments {
 /** `godwit acl set`. @throws CliError, ConfigError; the file is unchanged then */
 export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
   const written = { effect, who: whoOf(flags), ...rest }
-  const rule = parseRule(written, io)
+  const rule = parseRule(written)
   const file = readRulesFile(flags, io)
   const replaced = flags.rule as number | undefined
   const same = file.rules.findIndex((other) => isDeepStrictEqual(other, rule))
@@ -34,7 +35,9 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const old = replaced === undefined ? undefined : describeRule(file, replaced)
   const at = replaced === undefined ? file.rules.length : replaced - 1
   const text = withRule(file.text, at, written)
-  verify(file, text, file.rules.toSpliced(at, 1, rule))
+  const rules = file.rules.toSpliced(at, 1, rule)
+  verify(file, text, rules)
+  await warnOfFileRule(file.source, { rules, index: at, data: flags.data }, io)
   if (file.rules.length === 0 && !hasAclFile(file))
     note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
   if (flags.dryRun) return void io.stdout.write(text)
@@ -70,9 +73,8 @@ export function whoOf({ everybody, anonymous, user, group, client }: AclSetFlags
   return isNamed ? who : 'everybody'
 }
 
-export function parseRule(written: object, io: Io): Rule {
+export function parseRule(written: object): Rule {
   const { data, error } = permissionsSchema.element.safeParse(written, { reportInput: true })
-  for (const [key, message] of data ? ruleMistakes(data as Rule) : []) note(io, `warning: ${key}: ${message}`)
   if (data) return data as Rule
   const issue = error.issues[0]!
   throw usageError(escapeControls(`${issue.path.slice(0, -1).join('.')}: ${issueText(issue, issue.input)}`))

@@ -10,6 +10,7 @@ import { type Column, printJson } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { parseRule, type RuleArguments, whoOf } from './change.ts'
 import { showAnswer } from './inspect.ts'
+import { warnOfStoredRule } from './review.ts'
 
 // The commands of `godwit acl` for the store of a running broker.
 
@@ -27,9 +28,10 @@ export async function listRules(flags: AclListFlags, io: Io): Promise<void> {
 }
 
 export async function setRule(given: RuleArguments, flags: AclSetFlags, io: Io): Promise<void> {
-  const rule = parseRule({ ...given, who: whoOf(flags) }, io)
+  const rule = parseRule({ ...given, who: whoOf(flags) })
   const replaces = flags.rule === undefined ? undefined : storedId(flags.rule)
   const call = await storeCalls(flags, io)
+  await warnOfStoredRule(rule, replaces, call, io)
   const change = (dryRun: boolean) => call(api.access.addRule, { ...rule, replaces, dryRun })
   const question = replaces === undefined ? 'Add the rule?' : `Replace rule ${replaces}?`
   const done = await previewed(change, { question, asks: replaces === undefined ? 'if-affected' : 'always' }, flags, io)

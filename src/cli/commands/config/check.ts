@@ -8,8 +8,9 @@ import { Conversion, importedUsersFile } from '../../../config/mosquitto/convers
 import { type ConfLine, results } from '../../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../../config/outputs.ts'
 import type { Flags } from '../../../config/overrides.ts'
-import { ruleWarnings } from '../../../config/permissions.ts'
+import { claimWarnings } from '../../../config/permissions.ts'
 import { ConfigError, firstProblems, type Problem, problemText } from '../../../config/problem.ts'
+import { reviewRules } from '../../../config/rule-review/context.ts'
 import { skippedImport } from '../../../node/mosquitto-db/skipped.ts'
 import { readToken } from '../../../platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../../platform/identity/cluster-directory.ts'
@@ -19,6 +20,7 @@ import { Exit, CliError, type Io, note } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { readTextFile, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
+import { storedEntriesOf } from '../acl/review.ts'
 import { loadAsStart } from './load.ts'
 import { valueAt } from '../../../config/readings.ts'
 import { destinationWarnings, tenantWarnings } from '../../../config/user-tenants.ts'
@@ -33,7 +35,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   let warnings: readonly Problem[] = []
   try {
     const config = loadAsStart(flags, io.env)
-    ;({ problems, warnings } = await checkNamedFiles(config))
+    ;({ problems, warnings } = await checkNamedFiles(config, io.env))
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error
     problems = error.problems
@@ -55,13 +57,14 @@ interface Findings {
 }
 
 /** Reads the files that only a start reads: certificates, tokens and the cluster directory. */
-export async function checkNamedFiles(config: Config): Promise<Findings> {
+export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Promise<Findings> {
   const problems: Problem[] = []
   const auths = [config.auth, ...(config.listenerAuth?.values() ?? [])]
   const warnings = [
     ...(config.file?.converted?.notes ?? []),
     ...auths.flatMap((auth) => auth?.warnings ?? []),
-    ...ruleWarnings(config),
+    ...claimWarnings(config),
+    ...reviewRules(config, await storedEntriesOf(config, env)),
     ...tenantWarnings(config),
   ]
   const file = config.file && (config.file.converted ?? parseFile(config.file.name, config.file.text, []))

@@ -1,0 +1,134 @@
+import { Act, type Action, compileRules, refinementsOf, type Rule, type Who } from '../../../access/rules/rules.ts'
+import type { RulePage } from '../../../api/access.ts'
+import { api, type ApiCall, pagesOf } from '../../../api/index.ts'
+import type { Config } from '../../../config/config.ts'
+import { reviewContextOf, type StoredEntries } from '../../../config/rule-review/context.ts'
+import { type ReviewContext, RuleReview } from '../../../config/rule-review/review.ts'
+import { attempt } from '../../../platform/attempt.ts'
+import { ImportFolder } from '../../../platform/files/import-files.ts'
+import { AdminClient } from '../../support/admin/client.ts'
+import { type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { defaultsFrom } from '../config/location.ts'
+import { loadAsStart } from '../config/load.ts'
+
+// Gathers what a review of rules needs from files and from a running broker.
+
+type ListedRule = Pick<
+  RulePage['items'][number],
+  'id' | 'number' | 'effect' | 'source' | 'line' | 'priority' | 'filters'
+> & {
+  readonly clients?: object | undefined
+  readonly actions: readonly string[]
+  readonly topics: readonly string[]
+}
+
+/** A warning is not worth a long wait. */
+const limitMs = 3000
+const pageSize = 1000
+const maxItems = 20_000
+
+const unread: StoredEntries = { users: [], rules: [], isComplete: false }
+
+/** The stored users and rules of the broker with this configuration, as far as they can be read while it runs. */
+export async function storedEntriesOf(config: Config, env: Io['env']): Promise<StoredEntries> {
+  const { file, data, cluster, permissions, auth, listenerAuth } = config
+  const hasRules = permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
+  if (file === undefined || !hasRules) return unread
+  try {
+    // The data directory is named, so that no context leads to another broker.
+    const client = await AdminClient.of({ ...defaultsFrom(file.name, {}, env), data }, env)
+    const call: ApiCall = (route, input) => client.call(route, input, limitMs)
+    const [users, rules] = await Promise.all([usersIn(call, true), rulesIn(call, true)])
+    return { users: users.items, rules: rules.items.map(ruleOf), isComplete: users.isComplete }
+  } catch {
+    // The broker does not run, or its token is not readable.
+    return { ...unread, isComplete: cluster === undefined && attempt(() => new ImportFolder(data).hasStore) === false }
+  }
+}
+
+/** Warns of the mistakes in the rule at `index` of the rules that a configuration file is about to have. */
+export async function warnOfFileRule(
+  source: string,
+  {
+    rules,
+    index,
+    data,
+  }: { readonly rules: readonly Rule[]; readonly index: number; readonly data: string | undefined },
+  io: Io,
+): Promise<void> {
+  // The files that it names may not exist yet.
+  const config = attempt(() => loadAsStart({ config: source, data }, io.env))
+  const stored = config ? await storedEntriesOf(config, io.env) : unread
+  const placed = rules.map((rule, at) => ({ ...rule, place: { source: `rule ${at + 1}` } }))
+  const context = reviewContextOf({ listeners: [], auth: undefined, ...config, permissions: placed }, stored)
+  warn(context, index, io)
+}
+
+/** Warns of the mistakes in a rule that a running broker is about to store. @param replaces the id of a stored rule */
+export async function warnOfStoredRule(rule: Rule, replaces: string | undefined, call: ApiCall, io: Io): Promise<void> {
+  const [users, listed] = await Promise.all([usersIn(call, false), rulesIn(call, false)])
+  // Release 0.4.0 does not list the clients of a rule in a file.
+  const rules = listed.items.filter(({ clients }) => clients !== undefined)
+  const stored = rules.filter(({ id }) => id !== undefined && id !== replaces)
+  const inFile = rules.filter(({ number }) => number !== null)
+  const lines = rules.filter(({ id, number }) => id === undefined && number === null)
+  const acl = { ...compileRules(lines.map(ruleOf)), always: lines.length > 0 ? Act.subscribe | Act.shared : 0 }
+  const isOpenBy = (...methods: string[]): boolean => methods.some((method) => users.methods.includes(method))
+  const hasClaims = isOpenBy('jwt', 'http')
+  const known = users.isComplete ? 'all' : 'open'
+  const context: ReviewContext = {
+    policies: [compileRules([rule, ...stored.map(ruleOf)]), compileRules(inFile.map(ruleOf)), acl],
+    // The list does not say which lines take precedence.
+    ofListeners: [acl],
+    hasOtherRules: hasClaims || !listed.isComplete || rules.length < listed.items.length,
+    users: users.items,
+    userCoverage: hasClaims || isOpenBy('certificate') ? 'open' : known,
+    groupCoverage: hasClaims ? 'open' : known,
+  }
+  warn(context, 0, io)
+}
+
+/** @param index of the rule in the first policy */
+function warn(context: ReviewContext, index: number, io: Io): void {
+  const review = new RuleReview(context)
+  for (const policy of context.policies.slice(0, 1))
+    for (const [, , [key, message]] of review.mistakesIn(policy, (_, at) => at === index))
+      note(io, `warning: ${key}: ${escapeControls(message)}`)
+}
+
+async function usersIn(call: ApiCall, stored: boolean) {
+  let methods: readonly string[] = []
+  const { items, isComplete } = await firstItems(async (cursor) => {
+    const page = await call(api.access.users, { limit: pageSize, cursor, stored })
+    methods = page.methods
+    return page
+  })
+  return { items: items.map(({ name, groups }) => [name, groups] as const), isComplete, methods }
+}
+
+function rulesIn(call: ApiCall, stored: boolean): Promise<{ items: ListedRule[]; isComplete: boolean }> {
+  return firstItems<ListedRule>((cursor) => call(api.access.rules, { limit: pageSize, cursor, stored }))
+}
+
+async function firstItems<Item>(
+  read: (cursor?: string) => Promise<{ items: readonly Item[]; next?: string }>,
+): Promise<{ items: Item[]; isComplete: boolean }> {
+  const items: Item[] = []
+  for await (const page of pagesOf(read)) {
+    items.push(...page.items)
+    if (page.next !== undefined && items.length >= maxItems) return { items, isComplete: false }
+  }
+  return { items, isComplete: true }
+}
+
+function ruleOf({ id, effect, clients, actions, topics, source, line, priority, filters }: ListedRule): Rule {
+  return {
+    effect,
+    who: clients as Who,
+    actions: actions as readonly Action[],
+    topics,
+    place: id === undefined ? { source: `${source}:${line}` } : { source: `stored rule ${id}` },
+    ...refinementsOf({ priority, filters }),
+  }
+}

@@ -1,0 +1,67 @@
+import { hasPlaceholder, type Pattern } from '../../access/rules/placeholders.ts'
+import type { Statement } from '../../access/rules/rules.ts'
+import { filterWarning } from '../filter-warnings.ts'
+
+/** What is wrong with a part of a rule, such as `topics.0`, and how to correct it. */
+export type Mistake = readonly [key: string, message: string]
+
+export const nameKeys = ['users', 'groups', 'clientIds'] as const
+
+// `%C3` is a percent-encoded byte, and `{1f3e-…}` an id.
+const foreignPlaceholder =
+  /\$\{[^}]{0,60}\}|\{\{? ?[a-zA-Z_.:-]{1,60} ?\}\}?|<(user|client)[\w-]{0,20}>|(?<=^|\/)\$(user(_?name)?|client_?[iI][dD])(?=\/|$)|%[UC](?![0-9a-fA-F])|(?<=^|\/)%[abd-tv-zA-Z](?=\/|$)/
+
+/** The mistakes that a rule shows by itself. @param isAclLine it is a line of an acl_file */
+export function spellingMistakes(statement: Statement, isAclLine: boolean): Mistake[] {
+  const { patterns, who } = statement
+  const isOnlyAnonymous = who.anonymous === true && Object.keys(who).length === 1
+  const found: Mistake[] = []
+  for (const [at, pattern] of patterns.entries()) {
+    const message = placeholderMistake(pattern, isAclLine, isOnlyAnonymous) ?? wildcardMistake(pattern, isAclLine)
+    if (message !== undefined) found.push([`topics.${at}`, message])
+  }
+  for (const key of nameKeys) {
+    if (who[key]?.some(isList))
+      found.push([`who.${key}`, 'a name with a comma is one name; give several names one by one'])
+    if (who[key]?.some(isNamePattern))
+      found.push([`who.${key}`, 'names have no wildcards or placeholders; give each name, or use a group or everybody'])
+  }
+  return found
+}
+
+/** The subject of a certificate has commas between its `key=value` pairs. */
+export function isList(name: string): boolean {
+  return name.includes(',') && !name.includes('=')
+}
+
+/** The name of a certificate can begin with `*.`. */
+export function isNamePattern(name: string): boolean {
+  return /\*$|^([#+]|%[uc]|\$all)$/.test(name)
+}
+
+function placeholderMistake(pattern: Pattern, isAclLine: boolean, isOnlyAnonymous: boolean): string | undefined {
+  const { text, placeholders } = pattern
+  const foreign = foreignPlaceholder.exec(text)?.[0]
+  if (foreign !== undefined)
+    return `${foreign} is not replaced; write ${replacementOf(foreign)}${isAclLine ? ', in a pattern line' : ''}`
+  // Only a `topic` line has no placeholders although its text has one. `%c3` is a percent-encoded byte.
+  if (placeholders.length === 0 && hasPlaceholder(text.replace(/%c[0-9a-f]%/g, '')))
+    return '%u and %c are not replaced in a topic line; begin the line with pattern, which applies to every client'
+  if (isOnlyAnonymous && placeholders.length > 0 && text.includes('%u'))
+    return 'anonymous clients have no user name for %u; write %c for the client id'
+  return undefined
+}
+
+function replacementOf(placeholder: string): string {
+  if (/user|%U/i.test(placeholder)) return '%u for the user name'
+  return /client|%C/i.test(placeholder)
+    ? '%c for the client id'
+    : '%u for the user name, %c for the client id, or + for any level'
+}
+
+function wildcardMistake({ text }: Pattern, isAclLine: boolean): string | undefined {
+  const general = filterWarning(text, isAclLine ? 'write each in its own line' : undefined)
+  if (general !== undefined) return general
+  const wildcard = /(?<=^|\/)\*|\*(?=\/|$)|(?<=\.)\*(?=\.)|(?<=^|[/.])>$/.exec(text)?.[0]
+  return wildcard && `${wildcard} is no wildcard in MQTT; use + for one whole level, or # for all that follow`
+}
