@@ -26,10 +26,9 @@ export class ClientIdentities {
     return this.#logIns.get(client)
   }
 
-  /** @param backoffUser the user name by which failed attempts of this log-in are counted */
-  set(client: Peer, identity: Identity, backoffUser: string): void {
+  set(client: Peer, identity: Identity): void {
     this.delete(client)
-    const logIn = new VerifiedLogIn(client, identity, backoffUser)
+    const logIn = new VerifiedLogIn(client, identity)
     this.#logIns.set(client, logIn)
     if (identity.expiresAt === undefined) return
     const { clock, wheel } = this.#options
@@ -63,7 +62,6 @@ class VerifiedLogIn implements Timed {
   constructor(
     readonly client: Peer,
     public identity: Identity,
-    readonly backoffUser: string,
   ) {}
 
   due(): void {

@@ -30,6 +30,7 @@ const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
   'removed-users': {},
   'past-bans': { rank: (ban) => (ban as Ban).createdMs },
   'stored-outputs': { fields: [['definition', 'kind', 'buffer']] },
+  'known-devices': {},
 }
 
 /** What copies rows to other nodes. */
@@ -42,7 +43,7 @@ export interface CollectionCopier {
   earlierNodes(): readonly string[]
 }
 
-/** Objects by key that every node has completely and may change: users, rules, bans and outputs. */
+/** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */
 export class Collections {
   /** The positions are on the wire. */
   readonly all: readonly Collection<object>[]

@@ -63,7 +63,7 @@ describe('authenticate', () => {
     expect(server.broker.peers.authentication.counts).toMatchObject({ failing: 1, waited: 3, waiting: 0 })
   })
 
-  test('an accepted attempt resets the delay', () => {
+  test('does not delay a client after its accepted attempt', () => {
     const server = start({ authenticate })
     attempt(server, 'ann', 'wrong')
     const client = attempt(server, 'ann', 'right')
@@ -188,6 +188,6 @@ describe('exchange', () => {
       { event: 'log-in-denied', by: 'host-program' },
       { event: 'log-in', client: 'c', user: 'ann', by: 'host-program' },
     ])
-    expect(server.broker.peers.authentication.counts.failing).toBe(0)
+    expect(server.broker.peers.authentication.counts.waited).toBe(1)
   })
 })

@@ -103,8 +103,8 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     ] as const)
       expect([username, await enter(broker, username, password)]).toEqual([username, code])
     expect(broker.node.broker.ledger.refusals.get('badUserNameOrPassword')).toBe(6)
-    // An error of the authentication service does not count as a failure of the user.
-    expect(broker.node.broker.peers.authentication.counts).toMatchObject({ failing: 7, denied: { busy: 1 } })
+    // An error of the authentication service, a token and a missing password do not count as guesses.
+    expect(broker.node.broker.peers.authentication.counts).toMatchObject({ failing: 4, denied: { busy: 1 } })
   })
 
   test('gives the session to the authenticated user, not to the user name in CONNECT', async () => {
@@ -354,27 +354,25 @@ describe('after failed attempts', () => {
     expect(attempt().takePackets()).toEqual([])
   })
 
-  test('also delays SCRAM', async () => {
+  test('delays the proofs of SCRAM, also of exchanges that have begun before the failures', async () => {
     const broker = await start()
-    const begin = async (scram: ScramClient) =>
-      (await RawClient.open(broker, 5)).send(
-        connectPacket(5, {
-          clientId: '',
-          properties: { authenticationMethod: 'SCRAM-SHA-256', authenticationData: scram.first },
-        }),
-      )
-    const wrong = new ScramClient('sam', 'wrong')
-    for (let failures = 0; failures < 5; failures++) {
-      const client = await begin(wrong)
-      if (failures > 0) advanceClock(10)
-      await scramAnswer(client, wrong)
+    const begin = async (password: string) => {
+      const scram = new ScramClient('sam', password)
+      const properties = { authenticationMethod: 'SCRAM-SHA-256', authenticationData: scram.first }
+      const client = (await RawClient.open(broker, 5)).send(connectPacket(5, { clientId: '', properties }))
+      const { authenticationData } = (await client.expect('auth')).properties as { authenticationData: Buffer }
+      return () => client.send(authPacket(0x18, scram.final(authenticationData)))
     }
-    const right = new ScramClient('sam', 'right')
-    const client = await begin(right)
-    const other = await RawClient.connect(broker, 5, { username: 'bert', password: 'right' as never })
-    await other.expectQuiet()
+    const proveRight = await begin('right')
+    for (let failures = 0; failures < 5; failures++) {
+      const prove = await begin('wrong')
+      if (failures > 0) advanceClock(0.125 * 2 ** failures)
+      expect((await prove().expect('connack')).reasonCode).toBe(Reason.badUserNameOrPassword)
+    }
+    const client = proveRight()
+    await expect.poll(() => broker.node.broker.peers.authentication.counts.waiting).toBe(1)
     expect(client.packets).toEqual([])
-    advanceClock(10)
-    expect((await scramAnswer(client, right)).reasonCode).toBe(0)
+    advanceClock(4)
+    expect((await client.expect('connack')).reasonCode).toBe(0)
   })
 })

@@ -1,6 +1,7 @@
 // @run slow alone
 import { expect, test } from 'vitest'
 import { Audit } from '../../src/access/audit.ts'
+import { Attempts } from '../../src/access/login/attempt.ts'
 import { Backoff } from '../../src/access/login/backoff.ts'
 import { RecentChanges } from '../../src/cluster/gossip/table.ts'
 import { destinationOf } from '../../src/destinations/address.ts'
@@ -11,6 +12,7 @@ import { OrderedItems } from '../../src/retain/ordered.ts'
 import { TimingWheel } from '../../src/sessions/wheel.ts'
 import { PackedSubscriptions } from '../../src/store/records/subscriptions.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
+import { SeededRandom } from '../support/random.ts'
 
 const rounds = 100
 const length = 60_000
@@ -25,7 +27,12 @@ const cases: Record<string, () => (text: string) => unknown> = {
   'a waiting key that is a level': () => (text) => new KeyQueues().open(text.slice(0, 20)),
   'a failed log-in': () => {
     const backoff = new Backoff()
-    return (text) => backoff.failed('192.0.2.1', text, 0)
+    const attempts = new Attempts(new SeededRandom(1))
+    return (text) => {
+      const claim = { address: '192.0.2.1', authName: undefined, user: text, clientId: text }
+      const attempt = attempts.of({ ...claim, password: Buffer.from(text) })
+      backoff.failed(attempt.pair, attempt, 0)
+    }
   },
   'a refusal in the audit log': () => {
     const audit = new Audit({ write: () => true }, () => '')

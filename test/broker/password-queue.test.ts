@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { generate, type IConnackPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
+import { passwordsAtOnce } from '../../src/access/login/backoff.ts'
 import { Chain } from '../../src/access/login/chain.ts'
 import { parseHash, type PasswordHash } from '../../src/access/login/password-hash.ts'
 import { PasswordAuthenticator, PasswordTable } from '../../src/access/login/passwords.ts'
@@ -176,12 +177,12 @@ test('a client that leaves costs no hash and no log line, unless it has sent fur
   expect(fleet.server.log.filter(({ fields }) => fields.client === 'u0')).toEqual([])
 })
 
-test('guesses that were sent together end at the first failure', async () => {
+test('guesses that were sent together wait after the first failures', async () => {
   const fleet = new Fleet(1)
-  const guesses = times(3 * checksAtOnce, (at) => fleet.connect('u0', { password: `guess ${at}` }))
+  const guesses = times(3 * passwordsAtOnce, (at) => fleet.connect('u0', { password: `guess ${at}` }))
   await fleet.rounds(3)
-  expect(fleet.hashes).toBe(checksAtOnce)
-  expect(guesses.slice(checksAtOnce).map(answerTo)).toEqual(times(2 * checksAtOnce, () => Reason.serverBusy))
+  expect(fleet.hashes).toBe(passwordsAtOnce)
+  expect(guesses.filter((guess) => answerTo(guess) !== undefined)).toHaveLength(passwordsAtOnce)
 })
 
 test('the cache does not answer a guesser who leaves before the check', async () => {
@@ -195,6 +196,20 @@ test('the cache does not answer a guesser who leaves before the check', async ()
   expect([answerTo(next), answerTo(owner)]).toEqual([undefined, 0])
   await fleet.rounds(3)
   expect(answerTo(next)).toBe(0)
+})
+
+test('the check of another password does not open the cache for a guesser', async () => {
+  const fleet = new Fleet(1)
+  fleet.connect('u0')
+  await fleet.round()
+  await fleet.occupy()
+  fleet.connect('u0', { password: 'guess', clientId: 'a' }).close()
+  const honest = fleet.connect('u0', { clientId: 'b' })
+  await fleet.occupy(3 * checksAtOnce)
+  await fleet.rounds(2)
+  const next = fleet.connect('u0', { clientId: 'c' })
+  await settled()
+  expect([answerTo(honest), answerTo(next)]).toEqual([0, undefined])
 })
 
 test('the time limit for CONNECT applies again when the check has begun', async () => {

@@ -74,7 +74,7 @@ test.each(faults)('tokens expire although %s fails for one client', (_, plant) =
   const server = new InProcessBroker()
   const clients = ids.map((id) => server.client(id).connection)
   for (const client of clients)
-    server.broker.parts.identities.set(client, { user: 'ann', source: 'jwt', groups: [], expiresAt: 1 }, 'ann')
+    server.broker.parts.identities.set(client, { user: 'ann', source: 'jwt', groups: [], expiresAt: 1 })
   plant(server.broker, clients[0]!)
   server.advance(2000)
   expect(clients.map(({ state }) => state)).toEqual(ids.map(() => 'closed'))

@@ -13,7 +13,7 @@ import { main, root, run, temporary } from '../support/program.ts'
 /** With their store formats. */
 const releases = [
   ['5f7f5628', 6],
-  ['9159d7b1', 7],
+  ['850faa32', 8],
 ] as const
 const tooOld = 'b4cd3568'
 /** A shallow clone or an archive does not have them. */

@@ -15,7 +15,7 @@ import { connectPacket, RawClient } from '../support/raw.ts'
 
 // Stores with the state that needs a whole node: a bridge, the mark of another broker's bridge, an output to a topic, presence, and
 // stored users, rules and bans. Release 5f7f5628 has written state-6/services.
-// To add a new format: MAKE_GOLDEN=state-9 npx vitest run test/store/golden-services.test.ts
+// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-services.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const never = 0xffff_ffff
@@ -42,6 +42,7 @@ const bridgeClientIds: Record<string, string> = {
   'state-6': 'godwit-cloud-ce200d07d9c4',
   'state-7': 'godwit-cloud-fdcfe6ffa79f',
   'state-8': 'godwit-cloud-167850a8124f',
+  'state-9': 'godwit-cloud-93f01f3b4165',
 }
 
 async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}, fileUser = 'filed') {

@@ -25,7 +25,7 @@ import {
 } from './golden/whole-state.ts'
 
 // Stores with every kind of state, in each format from 4 on. Release b4cd3568 has written state-4.
-// To add a new format: MAKE_GOLDEN=state-9 npx vitest run test/store/golden-state.test.ts
+// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-state.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 

@@ -1,99 +1,153 @@
 import { backOff } from '../../util/back-off.ts'
-import { shortKey } from '../../platform/fingerprint.ts'
+import { type Attempt, passwordOf } from './attempt.ts'
+import { FallingCount, RunningChecks, setLatest } from './counts.ts'
 
 const firstDelayMs = 250
 const maxDelayMs = 30_000
-/** Failures are forgotten after this time. */
-const forgetMs = 600_000
+/** Different passwords of one line that are checked at the same time. Each counted guess halves it. */
+export const passwordsAtOnce = 16
+const guesses = { max: passwordsAtOnce, periodMs: 300_000 }
+/** Guesses that are taken back because they were repeated. A guesser can repeat too, so their number is limited. */
+export const refunds = { max: 32, periodMs: 600_000 }
+const maxDenied = 20_000
 
-interface Failures {
+interface Line {
+  readonly guesses: FallingCount
+  readonly refunds: FallingCount
+  lastGuessMs: number
+  /** No check begins before this time. */
+  openMs: number
+}
+
+/** An `Attempt.secret` that was denied. */
+interface Denied {
+  /** The last device that was denied, its denials in a row, and the time of the last one. */
+  device: string
   count: number
-  /** When the next attempt may be checked, after those that are waiting. */
-  nextMs: number
-  /** When the next attempt may be checked if none is waiting. */
-  earliestMs: number
+  atMs: number
+  /** It still counts as a guess of its line. */
+  isCounted: boolean
 }
 
 /**
- * Delays repeated log-in attempts, by address and user: 0.25 s after the first failure, twice as long after each
- * further one, up to 30 s. No account is locked, as an attacker could then lock out other users.
+ * Slows down the guessing of passwords. The attempts of one address and user form a line. Each new wrong password closes
+ * the line: for 0.25 s at first, and twice as long after each further one, up to 30 s. A guess is forgotten every five
+ * minutes. A success changes nothing, because honest clients can share the line with a guesser.
  *
- *   attempt() ─▶ wait the returned time ─▶ check the password ─▶ failed() or succeeded()
+ * A device with an old password repeats it. That is no new guess, so it delays only the device itself. It still waits
+ * while the line is closed: otherwise a guesser could find the denied passwords of others without being counted.
+ *
+ *   arrived() ─▶ wait ─▶ lineOf() ─▶ wait until closedMs() is 0 ─▶ begin() ─▶ end(), and failed() or succeeded()
  */
 export class Backoff {
-  readonly #maxEntries: number
-  /** In the order of their last failure. */
-  readonly #failures = new Map<string, Failures>()
-  /** Pairs that were forgotten early because there were too many. */
+  readonly #maxLines: number
+  /** In the order of their last guess. */
+  readonly #lines = new Map<string, Line>()
+  readonly #denied = new Map<string, Denied>()
+  readonly #checks = new RunningChecks()
+  /** Lines that were forgotten early because there were too many. */
   dropped = 0
 
-  /** @param maxEntries maximum number of pairs of address and user */
-  constructor(maxEntries = 100_000) {
-    this.#maxEntries = maxEntries
+  constructor(maxLines = 100_000) {
+    this.#maxLines = maxLines
   }
 
   get size(): number {
-    return this.#failures.size
+    return this.#lines.size
   }
 
-  /** Failed attempts since the last successful one. */
-  failures(address: string, user: string): number {
-    return this.#failures.get(keyOf(address, user))?.count ?? 0
+  /** Registers an attempt. @returns its own delay in milliseconds, if its password was denied before */
+  arrived({ kind, pair, device, secret }: Attempt, nowMs: number): number {
+    const denied = this.#denied.get(secret)
+    if (!denied || denied.count === 0 || kind === 'proof') return 0
+    if (denied.isCounted && this.#refund(pair, nowMs)) denied.isCounted = false
+    // The password may be right, and denied only for the other client id.
+    return Math.max(0, denied.atMs + delayMs(denied.device === device ? denied.count : 1) - nowMs)
   }
 
   /**
-   * Registers a log-in attempt. Simultaneous attempts wait for each other: otherwise a hundred connections could try a
-   * hundred passwords at once.
-   * @param address without the port
-   * @returns the delay in milliseconds
+   * A repeated password cannot be recognised by its proof. So devices whose proof has failed have a second line.
+   * @returns undefined if the attempt needs no line
    */
-  attempt(address: string, user: string, nowMs: number): number {
-    const failures = this.#failures.get(keyOf(address, user))
-    if (!failures) return 0
-    const waitMs = Math.min(Math.max(0, failures.nextMs - nowMs), maxDelayMs)
-    failures.nextMs = nowMs + waitMs + delayMs(failures.count)
-    return waitMs
+  lineOf({ kind, pair, secret }: Attempt): string | undefined {
+    if (kind === 'unguessable') return undefined
+    return kind === 'proof' && this.#denied.get(secret)?.count ? secondLine(pair) : pair
   }
 
-  /** The client has disconnected before its attempt was checked, so the next attempt need not wait for it. */
-  withdraw(address: string, user: string): void {
-    const failures = this.#failures.get(keyOf(address, user))
-    if (failures) failures.nextMs = Math.max(failures.earliestMs, failures.nextMs - delayMs(failures.count))
+  /** The time until the next check may begin; Infinity: until another check has ended. */
+  closedMs(key: string, nowMs: number): number {
+    const line = this.#lines.get(key)
+    if (line && line.openMs > nowMs) return line.openMs - nowMs
+    const atOnce = Math.max(1, passwordsAtOnce >> (line?.guesses.at(nowMs) ?? 0))
+    return this.#checks.count(key) < atOnce ? 0 : Infinity
   }
 
-  failed(address: string, user: string, nowMs: number): void {
-    const key = keyOf(address, user)
-    const failures = this.#failures.get(key) ?? { count: 0, nextMs: 0, earliestMs: 0 }
-    failures.count++
-    failures.earliestMs = nowMs + delayMs(failures.count)
-    failures.nextMs = Math.max(failures.nextMs, failures.earliestMs)
-    this.#failures.delete(key)
-    this.#failures.set(key, failures)
+  begin(key: string, attempt: Attempt): void {
+    this.#checks.begin(key, passwordOf(attempt))
+  }
+
+  end(key: string, attempt: Attempt): void {
+    this.#checks.end(key, passwordOf(attempt))
+  }
+
+  /** @param key the line of the attempt */
+  failed(key: string | undefined, { kind, pair, device, secret }: Attempt, nowMs: number): void {
+    const before = this.#denied.get(secret)
+    const count = before?.device === device ? before.count + 1 : 1
+    const isCounted = before?.isCounted ?? kind === 'password'
+    setLatest(this.#denied, secret, { device, count, atMs: nowMs, isCounted }, maxDenied)
+    if (key === pair && (kind === 'proof' || !before)) this.#countGuess(pair, nowMs)
+    if (kind === 'proof') this.#countGuess(secondLine(pair), nowMs)
+  }
+
+  /** The entry stays, so a password that is right for some devices and denied for others counts only once. */
+  succeeded({ secret }: Attempt): void {
+    const denied = this.#denied.get(secret)
+    if (denied) denied.count = 0
+  }
+
+  #countGuess(key: string, nowMs: number): void {
+    const line = this.#lines.get(key) ?? newLine()
+    if (line.guesses.at(nowMs) < guesses.max) line.guesses.add(1, nowMs)
+    line.lastGuessMs = nowMs
+    line.openMs = nowMs + delayMs(line.guesses.at(nowMs))
     this.#forget(nowMs)
+    if (setLatest(this.#lines, key, line, this.#maxLines)) this.dropped++
   }
 
-  succeeded(address: string, user: string): void {
-    this.#failures.delete(keyOf(address, user))
+  #refund(key: string, nowMs: number): boolean {
+    const line = this.#lines.get(key)
+    if (!line || line.guesses.at(nowMs) === 0) return true
+    if (line.refunds.at(nowMs) >= refunds.max) return false
+    line.refunds.add(1, nowMs)
+    line.guesses.add(-1, nowMs)
+    line.openMs = Math.min(line.openMs, line.lastGuessMs + delayMs(line.guesses.at(nowMs)))
+    return true
   }
 
-  // Removing up to two per failure takes little time, and still makes the table shrink.
+  // Removing up to two per guess takes little time, and still makes the table shrink.
   #forget(nowMs: number): void {
     for (let removed = 0; removed < 2; removed++) {
-      const [oldest] = this.#failures
-      if (!oldest) return
-      const isExpired = oldest[1].nextMs + forgetMs <= nowMs
-      if (!isExpired && this.#failures.size <= this.#maxEntries) return
-      this.#failures.delete(oldest[0])
-      if (!isExpired) this.dropped++
+      const [oldest] = this.#lines
+      if (!oldest || oldest[1].guesses.at(nowMs) + oldest[1].refunds.at(nowMs) > 0) return
+      this.#lines.delete(oldest[0])
     }
   }
 }
 
-function delayMs(count: number): number {
-  return backOff(firstDelayMs, maxDelayMs, count - 1)
+function newLine(): Line {
+  return {
+    guesses: new FallingCount(guesses.periodMs),
+    refunds: new FallingCount(refunds.periodMs),
+    lastGuessMs: 0,
+    openMs: 0,
+  }
 }
 
-// Addresses do not contain NUL.
-function keyOf(address: string, user: string): string {
-  return shortKey(`${address}\0${user}`)
+function secondLine(pair: string): string {
+  return `${pair}\0again`
+}
+
+function delayMs(count: number): number {
+  return count === 0 ? 0 : backOff(firstDelayMs, maxDelayMs, count - 1)
 }

@@ -191,7 +191,7 @@ function claimIn(claims: unknown, name: string): unknown {
 }
 
 /** A token has three parts separated by dots, and the first is a JSON object. No usual password has this form. */
-function tokenIn(password: Uint8Array): string | undefined {
+export function tokenIn(password: Uint8Array): string | undefined {
   const text = Buffer.from(password).toString('latin1')
   return text.startsWith('eyJ') && /^[\w-]+\.[\w-]*\.[\w-]*$/.test(text) ? text : undefined
 }

@@ -1,5 +1,5 @@
 import type { Audit } from '../../access/audit.ts'
-import { Backoff } from '../../access/login/backoff.ts'
+import type { Attempt } from '../../access/login/attempt.ts'
 import type { Chain, LogIn } from '../../access/login/chain.ts'
 import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../access/hooks.ts'
 import {
@@ -27,6 +27,7 @@ import {
   needsLogIn,
 } from '../../clients/peer.ts'
 import type { ClientBans } from './client-bans.ts'
+import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { isCheckedElsewhere, type LogInDenial, logInError } from './log-in-denial.ts'
@@ -34,6 +35,7 @@ import { isCheckedElsewhere, type LogInDenial, logInError } from './log-in-denia
 interface AuthenticationParts
   extends
     PasswordQueueParts,
+    LogInDelaysParts,
     Pick<BrokerServices, 'hooks' | 'tenants' | 'pace' | 'identities' | 'permissions' | 'audit' | 'hookRunner'> {
   readonly access: Access
 }
@@ -75,14 +77,8 @@ type LoggedIn = (data: Uint8Array | undefined) => void
 /** Who denied a log-in. `nobody`: no source knew the user; `busy`: no source could check the log-in. */
 const denyingSources = [...sources, 'host-program', 'nobody', 'busy'] as const
 
-export interface LogInCounts {
+export interface LogInCounts extends DelayCounts {
   readonly denied: Record<(typeof denyingSources)[number], number>
-  /** Attempts that had to wait since the start because of earlier failures, and those that wait now. */
-  readonly waited: number
-  readonly waiting: number
-  /** Pairs of address and user with failed attempts, and those that were dropped because there were too many. */
-  readonly failing: number
-  readonly forgotten: number
 }
 
 /** An enhanced authentication that has begun. */
@@ -100,13 +96,11 @@ interface ScramLogIn {
   readonly sources: LogInSources
 }
 
-const maxWaitingLogIns = 10_000
-
 /**
  * Finds out who a client is (MQTT 5.0, 3.1.4 and 4.12).
  *
  *   CONNECT ─▶ no method ─▶ must log in? ─▶ back-off ─▶ log-in chain ──────┬─▶ hook authenticate ─▶ authenticated
- *          ├─▶ SCRAM ─▶ client-first ─▶ back-off ─▶ ⇄ AUTH, client-final ──┘                          ▲
+ *          ├─▶ SCRAM ─▶ client-first ⇄ AUTH, client-final ─▶ back-off ─────┘                          ▲
  *          └─▶ other method ─▶ back-off ─▶ hook exchange ⇄ AUTH ──────────────────────────────────────┘
  *   AUTH after CONNACK: the same exchange once more, for the same user; then the permissions are renewed
  */
@@ -115,17 +109,16 @@ export class ClientAuthentication {
   readonly #exchanges = new Map<Peer, AuthExchange>()
   /** Clients that wait for the answer of the log-in chain. */
   readonly #loggingIn = new Set<Peer>()
-  readonly #backoff = new Backoff()
+  readonly #delays: LogInDelays
   readonly #passwords: PasswordQueue
   readonly #bans: ClientBans
   readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
-  #waited = 0
-  #waiting = 0
 
   constructor(parts: AuthenticationParts, bans: ClientBans) {
     this.#bans = bans
     this.#parts = parts
-    this.#passwords = new PasswordQueue(parts, this.#backoff)
+    this.#passwords = new PasswordQueue(parts)
+    this.#delays = new LogInDelays(parts)
   }
 
   /** Without log-ins, the hook `exchange` gets every method. */
@@ -144,8 +137,7 @@ export class ClientAuthentication {
   }
 
   get counts(): LogInCounts {
-    const { size: failing, dropped: forgotten } = this.#backoff
-    return { denied: { ...this.#denied }, waited: this.#waited, waiting: this.#waiting, failing, forgotten }
+    return { denied: { ...this.#denied }, ...this.#delays.counts }
   }
 
   // ── CONNECT ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -167,10 +159,17 @@ export class ClientAuthentication {
   #logIn(client: Peer, packet: PeerLogIn, then: () => void): void {
     this.#loggingIn.add(client)
     const user = packet.username ?? ''
-    const turn = this.#passwords.turnOf({ client, address: addressOf(client), user, packetBytes: packet.bytes })
+    const attempt = this.#delays.attemptOf(client, user, packet.clientId, packet.password)
+    const turn = this.#passwords.turnOf({
+      client,
+      address: addressOf(client),
+      group: this.#delays.groupOf(attempt),
+      secret: attempt.secret,
+      packetBytes: packet.bytes,
+    })
     const refuses = (tenant = ''): boolean => this.#bans.refusesBeforeLogIn(client, tenant)
     const credentials = { ...credentialsOf(client, packet, turn), refuses }
-    this.#whenPaced(client, () => this.#backOff(client, user, () => this.#askChain(client, credentials, then)))
+    this.#whenPaced(client, () => this.#backOff(client, user, attempt, () => this.#askChain(client, credentials, then)))
   }
 
   /** Hundreds of log-ins can arrive in one turn, and each takes as long as a closed connection. */
@@ -184,12 +183,13 @@ export class ClientAuthentication {
   #askChain(client: Peer, credentials: Credentials, then: () => void): void {
     const logIns = this.#logInsOf(client)
     if (!logIns) {
+      this.#delays.abandoned(client)
       this.#loggingIn.delete(client)
       return then()
     }
     holdUntilAnswered<LogIn>(
       client,
-      (answer) => void logIns.chain.authenticate(credentials).then(answer),
+      (answer) => this.#delays.whenChecked(client, logIns.chain.authenticate(credentials), answer),
       (logIn) => {
         if ('denied' in logIn && (logIn.denied === clientLeft.message || logIn.denied === bannedDenial.denied)) return
         // A reload has replaced the sources that gave this answer.
@@ -207,14 +207,13 @@ export class ClientAuthentication {
     if (refusal !== undefined)
       return this.#deny(client, username, { denied: refusal, by: identity.source, verifiedUser: identity.user })
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
-    if (!this.#parts.hooks.authenticate || client.state === 'connected')
-      this.#backoff.succeeded(addressOf(client), username ?? '')
+    if (!this.#parts.hooks.authenticate || client.state === 'connected') this.#delays.succeeded(client)
     this.#parts.audit.loggedIn(client, identity.source, identity.user, identity.tenant)
     if (client.state === 'closed') return
     this.#loggingIn.delete(client)
     client.username = identity.user
     if (identity.tenant !== undefined) client.topicPrefix = this.#parts.tenants.get(identity.tenant).topicPrefix
-    this.#parts.identities.set(client, identity, username ?? '')
+    this.#parts.identities.set(client, identity)
     then()
   }
 
@@ -248,7 +247,9 @@ export class ClientAuthentication {
           exchange ? 'an exchange is under way' : 'no exchange is under way',
         ),
       )
-    if (exchange?.scram) this.#scramFinal(client, exchange, exchange.scram, data)
+    const scram = exchange?.scram
+    if (scram)
+      this.#backOffProof(client, scram.exchange.user, exchange, () => this.#scramFinal(client, exchange, scram, data))
     else if (exchange) this.#askExchange(client, { method, data, step: 'continue' }, exchange)
     else
       this.#beginExchange(client, { method, data, step: 'reauthenticate' }, undefined, (answer) => {
@@ -274,14 +275,14 @@ export class ClientAuthentication {
     const exchange = { packet, scram, then }
     this.#exchanges.set(client, exchange)
     if (scram) this.#scramFirst(client, scram.exchange, step.data)
-    else this.#backOffForHost(client, () => this.#askExchange(client, step, exchange))
+    else this.#askExchange(client, step, exchange)
   }
 
   /** Answers client-first with server-first (RFC 5802, 3). */
   #scramFirst(client: Peer, exchange: ScramExchange, message: Uint8Array | undefined): void {
     const answer = message ? exchange.first(message) : noScramData
     if ('denied' in answer) this.#deny(client, undefined, { ...answer, by: 'scram' })
-    else this.#backOff(client, exchange.user!, () => client.authenticate(Reason.continueAuthentication, answer.data))
+    else client.authenticate(Reason.continueAuthentication, answer.data)
   }
 
   /** Checks client-final. */
@@ -305,6 +306,10 @@ export class ClientAuthentication {
 
   /** Leaves the step to the hook `exchange` of the host program. */
   #askExchange(client: Peer, step: ExchangeStep, exchange: AuthExchange): void {
+    this.#backOffProof(client, client.username, exchange, () => this.#runExchangeHook(client, step, exchange))
+  }
+
+  #runExchangeHook(client: Peer, step: ExchangeStep, exchange: AuthExchange): void {
     const { hooks, hookRunner } = this.#parts
     hookRunner.run<ExchangeAnswer>(
       client,
@@ -312,7 +317,10 @@ export class ClientAuthentication {
       (result) => {
         if ('denied' in result) return this.#deniedByHost(client, result.denied)
         const { done, data, username } = result.value
-        if (!done) return client.authenticate(Reason.continueAuthentication, data)
+        if (!done) {
+          this.#delays.abandoned(client)
+          return client.authenticate(Reason.continueAuthentication, data)
+        }
         if (!exchange.packet && username !== undefined && username !== client.username)
           return this.#deniedByHost(client, anotherUser)
         this.#acceptedByHost(client, username)
@@ -326,23 +334,26 @@ export class ClientAuthentication {
   // ── the host program ───────────────────────────────────────────────────────────────────────────────────────────
 
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
-  #askHost(client: Peer, { password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
+  #askHost(client: Peer, { clientId, password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
     if (!hooks.authenticate) return then(data)
     const hook = () => hooks.authenticate!(clientInfo(client), password)
-    this.#backOffForHost(client, () =>
+    const ask = (): void =>
       hookRunner.run(client, hook, (result) => {
         if ('denied' in result) return this.#deniedByHost(client, result.denied)
         this.#acceptedByHost(client, client.username)
         then(data)
-      }),
-    )
+      })
+    // A client that the configuration has authenticated has waited already.
+    if (this.#parts.identities.get(client)) return ask()
+    const user = client.username ?? ''
+    this.#backOff(client, user, this.#delays.attemptOf(client, user, clientId, password), ask)
   }
 
   /** @param user the verified name; `client` still has the one of CONNECT */
   #acceptedByHost(client: Peer, user: string | undefined): void {
     const logIn = this.#parts.identities.get(client)
-    this.#backoff.succeeded(addressOf(client), logIn ? logIn.backoffUser : (client.username ?? ''))
+    this.#delays.succeeded(client)
     // The log-in of a client that the configuration knows is in the audit log already.
     if (!logIn) this.#parts.audit.loggedIn(client, 'host-program', user ?? client.username)
   }
@@ -352,21 +363,19 @@ export class ClientAuthentication {
     const isLate = denied instanceof HookTimeoutError
     const error = isLate ? new MqttError(Reason.serverUnavailable, denied.clause, denied.message, denied.facts) : denied
     const busy = error.reason === Reason.serverBusy || error.reason === Reason.serverUnavailable
-    const backoffUser = this.#parts.identities.get(client)?.backoffUser
-    this.#recordDenial(client, client.username, { denied: error.message, busy, by: 'host-program' }, backoffUser)
-    client.fail(error)
+    this.#recordDenial(client, client.username, { denied: error.message, busy, by: 'host-program' })
+    this.#refuse(client, error, busy)
   }
 
   // ── denied log-ins and back-off ────────────────────────────────────────────────────────────────────────────────
 
   #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
-    client.fail(logInError(denial, username, this.#knownUser(client, username, denial)))
+    this.#refuse(client, logInError(denial, username, this.#knownUser(client, username, denial)), denial.busy)
   }
 
-  #recordDenial(client: Peer, username: string | undefined, denial: LogInDenial, backoffUser = username ?? ''): void {
+  #recordDenial(client: Peer, username: string | undefined, denial: LogInDenial): void {
     const { denied, busy, by } = denial
-    if (!busy) this.#backoff.failed(addressOf(client), backoffUser, this.#parts.clock.now())
     this.#denied[busy ? 'busy' : (by ?? 'nobody')]++
     const user = isCheckedElsewhere(denial) ? username : this.#knownUser(client, username, denial)
     this.#parts.audit.logInDenied(client, by, user, denied)
@@ -378,49 +387,24 @@ export class ClientAuthentication {
     return verifiedUser ?? (isListed ? username : undefined)
   }
 
-  /** A client that the configuration has authenticated has waited already. */
-  #backOffForHost(client: Peer, then: () => void): void {
-    if (this.#parts.identities.get(client)) then()
-    else this.#backOff(client, client.username ?? '', then)
+  /** @param busy the credentials were not checked, so this is no failed attempt */
+  #refuse(client: Peer, error: MqttError, busy = false): void {
+    if (!busy) return this.#delays.failed(client, () => client.fail(error))
+    this.#delays.abandoned(client)
+    client.fail(error)
+  }
+
+  /** Each step of an exchange can be a guess, so it is delayed when it arrives and not when the exchange begins. */
+  #backOffProof(client: Peer, user: string | undefined, { packet }: AuthExchange, check: () => void): void {
+    const attempt = this.#delays.attemptOf(client, user ?? '', (packet ?? client).clientId, 'proof')
+    this.#backOff(client, user ?? '', attempt, check)
   }
 
   /** Delays the attempt if earlier ones from this address as this user have failed. */
-  #backOff(client: Peer, user: string, then: () => void): void {
-    const { clock, watchdogs } = this.#parts
-    const address = addressOf(client)
-    const waitMs = this.#backoff.attempt(address, user, clock.now())
-    if (waitMs === 0) return then()
-    if (this.#waiting >= maxWaitingLogIns) {
-      this.#backoff.withdraw(address, user)
-      return this.#deny(client, user, { denied: 'too many log-ins wait', busy: true, by: undefined })
-    }
-    this.#waited++
-    // The delay does not count towards the time limit for CONNECT.
-    watchdogs.get(client)?.extendConnectTime(waitMs)
-    holdUntilAnswered<'due' | 'disconnected'>(
-      client,
-      (answer) => this.#wait(client, waitMs, answer),
-      (end) => {
-        if (end === 'disconnected') this.#backoff.withdraw(address, user)
-        else if (client.state !== 'closed') then()
-      },
+  #backOff(client: Peer, user: string, attempt: Attempt, check: () => void): void {
+    this.#delays.begin(client, attempt, check, (denied) =>
+      this.#deny(client, user, { denied, busy: true, by: undefined }),
     )
-  }
-
-  /** Calls `then` after `waitMs`, or when the client disconnects before. */
-  #wait(client: Peer, waitMs: number, then: (end: 'due' | 'disconnected') => void): void {
-    const { wheel, clock } = this.#parts
-    const finish = (end: 'due' | 'disconnected') => {
-      this.#waiting--
-      client.endedWhileHeld = undefined
-      then(end)
-    }
-    const timer = wheel.at(clock.now() + waitMs, () => finish('due'))
-    this.#waiting++
-    client.endedWhileHeld = () => {
-      timer.discard()
-      finish('disconnected')
-    }
   }
 
   // ── reload and disconnect ──────────────────────────────────────────────────────────────────────────────────────
@@ -461,6 +445,7 @@ export class ClientAuthentication {
     this.#exchanges.delete(client)
     this.#loggingIn.delete(client)
     this.#passwords.forget(client)
+    this.#delays.forget(client)
     this.#parts.identities.delete(client)
   }
 }

@@ -1,4 +1,3 @@
-import type { Backoff } from '../../access/login/backoff.ts'
 import type { PasswordTurn } from '../../access/identity.ts'
 import { BusyError } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
@@ -11,17 +10,16 @@ export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits
 /** A log-in with a password. */
 export interface PasswordAttempt {
   readonly client: Peer
-  /** Failed attempts are counted by these two. */
   readonly address: string
-  readonly user: string
+  /** See `LogInDelays.groupOf` and `Attempt.secret`. */
+  readonly group: string
+  readonly secret: string
   /** What is kept of its CONNECT. */
   readonly packetBytes: number
 }
 
 interface Waiter {
   readonly attempt: PasswordAttempt
-  /** Failures of its address and user when it began to wait. */
-  readonly failures: number
   readonly begin: () => void
   readonly refuse: (error: Error) => void
   bytes: number
@@ -48,7 +46,6 @@ const maxUnchecked = 100_000
  */
 export class PasswordQueue {
   readonly #parts: PasswordQueueParts
-  readonly #backoff: Backoff
   readonly #throttle: LogThrottle
   readonly #timer = new Timer((nowMs) => this.#review(nowMs))
   readonly #waiters = new Map<Peer, Waiter>()
@@ -56,23 +53,22 @@ export class PasswordQueue {
   readonly #lines = new Map<string, Set<Waiter>>()
   #longest = new Set<Waiter>()
   /**
-   * Pairs of address and user whose last password has not been checked. They may not use the cache: a guesser would
+   * Groups with a password that has not been checked, and that password. They may not use the cache: a guesser would
    * take each missing answer for a wrong password, and leave before the failure is counted.
    */
-  readonly #unchecked = new Set<string>()
+  readonly #unchecked = new Map<string, string>()
   #bytes = 0
   #checks = 0
   #isScheduled = false
 
-  constructor(parts: PasswordQueueParts, backoff: Backoff) {
+  constructor(parts: PasswordQueueParts) {
     this.#parts = parts
-    this.#backoff = backoff
     this.#throttle = new LogThrottle(parts.clock)
   }
 
   turnOf(attempt: PasswordAttempt): PasswordTurn {
     return {
-      mayUseCache: () => this.#unchecked.size === 0 || !this.#unchecked.has(pairOf(attempt)),
+      mayUseCache: () => this.#unchecked.size === 0 || !this.#unchecked.has(attempt.group),
       take: (check) =>
         this.#waiters.size === 0 && this.#checks < checksAtOnce
           ? this.#run(attempt, check)
@@ -90,7 +86,7 @@ export class PasswordQueue {
     this.#checks++
     try {
       const isRight = await check()
-      this.#unchecked.delete(pairOf(attempt))
+      if (this.#unchecked.get(attempt.group) === attempt.secret) this.#unchecked.delete(attempt.group)
       return isRight
     } finally {
       this.#checks--
@@ -99,10 +95,10 @@ export class PasswordQueue {
   }
 
   #add(attempt: PasswordAttempt, begin: () => void, refuse: (error: Error) => void): void {
-    const { client, address, user } = attempt
+    const { client, address, group, secret } = attempt
     const { clock, limits, wheel } = this.#parts
-    this.#unchecked.add(pairOf(attempt))
-    if (this.#unchecked.size > maxUnchecked) this.#unchecked.delete(first(this.#unchecked))
+    if (!this.#unchecked.has(group)) this.#unchecked.set(group, secret)
+    if (this.#unchecked.size > maxUnchecked) this.#unchecked.delete(first(this.#unchecked.keys()))
     if (hasLeft(client)) return refuse(clientLeft)
     const line = this.#lines.get(address) ?? new Set()
     const bytes = bytesOf(attempt)
@@ -111,8 +107,7 @@ export class PasswordQueue {
       this.#refuse(first(this.#longest), queueFull)
     }
     const nowMs = clock.now()
-    const failures = this.#backoff.failures(address, user)
-    const waiter = { attempt, failures, begin, refuse, bytes, excusedUntilMs: nowMs }
+    const waiter = { attempt, begin, refuse, bytes, excusedUntilMs: nowMs }
     this.#bytes += bytes
     this.#waiters.set(client, waiter)
     this.#lines.set(address, line.add(waiter))
@@ -154,9 +149,7 @@ export class PasswordQueue {
       this.#lines.delete(address)
       this.#lines.set(address, line)
       this.#remove(waiter)
-      // Otherwise thousands of guesses could be sent before the first one fails and the back-off begins.
-      if (this.#backoff.failures(address, waiter.attempt.user) > waiter.failures) waiter.refuse(failedMeanwhile)
-      else waiter.begin()
+      waiter.begin()
     }
     this.#schedule()
   }
@@ -198,10 +191,6 @@ function bytesOf({ client, packetBytes }: PasswordAttempt): number {
   return connectionBytes[protocol === 'tls' || protocol === 'wss' ? 'tls' : 'plain'] + packetBytes + client.unreadBytes
 }
 
-function pairOf({ address, user }: PasswordAttempt): string {
-  return `${address}\0${user}`
-}
-
 function first<T>(items: Iterable<T>): T {
   const [item] = items
   return item!
@@ -209,4 +198,3 @@ function first<T>(items: Iterable<T>): T {
 
 export const clientLeft = new BusyError('the client has left')
 const queueFull = new BusyError('the log-ins that wait for a password check use limits.bytesBeforeConnectTotal')
-const failedMeanwhile = new BusyError('another log-in of this user from this address has failed meanwhile')

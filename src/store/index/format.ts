@@ -51,8 +51,9 @@ export const IndexRecord = {
  *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
  *   7   sessions and stored publishers may have an account, and retained messages an owner; the tables from 100 on
  *   8   partitions, and the records, producers and commits of Kafka clients; the tables from 130 on
+ *   9   known devices; the tables from 150 on
  */
-export const format = 8
+export const format = 9
 
 export interface Meta {
   readonly format: number

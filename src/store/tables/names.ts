@@ -85,6 +85,8 @@ export const tableNumbers = {
   'removed-users': 120,
   /** The users of files who have logged in on this node. */
   'file-users': 121,
+  /** The devices that have logged in with a password. */
+  'known-devices': 150,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
@@ -108,6 +110,7 @@ export const largeTables = [
   'removed-users',
   'past-bans',
   'stored-outputs',
+  'known-devices',
 ] as const
 
 export type TableName = keyof typeof tableNumbers

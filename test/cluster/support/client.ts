@@ -27,6 +27,7 @@ export interface SessionOptions {
   readonly acks?: boolean
   readonly receiveMaximum?: number
   readonly username?: string
+  readonly password?: string
   readonly userProperties?: UserProperties
   /** `ADDRESS:PORT`. Default: the client id. */
   readonly remote?: string
@@ -76,6 +77,7 @@ export class TestClient {
       acks = true,
       will,
       username,
+      password,
       receiveMaximum,
       userProperties,
       remote = id,
@@ -108,6 +110,7 @@ export class TestClient {
       keepalive: 0,
       ...(bridge && { bridgeMode: true }),
       ...(username !== undefined && { username }),
+      ...(password !== undefined && { password: Buffer.from(password) }),
       ...(version === 5 && {
         properties: {
           sessionExpiryInterval: expirySeconds,
