@@ -184,12 +184,15 @@ export function settingsOf(definition: ClientDefinition): Settings {
     kind: _,
     account: _account,
     keepsKeys: _keepsKeys,
+    hasRetentionBytes: _hasRetentionBytes,
     incarnation: _incarnation,
     bindings,
     maxAgeSeconds,
     ...settings
   }: ClientDefinition &
-    Pick<StreamDefinition, 'maxAgeSeconds' | 'account' | 'keepsKeys'> & { incarnation?: number } = definition
+    Pick<StreamDefinition, 'maxAgeSeconds' | 'account' | 'keepsKeys' | 'hasRetentionBytes'> & {
+      incarnation?: number
+    } = definition
   return {
     ...settings,
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),
