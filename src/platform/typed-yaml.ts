@@ -10,6 +10,7 @@ export interface YamlFault {
 }
 
 export const commentFault = '# begins a comment here: put the value in quotes, like "#" or "a/#"'
+const indexFault = `[ begins a list inside { }: put the value in quotes, like 'levels[1]'`
 const starFault = '* begins an alias here: put it in quotes, like "*"'
 
 /** Mistakes in typing. They also explain the syntax errors of the document, if it has any. */
@@ -71,8 +72,9 @@ function causeOf(errorOffset: number, text: string): YamlFault[] {
   for (const line of lines.slice(-20).reverse()) {
     offset -= line.length + 1
     if (/^ *#/.test(line)) continue
-    if (/(^|[[{,:-]) *\*\s*([:,\]}]|$)/.test(line.replace(/'.*?'|".*?"| #.*/g, '')))
-      return [{ offset, message: starFault }]
+    const unquoted = line.replace(/'.*?'|".*?"| #.*/g, '')
+    if (/(^|[[{,:-]) *\*\s*([:,\]}]|$)/.test(unquoted)) return [{ offset, message: starFault }]
+    if (/[{,] *\w+: +levels\[/.test(unquoted)) return [{ offset, message: indexFault }]
     const message = /[[,:] *# *[\],}]/.test(line) ? commentFault : characterFault(line.split(' # ', 1)[0]!)
     if (message !== undefined) return [{ offset, message }]
   }
