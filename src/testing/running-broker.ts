@@ -53,7 +53,7 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const entryPages = new QueueEntryPages()
   const { store, recovered } = openDiskStore({ disk, clock, log, storeId, topics, entryPages, ...storeSizes })
   // A client that must stay connected while time advances can have the keep alive 0.
-  const limits = { ...defaultLimits, sysSeconds: 0, keepAliveSeconds: 0xffff, ...options.limits }
+  const limits = { ...defaultLimits, sysSeconds: 0, ...options.limits }
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
   const broker = new Broker({ ...parts, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
   broker.restore(recovered)

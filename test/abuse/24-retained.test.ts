@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultLimits } from '../../src/limits/limits.ts'
+import { congestedBytes } from '../../src/mqtt/output.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { caseCount } from '../support/size.ts'
 
@@ -27,7 +27,7 @@ describe('abuse 24: very many retained messages', () => {
       const seen = new Set<string>()
       while (seen.size < many && rounds++ < many) {
         // A quarter of the unsent bytes that a socket may have, and one more message.
-        expect(to.connection.heldBytes).toBeLessThan(defaultLimits.unsentBytes / 4 + 1000)
+        expect(to.connection.heldBytes).toBeLessThan(congestedBytes / 4 + 1000)
         for (const packet of to.takePackets())
           if (packet.cmd === 'publish') {
             received++
@@ -38,7 +38,7 @@ describe('abuse 24: very many retained messages', () => {
         to.confirmWrites()
       }
       expect([received, seen.size]).toEqual([many, many])
-      expect(rounds).toBeGreaterThan((many * 100) / defaultLimits.unsentBytes)
+      expect(rounds).toBeGreaterThan((many * 100) / congestedBytes)
     },
   )
 

@@ -91,7 +91,7 @@ test('limits connections and connection rates; a closed connection makes room', 
     ...[undefined, undefined, 'too-fast', 'too-fast', undefined, 'too-fast'],
     ...[undefined, undefined, 'too-fast'],
   ])
-  expect(quick.refused).toMatchObject({ 'too-many-at-once': 0, 'too-fast': 4, 'too-many-neighbours': 0 })
+  expect(quick.refused).toMatchObject({ 'too-many-at-once': 0, 'too-fast': 4 })
 })
 
 test(
@@ -136,10 +136,9 @@ test('limits the table to a hundred thousand addresses, and keeps the limits of 
   expect(rates.size).toBe(500)
   expect(rates.open('192.0.2.1', 0)).toBe('too-many-at-once')
   for (let at = 0; at < 499; at++) expect(rates.open(addressOf(at), 1000)).toBeUndefined()
-  expect(rates.open(addressOf(600), 1000)).toBe('too-many-neighbours')
-  expect(rates.open(addressOf(3), 1000)).toBeUndefined()
-  for (let at = 0; at < 499; at++) rates.close(addressOf(at))
+  // A fleet can have more addresses than the table remembers idle ones.
   expect(rates.open(addressOf(600), 1000)).toBeUndefined()
+  expect(rates.size).toBe(501)
 })
 
 test('forgets only addresses that are below their limits', { tags: 'slow' }, () => {

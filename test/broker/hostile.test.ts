@@ -10,7 +10,7 @@ import { RawClient } from '../support/raw.ts'
 for (const cmd of ['subscribe', 'unsubscribe'] as const)
   test(`refuses ${cmd} with more filters than the limit before decoding them`, async () => {
     const client = await RawClient.connect(await startBroker())
-    const filters = Array.from({ length: 1001 }, () => 'a')
+    const filters = Array.from({ length: 50_001 }, () => 'a')
     if (cmd === 'unsubscribe') client.send({ cmd, messageId: 1, unsubscriptions: filters })
     else client.send({ cmd, messageId: 1, subscriptions: filters.map((topic) => ({ topic, qos: 0 })) })
     await client.expectDisconnect(Reason.quotaExceeded)

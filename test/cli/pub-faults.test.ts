@@ -209,7 +209,7 @@ for (const qos of ['0', '1', '2'])
     expect([code, err]).toEqual([
       1,
       expect.stringMatching(
-        /^error: lost the connection to \S+: .*; a message of 200000 bytes may be over its limit \(godwit: limits\.packetBytes, 2000000 by default\)\n$/,
+        /^error: lost the connection to \S+: .*; a message of 200000 bytes may be over its limit \(godwit: limits\.packetBytes\)\n$/,
       ),
     ])
   })

@@ -106,7 +106,7 @@ describe('Zigbee2MQTT', () => {
       })
 
   test('when a message exceeds the packet limit, the log names the client and the size', async () => {
-    const broker = await startBroker()
+    const broker = await startBroker({ limits: { packetBytes: 2_000_000 } })
     const bridge = await Client.join(broker, 4, { clientId: 'zigbee2mqtt' })
     bridge.mqtt.publish('zigbee2mqtt/bridge/devices', bytes(2_000_001), () => {})
     await bridge.gone()

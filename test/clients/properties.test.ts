@@ -139,7 +139,7 @@ test('a delivered message has its remaining expiry interval', async () => {
 
 test('CONNACK has the limits of the broker, a lower session expiry and an assigned client id', async () => {
   const broker = await startBroker({
-    limits: { sessionExpirySeconds: 3600, keepAliveSeconds: 120, receiveMaximum: 77 },
+    limits: { sessionExpirySeconds: 3600, keepAliveSeconds: 120, receiveMaximum: 77, packetBytes: 2_000_000 },
   })
   const { connack } = await Client.join(broker, 5, {
     clientId: '',

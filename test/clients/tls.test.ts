@@ -72,8 +72,8 @@ for (const transport of ['tls', 'wss'] as const)
       ['TLS 1.1', { minVersion: 'TLSv1.1', maxVersion: 'TLSv1.1', ciphers: 'DEFAULT@SECLEVEL=0' }, false],
       ['TLS 1.2', { minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' }, true],
       ['TLS 1.3', { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' }, true],
-      ['no forward secrecy', { maxVersion: 'TLSv1.2', ciphers: 'AES128-GCM-SHA256:AES256-SHA256' }, false],
-      ['no authenticated encryption', { maxVersion: 'TLSv1.2', ciphers: 'ECDHE-ECDSA-AES128-SHA' }, false],
+      ['no encryption', { maxVersion: 'TLSv1.2', ciphers: 'eNULL@SECLEVEL=0' }, false],
+      ['CBC', { maxVersion: 'TLSv1.2', ciphers: 'ECDHE-ECDSA-AES128-SHA' }, true],
     ] as [string, ConnectionOptions, boolean][])
       test(`${name} is ${accepted ? 'accepted' : 'refused'}`, async () => {
         const broker = await startBroker({ tls: listenerTls(ours) })

@@ -120,7 +120,7 @@ test.each(['reads again', 'stalls'])('a client that does not read is paused, and
 })
 
 test('a silent connection ends after the time for a log-in, and an idle one after ten minutes', () => {
-  const { server, client, open } = start()
+  const { server, client, open } = start({ limits: { connectSeconds: 10 } })
   const silent = open()
   client.call(apiVersions, {})
   server.advance(11_000)

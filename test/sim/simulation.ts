@@ -1,6 +1,7 @@
 import { Broker } from '../../src/broker/broker.ts'
 import type { Hooks } from '../../src/access/hooks.ts'
-import { defaultLimits, type Limits } from '../../src/limits/limits.ts'
+import type { Limits } from '../../src/limits/limits.ts'
+import { simulatedLimits } from '../support/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { Log } from '../../src/host.ts'
 import type { DiskStore } from '../../src/store/disk-store.ts'
@@ -77,7 +78,7 @@ export class BrokerSimulation {
     this.random = new SimulationRandom(seed)
     this.#print = print
     this.networkConditions = { latencyMs: 3, spikeProbability: 0, burstBytes: 65_536, ...networkConditions }
-    this.limits = { ...defaultLimits, sysSeconds: 0, ...limits }
+    this.limits = { ...simulatedLimits, ...limits }
     this.time = new SimulatedClock(this.random.fork(1))
     this.history = new History(this.time)
     const { time, records } = this

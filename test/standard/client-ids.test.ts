@@ -25,7 +25,7 @@ covers(
     const ids = [
       ...alphabet,
       ...[0, 23, 39].map((at) => alphabet.slice(at, at + 23)),
-      'x'.repeat(256),
+      'x'.repeat(4096),
       'a b/#ü\u{1f426}',
     ]
     const broker = await startBroker()
@@ -41,7 +41,7 @@ covers(
     const broker = await startBroker()
     for (const transport of transports)
       for (const version of versions) {
-        const request = connect(version, { payload: ['x'.repeat(257)] })
+        const request = connect(version, { payload: ['x'.repeat(4097)] })
         await expectRefusal(broker, version, request, version === 5 ? 0x85 : 2, transport)
       }
     expect(new Set(clausesLogged(broker))).toEqual(new Set(['MQTT-3.1.3-8']))

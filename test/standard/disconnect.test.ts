@@ -145,7 +145,10 @@ covers(['5:MQTT-3.14.0-1'], 'sends no DISCONNECT before CONNACK', async () => {
   }
   for (const transport of transports)
     await each(rows, async ([code, sent, cause]) => {
-      const broker = await startBroker({ hooks: { authenticate: ({ id }) => (id === 'raw' ? pending : undefined) } })
+      const broker = await startBroker({
+        hooks: { authenticate: ({ id }) => (id === 'raw' ? pending : undefined) },
+        limits: { connectSeconds: 10, packetBytesBeforeConnect: 65_536 },
+      })
       const client = await RawClient.open(broker, 5, transport)
       if (sent.length > 0) client.bytes(sent)
       // The CONNACK of another client shows that the broker has read it.

@@ -28,7 +28,7 @@ const beforeConnack: readonly Row[] = [
   ['will retain without a will', connect(5, { flags: 0x22 }), 0x81, 'malformedPacket', 'MQTT-3.1.2-13'],
   [
     'a client id that is too long',
-    connect(5, { payload: ['x'.repeat(257)] }),
+    connect(5, { payload: ['x'.repeat(4097)] }),
     0x85,
     'clientIdNotValid',
     'MQTT-3.1.3-8',

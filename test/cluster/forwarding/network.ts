@@ -1,7 +1,8 @@
 import { expect } from 'vitest'
 import { Broker } from '../../../src/broker/broker.ts'
 import { type Cluster, RemoteAckCounter } from '../../../src/cluster-port/cluster-port.ts'
-import { defaultLimits, type Limits } from '../../../src/limits/limits.ts'
+import type { Limits } from '../../../src/limits/limits.ts'
+import { simulatedLimits } from '../../support/limits.ts'
 import type { Log } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
 import { Forwarding } from '../../../src/cluster/forwarding/forwarding.ts'
@@ -243,7 +244,7 @@ export class Node implements Peers {
     }
     this.broker = new Broker({
       host: { clock, random: this.network.random.fork(3), log: silent },
-      limits: { ...defaultLimits, sysSeconds: 0, ...habits.limits },
+      limits: { ...simulatedLimits, ...habits.limits },
       store,
       topics,
       cluster,

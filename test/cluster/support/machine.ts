@@ -2,7 +2,7 @@ import type { Chain, LogIn } from '../../../src/access/login/chain.ts'
 import type { Credentials, Identity } from '../../../src/access/identity.ts'
 import { Broker } from '../../../src/broker/broker.ts'
 import type { Cluster } from '../../../src/cluster-port/cluster-port.ts'
-import { defaultLimits } from '../../../src/limits/limits.ts'
+import { simulatedLimits } from '../../support/limits.ts'
 import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode, defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
@@ -106,7 +106,7 @@ export class Machine {
     const broker = new Broker({
       ...{ store, topics, cluster },
       host: { clock, random: random.fork(2000 + this.testCluster.starts), log: this.logger() },
-      limits: { ...defaultLimits, sysSeconds: 0, ...options.limits },
+      limits: { ...simulatedLimits, ...options.limits },
       ...(options.keeping && { durabilityPolicy: options.keeping }),
       ...(options.logIns && {
         access: { logIns: { chain: everybody, scram: undefined, separate: false }, audit: undefined },

@@ -114,7 +114,9 @@ test('limits drop nothing, and the log says what differs', async () => {
   const db = new DbWriter()
   for (const id of [1, 2, 3]) db.message(id, `t${id}`, `m${id}`, { qos: id - 1 })
   db.client('c').queued('c', 1, 0, 0).queued('c', 2, 1).queued('c', 3, 2).queued('c', 9, 3)
-  const broker = await site(db.retained(2).retained(3)).start({ limits: { queueMessages: 1, retainedMessages: 1 } })
+  const broker = await site(db.retained(2).retained(3)).start({
+    limits: { queueMessages: 1, retainedMessages: 1, sessionExpirySeconds: 3600 },
+  })
   expect(await take(await resume(broker, 'c'), 3)).toEqual(['publish 1 m1', 'publish 2 m2', 'publish 3 m3'])
   expect(['t2', 't3'].map((topic) => broker.node.broker.retained.get(topic)?.payloadLength)).toEqual([2, 2])
   expect(warnings(broker).join('\n')).toMatch(/does not contain.*QoS 0.*limits.queueMessages.*sessionExpirySeconds/s)

@@ -213,7 +213,7 @@ async function stamped(data: string, first: number, then: () => void): Promise<v
   let count = first
   const broker = new Broker({
     ...{ host: { ...host, clock }, store, topics, hooks: {}, observer: {}, version: '', heapBytes: () => 0 },
-    limits: { ...defaultLimits, sysSeconds: 0 },
+    limits: { ...defaultLimits, sysSeconds: 0, sessionExpirySeconds: 7 * 24 * 3600 },
     cluster: {
       ...alone,
       alone: false,
