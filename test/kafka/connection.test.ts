@@ -64,7 +64,7 @@ test.each([
   ['not UTF-8', hex('0000000b 0012 0000 00000001 0001ff')],
   ['array items', encodeRequest(metadata, { topics: Array.from({ length: 50_001 }, () => ({})) }, 1)],
 ])('a bad request closes only its connection: %s', (why, bytes) => {
-  const { server, client, open } = start()
+  const { server, client, open } = start({ limits: { packetBytes: 2_000_000 } })
   const other = open()
   client.call(metadata, {})
   client.connection.data(bytes)

@@ -29,7 +29,8 @@ const anonymous = { allowAnonymous: true, trustUserNames: true }
 const local = ['127.0.0.1', ...(hasIpv6 ? ['[::1]'] : [])].map((host) => ({ url: `tcp://${host}:1883`, ...anonymous }))
 const any = hasIpv6 ? '[::]' : '0.0.0.0'
 const open = { url: `tcp://${any}:1` }
-const auth = { mosquitto: { password_file: '/pw' } }
+const takeover = { sameClientId: 'takeover' }
+const auth = { mosquitto: { password_file: '/pw' }, ...takeover }
 
 /** The keys that decide who may connect. */
 function accessOf(config: unknown): object {
@@ -40,7 +41,7 @@ function accessOf(config: unknown): object {
 test.each([
   ['# nothing', { listeners: local }],
   ['password_file @/pw', { listeners: local, auth }],
-  ['listener 1', { listeners: [{ ...open, auth: {} }] }],
+  ['listener 1', { listeners: [{ ...open, auth: takeover }] }],
   ['listener 1 # plant;password_file @/pw', { listeners: [open], auth }],
   ['port 1;allow_anonymous true', { listeners: [{ ...open, ...anonymous }], allowPublic: true }],
   ['allow_anonymous true;listener 1;password_file @/pw;allow_anonymous false', { listeners: [open], auth }],
@@ -55,7 +56,7 @@ test.each([
     {
       listeners: [
         { ...open, auth },
-        { url: 'ws://[::1]:2', ...anonymous, origins: ['*'], auth: {} },
+        { url: 'ws://[::1]:2', ...anonymous, origins: ['*'], auth: takeover },
       ],
     },
   ],
@@ -65,7 +66,7 @@ test.each([
 })
 
 test.each([
-  ['', { durability: 'memory', limits: { packetBytes: 268_435_460, sessionExpirySeconds: 2 ** 32 - 1 } }],
+  ['', { durability: 'memory', limits: { queueMessages: 1000, sharePercent: 100 } }],
   [
     'max_packet_size 900;message_size_limit 0;max_queued_messages 0;persistent_client_expiration 2d;max_qos 2',
     { limits: { packetBytes: 900, queueMessages: 1e9, sessionExpirySeconds: 172_800 } },
@@ -176,8 +177,8 @@ test('a certificate does not replace a password, and the new file passes config 
   const files = { cert, key, ca: cert, ciphers: 'DEFAULT', requestCert: true }
   expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
     listeners: [
-      { url: `tls://${any}:1`, tls: files, auth: { certificate: { user: 'cn' } } },
-      { url: `tls://${any}:2`, tls: files, auth: { mosquitto: { password_file: join(folder, 'pw') } } },
+      { url: `tls://${any}:1`, tls: files, auth: { certificate: { user: 'cn' }, ...takeover } },
+      { url: `tls://${any}:2`, tls: files, auth: { mosquitto: { password_file: join(folder, 'pw') }, ...takeover } },
     ],
   })
   expect((await godwit(['config', 'check', output])).code).toBe(0)
