@@ -138,6 +138,9 @@ test.each([
   [{ configs: [{ name: 'compression.type', value: 'producer' }] }, none],
   [{ configs: [{ name: 'delete.retention.ms', value: '86400000' }] }, none],
   [{ configs: [{ name: 'max.message.bytes', value: '1048588' }] }, none],
+  [{ configs: [{ name: 'max.message.bytes', value: '2000000' }] }, none],
+  [{ configs: [{ name: 'max.message.bytes', value: '1000' }] }, ErrorCode.invalidConfig],
+  [{ configs: [{ name: 'max.message.bytes', value: '300000000' }] }, ErrorCode.invalidConfig],
   [{ configs: [{ name: 'retention.ms', value: '9223372036854775807' }] }, none],
 ])('a topic with %j is only validated', (topic, errorCode) => {
   const { client, names } = start(['a']).connect('a')

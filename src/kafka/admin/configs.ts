@@ -11,6 +11,8 @@ export interface ConfigEntry {
 }
 
 const maxCompactionLagMs = 365 * 24 * 3600 * 1000
+/** Kafka's default of `max.message.bytes`. */
+const kafkaMessageBytes = 1_048_588
 /** Java programs also write `Long.MAX_VALUE` for no limit. */
 const unlimited = /^(-1|[1-9]\d{15,18})$/
 
@@ -70,11 +72,12 @@ function changeOf(name: string, value: string, limits: Limits): Partial<StreamDe
       return number > 0 ? { maxBytes: number, hasRetentionBytes: true } : 'must be -1 or positive'
     case 'min.compaction.lag.ms':
       return number <= maxCompactionLagMs ? { compactAfterSeconds: Math.ceil(number / 1000) } : 'must be at most a year'
-    case 'max.message.bytes':
-      // Kafka's default, which tools send without meaning a limit.
-      return number === limits.packetBytes || (number === 1_048_588 && number < limits.packetBytes)
-        ? {}
-        : `must be ${limits.packetBytes} (limits.packetBytes)`
+    case 'max.message.bytes': {
+      // Tools send Kafka's default or more to allow large records, without meaning a limit.
+      const least = Math.min(kafkaMessageBytes, limits.packetBytes)
+      if (number >= least && number <= limits.packetBytes) return {}
+      return `must be from ${least} to ${limits.packetBytes} (limits.packetBytes)`
+    }
     // They only tune Kafka's files.
     case 'segment.bytes':
     case 'segment.ms':
