@@ -26,6 +26,9 @@ import type { Tracing } from '../monitoring/trace.ts'
 import type { Wills } from './connect/wills.ts'
 import type { Broker } from './broker.ts'
 
+/** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
+const hugeMessageBytes = 2 * 2 ** 20
+
 export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishing' | 'consuming' | 'disconnects'> {
   readonly wills: Wills
   readonly presence: Presence
@@ -107,6 +110,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   }
 
   publish(from: Client, message: Message, packetId: number): void {
+    if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId)) return
     if (from.isRepeated) this.parts.births.markDuplicate(message)
     this.#publishing.publish(from, message, packetId)

@@ -127,7 +127,7 @@ export class MemoryGuard {
     this.#slowed.push(client)
   }
 
-  /** Large messages were sent. Their buffers can fill a small limit between two ticks. */
+  /** Large messages were sent or received. Their buffers can fill a small limit between two ticks. */
   countGarbage(bytes: number): void {
     const { gauge } = this.#parts
     this.#garbageBytes += bytes
