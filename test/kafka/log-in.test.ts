@@ -125,7 +125,7 @@ test.each(['authorizePublish', 'authorizeSubscribe'])('the hook %s decides about
 
 test('a large first request is refused before its end if the listener needs a log-in', async () => {
   const client = (await start()).open()
-  const head = Buffer.alloc(200_000)
+  const head = Buffer.alloc(500_000)
   head.writeUInt32BE(900_000)
   client.connection.data(head)
   await expect.poll(() => client.closed, often).toBe(true)

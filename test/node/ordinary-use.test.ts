@@ -127,7 +127,7 @@ describe.each(Object.keys(setUps))('%s, in a container of 128 MiB', (setUp) => {
 
   test.each([
     ['pictures and states', 0, times(60, (at) => (at % 2 ? 3 : 300_000))],
-    ['states behind one large message', 0, [10_000_000, 3, 3]],
+    ['states behind one large message', 0, [6_000_000, 3, 3]],
     ['the messages of a fleet', 0, times(3000, () => 3000)],
     ['pictures with QoS 1', 1, times(65, () => 300_000)],
   ] as const)('a subscriber that pauses for a minute gets all %s', async (_name, qos, sizes) => {

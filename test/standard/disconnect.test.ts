@@ -22,7 +22,7 @@ import {
 
 // Sections 3.14 and 4.13 (5.0), 3.14 and 4.8 (3.1.1): DISCONNECT from either side, and the end of connections.
 
-const limits = { packetBytes: 2000, topicAliases: 3, keepAliveSeconds: 100 }
+const limits = { packetBytes: 2000, topicAliases: 3, keepAliveSeconds: 100, userProperties: 64 }
 
 /** Reasons for which the server sends DISCONNECT, and their codes. */
 type Cause = readonly [reason: number, cause: Uint8Array | ((broker: TestBroker) => unknown)]

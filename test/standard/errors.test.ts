@@ -93,7 +93,7 @@ for (const transport of transports)
       ['5:MQTT-4.13.1-1', '5:MQTT-4.13.2-1', '3.1.1:MQTT-4.8.0-1'],
       `a protocol violation ${state} closes the connection and is logged in one line, over ${transport}`,
       async () => {
-        const broker = await startBroker()
+        const broker = await startBroker({ limits: { packetBytes: 2_000_000 } })
         const otherClient = await join(broker, 'bystander')
         for (const [what, sent, code, reason, clause] of rows) {
           const client = await RawClient.open(broker, 5, transport)

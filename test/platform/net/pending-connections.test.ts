@@ -38,7 +38,7 @@ function setup(most = Infinity, limits: Partial<typeof defaultLimits> = {}) {
       close: (address) => void open.splice(open.indexOf(address), 1),
       settings: {},
     },
-    limits: { ...defaultLimits, ...limits },
+    limits: { ...defaultLimits, packetBytesBeforeConnect: 65_536, ...limits },
     maxSockets: most,
   })
   const accept = (bytes = 0, address?: string): [FakeSocket, PendingConnection | undefined] => {
@@ -131,7 +131,7 @@ test('a reload applies new limits to new connections', async () => {
 test('abuse 1: closes the connection at a declared size above the limit, and at a first byte other than CONNECT', async () => {
   const ours = await makeCertificates()
   const broker = await startBroker({ tls: listenerTls(ours) })
-  for (const first of ['10ffffff7f', '10808004', '3003', '00', '82ff'])
+  for (const first of ['10ffffff7f', '10808018', '3003', '00', '82ff'])
     for (const transport of ['tcp', 'tls'] as const) {
       const plain = await dialed(broker, transport)
       const socket =
