@@ -42,6 +42,20 @@ test('abuse 11: an offline session with a queue belongs to its user on all nodes
   cluster.audit()
 })
 
+test('with takeover, a session and its queue move to a new user on another node', () => {
+  const cluster = new TestCluster(['a', 'b'], { logIns: true, takesOver: true })
+  const before = cluster.client('a', 's', anna)
+  cluster.subscribe(before, 't')
+  before.disconnect()
+  const publisher = cluster.client('a', 'p', { username: 'eve' })
+  cluster.publish(publisher, 't', ['queued'])
+  const after = cluster.client('b', 's', eve)
+  cluster.publish(publisher, 't', ['live'])
+  cluster.until(() => after.received.length === 2)
+  expect([after.present, after.texts]).toEqual([true, ['queued', 'live']])
+  cluster.audit()
+})
+
 test('abuse 11: does not merge sessions of two users that started during a partition', () => {
   const cluster = new TestCluster(['a', 'b', 'c'], { logIns: true, settings: { absentOwner: 'fresh' } })
   const owner = cluster.client('a', 's', anna)

@@ -109,7 +109,10 @@ export class Machine {
       limits: { ...simulatedLimits, ...options.limits },
       ...(options.keeping && { durabilityPolicy: options.keeping }),
       ...(options.logIns && {
-        access: { logIns: { chain: everybody, scram: undefined, separate: false }, audit: undefined },
+        access: {
+          logIns: { chain: everybody, scram: undefined, separate: false, takesOver: options.takesOver === true },
+          audit: undefined,
+        },
         tenants,
       }),
       destinations: options.destinations,

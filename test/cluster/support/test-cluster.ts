@@ -23,6 +23,8 @@ export interface TestClusterOptions {
   readonly keeping?: DurabilityPolicy
   /** Whether clients must log in. All log-ins succeed. */
   readonly logIns?: boolean
+  /** As `auth.sameClientId: takeover`. */
+  readonly takesOver?: boolean
   readonly networkConditions?: NetworkConditions
   /** Maximum bytes of publish frames in transit to a node. */
   readonly creditBytes?: number
