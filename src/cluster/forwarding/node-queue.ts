@@ -44,6 +44,8 @@ interface PendingFence {
 const { prefix } = internalQueues.toNode
 /** Publishers are slowed down while more than this waits in memory for the node. */
 const slowBytes = 4 * 1024 * 1024
+/** Longest pause of the publishers of QoS 0 messages for a congested link. Then their messages are dropped until it has room. */
+const maxPauseMs = 2000
 
 /**
  * All messages for one other node.
@@ -88,6 +90,9 @@ export class NodeQueue implements StreamLink {
   #frames: PublishWriter | undefined = undefined
   /** Publishers whose connections are not read until less waits. */
   readonly #slowed: Connection<Session>[] = []
+  /** Publishers that have sent a QoS 0 message while the link was congested, and when their pause ends. */
+  readonly #paused: Connection<Session>[] = []
+  #pauseEndMs = Infinity
   readonly #fences: PendingFence[] = []
 
   /** @param recovered streams of earlier starts */
@@ -160,9 +165,24 @@ export class NodeQueue implements StreamLink {
   /** Sends the message now, or drops it. */
   sendQos0(message: Message, recipients: PublishRecipients): void {
     const { peers } = this.#context
-    if (!this.linked || peers.congested(this.node)) return void this.droppedQos0++
+    if (!this.linked || (peers.congested(this.node) && !this.#pausePublisher(message))) return void this.droppedQos0++
     this.lastSerial = message.serial
     this.write(message, 0, false, undefined, recipients)
+  }
+
+  /** One large message fills the link, which must not cost the messages behind it. Each publisher may exceed the credit by one. */
+  #pausePublisher(message: Message): boolean {
+    const publisher = (message.publisher as Session | undefined)?.connection
+    const nowMs = this.#context.now()
+    if (publisher === undefined || nowMs >= this.#pauseEndMs) return false
+    this.#pauseEndMs = Math.min(this.#pauseEndMs, nowMs + maxPauseMs)
+    publisher.hold()
+    this.#paused.push(publisher)
+    return true
+  }
+
+  #resumePublishers(): void {
+    for (const publisher of this.#paused.splice(0)) publisher.release()
   }
 
   /**
@@ -232,9 +252,14 @@ export class NodeQueue implements StreamLink {
   pump(): void {
     if (!this.linked) return
     const nowMs = this.#context.now()
+    const endsPause = this.#pauseEndMs !== Infinity && !this.#context.peers.congested(this.node)
     const isDrained = this.streams.every((stream) => stream.pump(nowMs))
     if (isDrained && this.reachable && !this.isStalled) this.storing = false
     this.#update()
+    if (!endsPause) return
+    // After the streams, so that QoS 0 messages cannot take all the credit.
+    this.#pauseEndMs = Infinity
+    this.#resumePublishers()
   }
 
   /** Drops expired messages. */
@@ -304,6 +329,7 @@ export class NodeQueue implements StreamLink {
   }
 
   tick(): void {
+    if (this.#context.now() >= this.#pauseEndMs) this.#resumePublishers()
     this.#updateReachable()
     // No acknowledgement comes that would send the waiting messages.
     if (this.isStalled) this.pump()

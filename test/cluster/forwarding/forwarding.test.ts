@@ -190,13 +190,23 @@ describe.each(ways)('on $stores', (habits) => {
   })
 })
 
-test('drops and counts QoS 0 on a slow link', () => {
+test.each([
+  [1000, ['0', '1', '2', 'later'], 0],
+  [3000, ['0', 'later'], 2],
+])('a link that is congested for %i ms pauses a publisher of QoS 0, and then drops', (ms, texts, dropped) => {
   const network = new ForwardingNetwork(['a', 'b'])
-  network.subscribe(network.client('b', 's'), 't')
-  network.node('a').links.get('b')!.congested = true
-  network.client('a', 'p').publish('t', 'x', 0)
-  network.run(10)
-  expect(network.node('a').forwarding.queueTo('b').droppedQos0).toBe(1)
+  const subscriber = network.client('b', 's')
+  network.subscribe(subscriber, 't')
+  const { links, forwarding } = network.node('a')
+  const publisher = network.client('a', 'p')
+  links.get('b')!.congested = true
+  for (const text of numbers(3)) publisher.publish('t', text, 0)
+  network.run(ms)
+  links.get('b')!.congested = false
+  forwarding.uncongested('b')
+  publisher.publish('t', 'later', 0)
+  network.run(100)
+  expect([subscriber.texts, forwarding.queueTo('b').droppedQos0]).toEqual([texts, dropped])
 })
 
 describe('acknowledgements', () => {
