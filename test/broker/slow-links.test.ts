@@ -24,7 +24,7 @@ test.each([
 
 /** A subscriber whose socket takes none of these messages. */
 function congested(qos: 1 | 2, sizes: number[]) {
-  const server = new InProcessBroker()
+  const server = new InProcessBroker({ limits: { stallSeconds: 30 } })
   const slow = server.client('slow').subscribe('a', qos)
   const other = server.client('other').subscribe('command')
   slow.discardPackets()

@@ -25,7 +25,7 @@ const destinations = new Map<string, Definition>([
 ])
 
 async function start(options: JoinOptions = {}, hooks: Hooks = {}) {
-  const broker = await startBroker({ config: { destinations }, hooks })
+  const broker = await startBroker({ config: { destinations }, hooks, limits: { packetBytes: 2_000_000 } })
   const other = await Client.join(broker)
   const own = await Client.join(broker, 5, { reconnectPeriod: 5, ...options })
   const publish = (...payloads: string[]) =>

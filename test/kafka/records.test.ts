@@ -103,13 +103,13 @@ describe('Produce', () => {
     ['invalidRecord', encodeBatch([{ value: '' }, { value: 'v'.repeat(11) }])],
     ['notEnoughReplicas', numbered(2)],
   ] as const)('refuses a whole batch with %s', (error, batch) => {
-    const { client, server } = start({}, { limits: { payloadBytes: 10 } })
+    const { client, server } = start({}, { limits: { payloadBytes: 10, userPropertyBytes: 8192 } })
     expect(produced(client, batch).errorCode).toBe(ErrorCode[error])
     expect(server.destination.messages).toBe(0)
   })
 
   test('a request may have more than one packet, as those of Sarama and KafkaJS do', () => {
-    const { client, server } = start()
+    const { client, server } = start({}, { limits: { packetBytes: 2_000_000 } })
     const batch = encodeBatch(Array.from({ length: 5 }, () => ({ value: 'v'.repeat(1e6) })))
     expect([produced(client, batch).errorCode, server.destination.messages]).toEqual([ErrorCode.none, 5])
     server.broker.parts.turn.input.maxBytes = 16e6
@@ -118,7 +118,8 @@ describe('Produce', () => {
 
   test('closes the connection if records expand too much', () => {
     const batch = encodeBatch(values(1), { attributes: 1, transform: () => gzipSync(Buffer.alloc(17e6), { level: 1 }) })
-    expect(() => produced(start().client, batch)).toThrow('closed')
+    const { client } = start({}, { limits: { packetBytes: 2_000_000 } })
+    expect(() => produced(client, batch)).toThrow('closed')
   })
 
   test('batches in flight behind one that a move has refused get the same error', () => {

@@ -119,7 +119,7 @@ describe('abuse 26: WebSocket', () => {
   })
 
   test('limits fragmented messages: to 64 KiB before CONNECT, then to the maximum packet size', async () => {
-    const broker = await startBroker()
+    const broker = await startBroker({ limits: { packetBytesBeforeConnect: 65_536, packetBytes: 2_000_000 } })
     for (const before of [Buffer.alloc(0), frame(connectBytes)]) {
       const socket = await dialed(broker, 'ws')
       socket.write(
