@@ -114,7 +114,11 @@ export class KafkaLogIns {
     const mechanisms = this.#broker.peers.authentication.offersScram(peer) ? ['PLAIN', scramMethod] : ['PLAIN']
     if (peer.state !== 'opened' || this.#exchanges.has(peer))
       return respond({ errorCode: ErrorCode.illegalSaslState, mechanisms })
-    if (!mechanisms.includes(mechanism)) return respond({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms })
+    if (!mechanisms.includes(mechanism)) {
+      const message = `the SASL mechanism "${mechanism}" is not one of ${mechanisms.join(', ')}`
+      this.#broker.parts.refusals.logIn(peer, { reason: Reason.badAuthenticationMethod, message })
+      return respond({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms })
+    }
     this.#exchanges.set(peer, { mechanism, isBare: version === 0 })
     respond({ errorCode: ErrorCode.none, mechanisms })
   }

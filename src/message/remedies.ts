@@ -27,7 +27,8 @@ export const remedies = {
   clientIdBytes: raise('limits.clientIdBytes'),
   requiredClientId: 'give the client an id, or turn listeners.requireClientId off',
   userAsClientId: 'give the client a user name, or turn listeners.userNameAsClientId off',
-  foreignSession: 'delete the old session with godwit sessions rm CLIENT, or set auth.sameClientId to separate',
+  foreignSession:
+    'delete the old session with godwit sessions rm CLIENT, or set auth.sameClientId to takeover or separate',
   kicked: 'an operator has ended the connection with godwit sessions kick; the client can connect again',
   // Permissions.
   publish: allow('publish'),

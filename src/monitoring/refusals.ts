@@ -69,6 +69,11 @@ export class Refusals {
     return report
   }
 
+  /** A log-in is refused, but the connection stays open for another attempt. */
+  logIn(peer: Peer, refusal: Refusal): void {
+    this.#connect(this.#partyOf(peer), refusal)
+  }
+
   subscription(peer: Peer, filter: string, refusal: Refusal): void {
     const report = reportOf(this.#partyOf(peer), refusal, 'SUBSCRIBE', filter)
     this.#parts.events.refused(report, refusal.message)
@@ -109,7 +114,7 @@ export class Refusals {
     const { client, tenant = '', remote = '', topic = '', detail } = report
     const who = client === '' ? remote.slice(0, remote.lastIndexOf(':')) : `${tenant}\0${client}`
     const write = (more: object): void => {
-      const { detail: _, ...fields } = report
+      const { detail: _detail, ...fields } = report
       this.#parts.log[logLevels.get(reason) ?? 'warn'](
         { ...fields, clause, reason: reasonName(reason), ...more },
         detail,

@@ -185,6 +185,8 @@ test('long requests of many connections take turns, and a short one passes them'
 })
 
 test('SCRAM is not offered unless it is enabled', () => {
-  const answer = start().client.call(saslHandshake, { mechanism: 'SCRAM-SHA-256' })
+  const { server, client } = start()
+  const answer = client.call(saslHandshake, { mechanism: 'SCRAM-SHA-256' })
   expect(answer).toEqual({ errorCode: ErrorCode.unsupportedSaslMechanism, mechanisms: ['PLAIN'] })
+  expect(server.log).toMatchObject([{ fields: { remedy: expect.stringContaining('auth.scram') as string } }])
 })
