@@ -109,7 +109,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   ),
   clientQueueBytes: size(1, tebibyte).describe('`maxBytes` of a queue or stream that a client creates by subscribing.'),
   unusedSeconds: duration(0, 4_294_967_295).describe(
-    'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never.',
+    'Time after which a queue, stream or consumer group that a client has created is deleted if nobody reads it. 0: never. Kafka topics are never deleted.',
   ),
   sourceDiskPercent: wholeNumber(1, 100).describe(
     'How much all queues and streams together may take of the disk space that other data leaves.',

@@ -1,6 +1,5 @@
 import { MqttError, Reason } from './reason.ts'
-import { checkText, readText } from './text.ts'
-import { asBuffer } from './bytes.ts'
+import { checkText, readText, shownText } from './text.ts'
 
 /** Reads the fields of a packet. Each method throws MqttError 0x81 when the packet is too short. */
 export class ByteReader {
@@ -61,7 +60,7 @@ export class ByteReader {
     try {
       return readText(this.bytes, start, this.at)
     } catch (error) {
-      const topic = asBuffer(this.bytes).toString('utf8', start, this.at)
+      const topic = shownText(this.bytes.subarray(start, this.at))
       throw error instanceof MqttError ? error.with({ topic }) : error
     }
   }

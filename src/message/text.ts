@@ -1,5 +1,5 @@
 import { asBuffer } from './bytes.ts'
-import { MqttError, Reason } from './reason.ts'
+import { MqttError, Reason, orRefusal } from './reason.ts'
 
 /**
  * Decodes a name (topic, client id, user name) in `bytes[start, end)`: well-formed UTF-8 without U+0000 (MQTT 5.0,
@@ -22,6 +22,18 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
   }
   return text
 }
+
+/** A string for the log. If MQTT forbids it, each byte that is not printable ASCII is written as `\xNN`. */
+export function shownText(bytes: Uint8Array): string {
+  const text = orRefusal(() => readText(bytes, 0, bytes.length))
+  if (typeof text === 'string') return text
+  const escape = (char: string): string => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`
+  return asBuffer(bytes)
+    .toString('latin1', 0, maxShownBytes)
+    .replace(/[^ -~]/g, escape)
+}
+
+const maxShownBytes = 500
 
 /** Decodes `bytes[start, end)`, which has only ASCII characters. */
 export function asciiText(bytes: Uint8Array, start: number, end: number): string {

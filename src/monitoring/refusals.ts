@@ -8,6 +8,7 @@ import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { type EventLog, maxText, type RefusalReport } from './events.ts'
+import { isMqttClient } from '../clients/client.ts'
 
 interface RefusalParts {
   readonly log: Log
@@ -36,8 +37,8 @@ const logLevels = new Map<Reason, keyof Log>([
 ])
 
 /**
- * Reports each refusal, and each disconnect by the broker, with the same fields to the log and to `godwit events`. The log has a
- * repeated refusal once a minute.
+ * Reports each refusal, and each disconnect by the broker, with the same fields to the log and to `godwit events`. Each MQTT
+ * connection that ends with an error has a line, because programs such as fail2ban count them. Other repetitions have one a minute.
  */
 export class Refusals {
   readonly #parts: RefusalParts
@@ -53,7 +54,7 @@ export class Refusals {
 
   /** A listener has closed a socket that has not sent CONNECT. */
   socket(remote: string, refusal: Refusal): void {
-    this.#connect({ client: '', remote }, refusal)
+    this.#connect({ client: '', remote }, refusal, this.#connectionLog)
   }
 
   /**
@@ -63,15 +64,16 @@ export class Refusals {
   closed(peer: Peer, error: Error | undefined): RefusalReport | undefined {
     const refusal = refusalOf(error)
     if (refusal === undefined) return undefined
-    if (peer.session === undefined) return void this.#connect(this.#partyOf(peer), refusal)
+    const throttle = error instanceof MqttError && speaksMqtt(peer, error) ? undefined : this.#connectionLog
+    if (peer.session === undefined) return void this.#connect(this.#partyOf(peer), refusal, throttle)
     const report = reportOf(this.#partyOf(peer), refusal)
-    this.#log(this.#connectionLog, report, refusal)
+    this.#log(throttle, report, refusal)
     return report
   }
 
   /** A log-in is refused, but the connection stays open for another attempt. */
   logIn(peer: Peer, refusal: Refusal): void {
-    this.#connect(this.#partyOf(peer), refusal)
+    this.#connect(this.#partyOf(peer), refusal, this.#connectionLog)
   }
 
   subscription(peer: Peer, filter: string, refusal: Refusal): void {
@@ -96,11 +98,11 @@ export class Refusals {
     this.#log(this.#packetLog, report, refusal)
   }
 
-  #connect(party: Party, refusal: Refusal): void {
+  #connect(party: Party, refusal: Refusal, throttle: LogThrottle | undefined): void {
     const report = reportOf(party, refusal, 'CONNECT')
     const name = reasonName(refusal.reason)
     this.#parts.events.refused(report, refusal.message === name ? name : `${name}: ${refusal.message}`)
-    this.#log(this.#connectionLog, report, refusal)
+    this.#log(throttle, report, refusal)
   }
 
   /** The name of an unknown user is left out, because it may be a mistyped password. */
@@ -110,7 +112,7 @@ export class Refusals {
     return { client: clientId, user: isKnown ? username : undefined, tenant: topicPrefix?.tenant, remote }
   }
 
-  #log(throttle: LogThrottle, report: RefusalReport, { reason, clause }: Refusal): void {
+  #log(throttle: LogThrottle | undefined, report: RefusalReport, { reason, clause }: Refusal): void {
     const { client, tenant = '', remote = '', topic = '', detail } = report
     const who = client === '' ? remote.slice(0, remote.lastIndexOf(':')) : `${tenant}\0${client}`
     const write = (more: object): void => {
@@ -120,8 +122,14 @@ export class Refusals {
         detail,
       )
     }
-    throttle.log(`${who}\0${topic}\0${detail}`, write, who)
+    if (throttle === undefined) write({})
+    else throttle.log(`${who}\0${topic}\0${detail}`, write, who)
   }
+}
+
+/** Kafka's clients, and clients on a listener of another protocol, try again several times a second. */
+function speaksMqtt(peer: Peer, { clause }: MqttError): boolean {
+  return isMqttClient(peer) && clause !== 'MQTT-3.1.0-1'
 }
 
 /** Undefined: the client or the network has ended the connection. */

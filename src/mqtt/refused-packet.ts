@@ -1,7 +1,7 @@
-import { asBuffer } from '../message/bytes.ts'
 import { ByteReader } from '../message/reader.ts'
 import { MqttError, orRefusal, Reason } from '../message/reason.ts'
 import { remedies } from '../message/remedies.ts'
+import { shownText } from '../message/text.ts'
 
 /** @param length the remaining length in the packet's header */
 export function packetTooLarge(length: number, limit: number, isConnected: boolean): MqttError {
@@ -45,5 +45,5 @@ function clientIdOf(reader: ByteReader): string {
 }
 
 function uncheckedText(reader: ByteReader): string {
-  return asBuffer(reader.binary()).toString()
+  return shownText(reader.binary())
 }

@@ -54,7 +54,7 @@ const scenarios: readonly Scenario[] = [
     name: 'a control character in a topic',
     reason: 'malformedPacket',
     cause: (server) => lamp(server).publish('a\u001b[2J'),
-    topic: 'a\u001b[2J',
+    topic: 'a\\x1b[2J',
     detail: 'U+001b',
     remedy: 'godwit trace',
   },
@@ -62,7 +62,7 @@ const scenarios: readonly Scenario[] = [
     name: 'a control character in a filter',
     reason: 'malformedPacket',
     cause: (server) => lamp(server).subscribe('a\r'),
-    topic: 'a\r',
+    topic: 'a\\x0d',
     detail: 'U+000d',
     remedy: 'godwit trace',
   },
@@ -319,7 +319,7 @@ describe('the log and the events give the client, the user, the topic, the cause
   test.each(scenarios)('$name', ({ reason, options, cause, topic, detail, remedy, hasUser = true }) => {
     const server = new InProcessBroker(options)
     cause(server)
-    const user = hasUser ? expect.stringMatching(/^ann+…?$/) : undefined
+    const user: unknown = hasUser ? expect.stringMatching(/^ann+…?$/) : undefined
     const expected = { client: 'lamp', user, topic, remedy: containing(remedy) }
     const lines = server.log.filter(({ fields }) => 'remedy' in fields)
     expect(lines).toMatchObject([{ fields: { ...expected, reason }, message: containing(detail) }])
