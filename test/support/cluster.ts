@@ -29,12 +29,16 @@ export class Cluster {
     this.nodes = nodes
   }
 
-  /** Creates a cluster identity and starts the nodes. Resolves when all of them are connected. */
+  /**
+   * Creates a cluster identity and starts the nodes. Resolves when all of them are connected.
+   * @param limits the variables that set limits; empty: the nodes have the default limits
+   */
   static async start(
     names: readonly string[],
     placeOf: (name: string) => NodeLocation = () => here,
     flags: readonly string[] = [],
     env: Readonly<Record<string, string>> = {},
+    limits: Readonly<Record<string, string>> = largeQueueEnv,
   ): Promise<Cluster> {
     const folder = temporary()
     const identity = join(folder, 'identity')
@@ -43,9 +47,7 @@ export class Cluster {
     for (const name of names) {
       const place = placeOf(name)
       const [link, client] = [await freePort(), await freePort()]
-      nodes.push(
-        new Node(name, place, { link, client }, join(folder, name), identity, flags, { ...largeQueueEnv, ...env }),
-      )
+      nodes.push(new Node(name, place, { link, client }, join(folder, name), identity, flags, { ...limits, ...env }))
     }
     for (const node of nodes) node.seeds = nodes.filter((other) => other !== node).map(({ linkAddress }) => linkAddress)
     const cluster = new Cluster(nodes)
