@@ -297,7 +297,9 @@ export class MessageReader {
    * @param isImmutable the buffer never changes, so a payload that fills most of it needs no copy
    */
   message(topics: TopicTable, offsetMs: number, isImmutable = false): Message {
-    const message = this.#message(topics, offsetMs, undefined)
+    // Another node retains a message that has waited for it, and needs the publisher for No Local and to recognise a will.
+    const hasPublisher = this.#stampAt >= 0 && this.#publisherStart >= 0 && this.#publisherEnd > this.#publisherStart
+    const message = this.#message(topics, offsetMs, hasPublisher ? this.#publisherOfRetained() : undefined)
     if (this.#originAt >= 0) this.#readOrigin(message)
     if (this.#senderEnd > this.#ownerEnd)
       message.sender = this.#reader.buffer.toString('utf8', this.#ownerEnd + 1, this.#senderEnd)
@@ -315,12 +317,12 @@ export class MessageReader {
 
   /** The retained message: a copy, with the client id of its publisher. */
   retained(topics: TopicTable, offsetMs: number): Message {
-    const { buffer } = this.#reader
-    const publisher =
-      this.#publisherStart < 0
-        ? undefined
-        : { clientId: buffer.toString('utf8', this.#publisherStart, this.#publisherEnd) }
-    return this.#message(topics, offsetMs, publisher).keep()
+    return this.#message(topics, offsetMs, this.#publisherOfRetained()).keep()
+  }
+
+  #publisherOfRetained(): { readonly clientId: string } | undefined {
+    if (this.#publisherStart < 0) return undefined
+    return { clientId: this.#reader.buffer.toString('utf8', this.#publisherStart, this.#publisherEnd) }
   }
 
   /**
