@@ -176,6 +176,7 @@ export class ClusterNode implements Cluster {
       forwarding: this.forwarding,
       broker: () => this.broker,
       isMember: (other) => this.isMember(other),
+      isCopying: () => this.retained.isCopying(),
     })
     this.handover = this.#createHandover()
     this.onDrain(this.handover.relay)

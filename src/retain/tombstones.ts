@@ -1,6 +1,6 @@
 import { Message } from '../message/message.ts'
 import type { Stamp } from '../message/stamp.ts'
-import type { Topic } from '../message/topic.ts'
+import type { QoS, Topic } from '../message/topic.ts'
 import { ExpiryHeap, type HeapItem } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
 import { tenantNameOf } from './owners.ts'
@@ -28,8 +28,8 @@ export class Tombstone implements HeapItem {
 }
 
 /** An empty message, which clears a topic. Without a stamp it leaves no tombstone. */
-export function clearingMessage(topic: Topic, stamp: Stamp | undefined): Message {
-  const message = new Message(topic, 0, true, emptyPayload)
+export function clearingMessage(topic: Topic, stamp: Stamp | undefined, qos: QoS = 0): Message {
+  const message = new Message(topic, qos, true, emptyPayload)
   message.stamp = stamp
   return message.keep()
 }

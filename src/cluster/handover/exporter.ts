@@ -253,12 +253,14 @@ export class SessionExporter {
     if (!exported.isOffer && this.#context.parts.nodes.isAnyRedialled) return this.cancel(exported)
     exported.state.advance('fence')
     const unreachable = this.#context.unreachable()
-    this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) => {
+    const ended = (fenced: boolean): void => {
       if (this.find(exported.to, exported.id) !== exported) return
       if (!fenced || this.#cannotRecord(exported.session)) return this.cancel(exported)
-      this.#context.parts.corrections.leaves(exported.session)
       exported.fenced(unreachable, [...new Set([...uninformed, ...this.#context.stalledNodes()])])
-    })
+    }
+    this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) =>
+      fenced ? this.#context.parts.corrections.beforeMove(exported.session, () => ended(true)) : ended(false),
+    )
   }
 
   /** The part of a session that a node has which claims it. Later messages for shared subscriptions are not in that part. */

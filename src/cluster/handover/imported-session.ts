@@ -90,6 +90,8 @@ class PartialSession extends InternalSession {
 export class ImportedSession {
   readonly session: Session
   readonly partial: InternalSession
+  /** The messages with the retain flag that `merge` has appended. */
+  readonly appendedRetained: Message[] = []
   readonly #buffer: ImportBuffer
   readonly #tree: SubscriptionTree<LocalSubscriber>
   readonly #snapshot: SessionSnapshot
@@ -145,6 +147,7 @@ export class ImportedSession {
       if (serial !== 0 && (this.#received.inRanges(origin, serial) || !this.#received.add(origin, serial, false)))
         continue
       this.#noteUpdate(message)
+      if (message.retain) this.appendedRetained.push(message)
       session.importMessage(seq++, flags, message, { subscriptionIds }, this.#snapshot.perhapsSent)
     }
     this.#resumeFeeds()

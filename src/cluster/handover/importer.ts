@@ -278,7 +278,9 @@ export class SessionImporter {
     this.#context.heldIds.imported(session, pending.heldIds)
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
-    this.#context.parts.corrections.interests.arrived(session, pending.from)
+    const { corrections } = this.#context.parts
+    corrections.interests.arrived(session, pending.from)
+    for (const message of imported.appendedRetained) corrections.merged(session, message)
     this.#filterDuplicates(pending, imported, session, unreachable, unfenced)
     this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
   }

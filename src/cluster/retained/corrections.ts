@@ -1,8 +1,9 @@
 import type { BrokerSide } from '../../cluster-port/cluster-port.ts'
 import type { Clock } from '../../host.ts'
-import { Message } from '../../message/message.ts'
+import type { Message } from '../../message/message.ts'
 import { isNewer, type Stamp } from '../../message/stamp.ts'
 import type { Topic } from '../../message/topic.ts'
+import { clearingMessage } from '../../retain/tombstones.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
@@ -19,6 +20,8 @@ export interface CorrectionParts {
   readonly forwarding: Pick<Forwarding, 'fence'>
   /** False for this node. */
   readonly isMember: (node: NodeId) => boolean
+  /** See `Cluster.retained.isCopying`. */
+  readonly isCopying: () => boolean
 }
 
 /** What a session is owed. */
@@ -40,10 +43,19 @@ interface Correction {
   state: 'unfenced' | 'fencing' | 'fenced'
 }
 
+interface WaitingMove {
+  readonly session: Session
+  readonly then: () => void
+  readonly deadlineMs: number
+}
+
 /** How long a correction waits for a forwarded copy that may wait on an unreachable node. A node that has just started needs its links. */
 const patienceMs = 5000
+/** The longest delay of a move, during which the client waits for CONNACK. */
+const moveWaitMs = 1000
+/** A subscriber that does not read can hold up a correction for each retained topic. */
+const correctionsPerTick = 2000
 const repeat: OwedCopy = { isRepeat: true, isInitial: false }
-const noBytes = new Uint8Array(0)
 
 /**
  * Sends the retained message of a topic to the subscribers whose last message on it is another one. That has two causes:
@@ -66,6 +78,11 @@ export class RetainedCorrections {
   readonly #corrections = new Map<string, Correction>()
   /** Those that have changed in this turn. */
   readonly #changed = new Set<Correction>()
+  /** Where the next tick continues. */
+  #round: Iterator<Correction, void> = this.#corrections.values()
+  /** Sessions that have ever had a correction. The move of any other one needs no search. */
+  readonly #corrected = new WeakSet<Session>()
+  readonly #moves = new Set<WaitingMove>()
 
   constructor(parts: CorrectionParts) {
     this.#parts = parts
@@ -95,7 +112,7 @@ export class RetainedCorrections {
       const need = this.interests.needOf(subscriber, name, stamp)
       if (need === 'none') continue
       const owed = { isRepeat: need === 'unsure', isInitial: subscriber.awaitsRetained(name) }
-      this.#correctionOf(topic, stamp).sessions.set(subscriber, owed)
+      this.#owe(subscriber, topic, stamp, owed)
     }
   }
 
@@ -114,7 +131,7 @@ export class RetainedCorrections {
     for (const [session, { isInitial }] of sessions) if (!isInitial) sessions.set(session, repeat)
   }
 
-  /** One session gets a message from its queue on another node. */
+  /** One session gets a message that was queued for it on another node, or while it moved. */
   merged(session: Session, { topic, stamp }: Message): void {
     if (stamp === undefined || !this.#isClient(session)) return
     const current = this.#parts.broker().retained.stampOf(topic.name)
@@ -123,16 +140,39 @@ export class RetainedCorrections {
     if (isNewer(stamp, current)) this.interests.receivedAhead(session, topic.name, stamp)
   }
 
-  /** The session moves to another node, so its corrections cannot wait any longer. */
-  leaves(session: Session): void {
-    // While the fence is under way, the forwarded copy is on its way to the other node.
-    for (const correction of this.#corrections.values())
-      if (correction.state !== 'fencing' && correction.sessions.has(session)) this.#send(correction, session)
+  /**
+   * The other node cannot tell what a session has missed here. So a move waits briefly for what this node is about to learn.
+   * @param then completes the move; called at once if nothing is awaited
+   */
+  beforeMove(session: Session, then: () => void): void {
+    const move = { session, then, deadlineMs: this.#parts.clock.now() + moveWaitMs }
+    if (!this.#tryMove(move)) this.#moves.add(move)
+  }
+
+  #tryMove({ session, then, deadlineMs }: WaitingMove): boolean {
+    const { clock, isCopying } = this.#parts
+    const all = this.#corrected.has(session) ? [...this.#corrections.values()] : []
+    const owed = all.filter(({ sessions }) => sessions.has(session))
+    const isAwaited = (correction: Correction): boolean =>
+      correction.state === 'fencing' || this.#changed.has(correction)
+    const waits = owed.some(isAwaited) || (session.subscriptions.size > 0 && this.#isClient(session) && isCopying())
+    if (waits && clock.now() < deadlineMs) return false
+    for (const correction of owed) this.#send(correction, session)
+    then()
+    return true
   }
 
   /** Repeats fences that have failed, and continues with sessions that were busy. */
   tick(): void {
-    if (this.#corrections.size > 0) this.#advance([...this.#corrections.values()])
+    const next: Correction[] = []
+    while (next.length < correctionsPerTick) {
+      const { done, value } = this.#round.next()
+      if (done === true) break
+      next.push(value)
+    }
+    if (next.length < correctionsPerTick) this.#round = this.#corrections.values()
+    this.#advance(next)
+    for (const move of this.#moves) if (this.#tryMove(move)) this.#moves.delete(move)
   }
 
   #isClient(subscriber: LocalSubscriber): subscriber is Session {
@@ -140,22 +180,21 @@ export class RetainedCorrections {
   }
 
   #repeatFor(session: Session, topic: Topic, current: Stamp): void {
-    if (!this.interests.wants(session, topic.name)) return
-    const { sessions } = this.#correctionOf(topic, current)
-    if (!sessions.has(session)) sessions.set(session, repeat)
+    if (this.interests.wants(session, topic.name)) this.#owe(session, topic, current, repeat)
   }
 
   /** Nothing is sent before the end of the turn, because the record of a message may be open. */
-  #correctionOf(topic: Topic, stamp: Stamp): Correction {
+  #owe(session: Session, topic: Topic, stamp: Stamp, owed: OwedCopy): void {
     const { clock } = this.#parts
     let correction = this.#corrections.get(topic.name)
     if (correction === undefined) {
       correction = { topic, stamp, sinceMs: clock.now(), sessions: new Map(), state: 'unfenced' }
       this.#corrections.set(topic.name, correction)
     }
+    if (!correction.sessions.has(session)) correction.sessions.set(session, owed)
+    this.#corrected.add(session)
     if (this.#changed.size === 0) clock.endOfTurn(() => this.#advanceChanged())
     this.#changed.add(correction)
-    return correction
   }
 
   #advanceChanged(): void {
@@ -202,7 +241,7 @@ export class RetainedCorrections {
     if (sessions.size === 0) this.#corrections.delete(topic.name)
   }
 
-  /** False: the session must wait until it is certain that no other copy comes. */
+  /** False: the session must wait, for its queue or until it is certain that no other copy comes. */
   #serve(correction: Correction, message: Message, all: Delivery<LocalSubscriber>): boolean {
     const { store } = this.#parts
     const session = all.subscriber as Session
@@ -210,11 +249,14 @@ export class RetainedCorrections {
     // No Local compares client ids [MQTT-3.8.3-3].
     const delivery = publisherOf(message) === session.clientId ? all.own : all
     if (delivery === undefined) return true
+    const isQueued = message.qos > 0 && delivery.qos > 0
+    // A copy with QoS 0 would overtake the older message in the queue.
+    if (!isQueued && session.online && (session.outbox?.waiting ?? 0) > 0) return false
     const mayBeSecond = isRepeat || !isSettled(correction, session)
     if (mayBeSecond && !allowsSecondCopy(session, message, delivery)) return isRepeat
     // The flag tells a second copy with QoS 1 from a new message. Otherwise it is set as for a forwarded message [MQTT-3.3.1-12],
     // because Home Assistant ignores all but the first message of a topic that has it.
-    const isMarked = mayBeSecond && message.qos > 0 && delivery.qos > 0
+    const isMarked = mayBeSecond && isQueued
     const retain = delivery.retainAsPublished || isMarked || (isInitial && message.payloadLength > 0)
     message.persistent = store.hasDisk && !store.full
     this.#parts.broker().sessions.ledger.topics.of(correction.topic).copies++
@@ -225,8 +267,9 @@ export class RetainedCorrections {
   /** The message of a topic, or an empty one if it was cleared. Undefined: it has expired. */
   #current(topic: Topic): Message | undefined {
     const { retained } = this.#parts.broker()
+    const tombstone = retained.tombstone(topic.name)
     // A tombstone does not keep the QoS of the empty message. With QoS 0, it would not be queued.
-    if (retained.tombstone(topic.name)?.expired === false) return new Message(topic, 1, true, noBytes)
+    if (tombstone?.expired === false) return clearingMessage(topic, tombstone.stamp, 1)
     const message = retained.get(topic.name)
     return message !== undefined && message.expiresAtMs > this.#parts.clock.now() ? message : undefined
   }
@@ -237,10 +280,10 @@ function isSettled({ state }: Correction, session: Session): boolean {
   return state === 'fenced' && session.deliveryFilter === undefined
 }
 
-/** A copy with QoS 0 would overtake the queue or be dropped, and many with QoS 1 would fill the queue. */
+/** Corrections wait for a slow client, because they have no publisher to slow down. */
 function isBusy({ connection, outbox }: Session): boolean {
   if (connection === undefined) return false
-  return connection.state !== 'connected' || connection.sender.congested || (outbox?.waiting ?? 0) > 0
+  return connection.state !== 'connected' || connection.sender.congested || outbox?.halfEmpty === false
 }
 
 /** A deletion may have had QoS 2. */
