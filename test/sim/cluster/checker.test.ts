@@ -14,6 +14,7 @@ function check(sessionCount: number, copies: number): void {
   for (let count = 0; count < copies; count++) session.deliveries.push({ publication, topic: 't', qos: 2, seq: 3 })
   const simulation = (client.simulation = {
     history: { sessions: [session], publications: [publication] },
+    clients: [],
     sessions: { hadTwo: () => sessionCount > 1, count: () => sessionCount },
     losses: { broughtBack: new Set(), had: () => false },
     hasSkew: true,

@@ -1,6 +1,7 @@
 import type { Delivery, SubscriptionHistory, SessionHistory, Publication } from './history.ts'
 import { isShared, matches } from './history.ts'
 import { persistentSeconds } from './client.ts'
+import { checkRetainedAtSubscribers } from './retained-checker.ts'
 import type { ClusterSimulation } from './simulation.ts'
 
 /** Expiry counts in seconds and restarts on each hop, which takes some time. */
@@ -27,6 +28,7 @@ export class Checker {
     for (const session of sessions) {
       this.#explained(session)
       this.#once(session)
+      this.#retainedOnce(session)
       this.#inOrder(session)
     }
     for (const publication of publications) {
@@ -34,6 +36,7 @@ export class Checker {
       else this.#reached(publication)
     }
     this.#checkRetained()
+    checkRetainedAtSubscribers(this.#simulation)
   }
 
   /** No client may receive a message without a subscription, or a discarded will. */
@@ -87,6 +90,25 @@ export class Checker {
         this.#simulation.crashes > 0 || this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
       if (!isResent && fresh > most * (publication.qos === 1 ? publication.sends : 1))
         this.#fail('MQTT-3.3.1-1', `${about(session, publication)} came ${fresh} times without DUP`)
+    }
+  }
+
+  /** A retained QoS 2 message arrives once, and once more for each SUBSCRIBE that may have found it. */
+  #retainedOnce(session: SessionHistory): void {
+    const exact = session.deliveries.filter(({ qos, repeated, topic }) => qos === 2 && !repeated && !isShared(topic))
+    const subscriptions = new Set(
+      this.#simulation.history.sessions.flatMap((one) => (one.client === session.client ? one.subscriptions : [])),
+    )
+    for (const publication of new Set(exact.map((copy) => copy.publication))) {
+      if (publication?.retain !== true) continue
+      const all = exact.filter((copy) => copy.publication === publication)
+      const asked = [...subscriptions].filter(
+        ({ asksRetained, certainFrom, filter }) =>
+          asksRetained && certainFrom > publication.sentSeq && matches(filter, publication.topic),
+      )
+      const most = this.#mostPublished(publication) * this.#mostDelivered(session, publication, all.at(-1)!)
+      if (all.length > most + asked.length)
+        this.#fail('retained twice', `${about(session, publication)} came ${all.length} times`)
     }
   }
 

@@ -177,6 +177,8 @@ export class SimulatedClient implements WireEvents {
     const subscription: SubscriptionHistory = {
       ...{ session, name, filter: filter ?? name, group, qos, home: node, informed: new Set<NodeId>() },
       ...{ maybeFrom: simulation.time.seq, certainFrom: Infinity, certainTo: Infinity, overFrom: Infinity },
+      asksRetained: bringsRetained || this.options.version < 5,
+      wire: this.wire,
     }
     session.subscriptions.push(subscription)
     // The client has come back to a session that its clean start has not reached yet.

@@ -11,3 +11,7 @@ searchSeeds('a cluster loses no acknowledged message', [50, 50, 2000], (seed, pr
   const hash = runSeed(seed, print)
   if (seed % repeatsEvery === 0) expect(runSeed(seed), 'the traffic of a second run').toBe(hash)
 })
+
+searchSeeds('subscribers end with the retained messages', [10, 30, 1000], (seed, print) =>
+  runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
+)

@@ -2,6 +2,7 @@ import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { naiveMatches } from '../../routing/naive.ts'
 import { payloadOf } from '../publication.ts'
 import type { SimulatedClock } from '../clock.ts'
+import type { Wire } from '../wire.ts'
 import type { SimulatedClient } from './client.ts'
 
 /** The options of a message to publish. */
@@ -66,6 +67,10 @@ export interface SubscriptionHistory {
   readonly filter: string
   readonly group: string | undefined
   readonly qos: 0 | 1 | 2
+  /** False: retain handling 2. */
+  readonly asksRetained: boolean
+  /** The connection of the SUBSCRIBE. */
+  readonly wire: Wire | undefined
   readonly maybeFrom: number
   /** The event at which SUBACK arrived. */
   certainFrom: number

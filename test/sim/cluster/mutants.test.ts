@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { SessionMerger } from '../../../src/cluster/handover/merger.ts'
+import { RetainedCorrections } from '../../../src/cluster/retained/corrections.ts'
 import { Link } from '../../../src/cluster/transport/link.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
 import { patch, searchFailure, skipSyncs } from '../patch.ts'
@@ -57,6 +58,32 @@ const mutants: readonly (readonly [
             onState.call(this, offer, { ...state, subscriptions: [] })
           },
       ),
+  ],
+  [
+    'subscribers do not get a retained message that is only replicated',
+    /old state: .* never got/,
+    { retains: 60, subscribe: 25, partition: 4 },
+    () => patch(RetainedCorrections.prototype, 'missed', () => () => {}),
+  ],
+  [
+    'the retained message does not follow an older one',
+    /old state: .* after/,
+    { retains: 60, subscribe: 25, partition: 4 },
+    () =>
+      patch(
+        RetainedCorrections.prototype,
+        'forwarded',
+        () =>
+          function (this: RetainedCorrections, { topic }) {
+            this.cancel(topic.name)
+          },
+      ),
+  ],
+  [
+    'a forwarded copy does not replace the correction',
+    /retained twice|exactly once/,
+    { retains: 60, subscribe: 25, partition: 4 },
+    () => patch(RetainedCorrections.prototype, 'cancel', () => () => {}),
   ],
   [
     'an eviction does not report discarded messages',

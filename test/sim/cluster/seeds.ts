@@ -53,8 +53,15 @@ const classes: readonly DurabilityRule[] = [
 /**
  * Runs a short cluster simulation: clients act at random, publish to all topics without faults, and disconnect; then
  * the checker runs. Returns a hash of all network traffic.
+ * @param only replaces the load profile of the seed
+ * @param changes override parts of the profile
  */
-export function runSeed(seed: number, print?: (line: string) => void, only?: Partial<LoadProfile>): number {
+export function runSeed(
+  seed: number,
+  print?: (line: string) => void,
+  only?: Partial<LoadProfile>,
+  changes?: Partial<LoadProfile>,
+): number {
   const random = new SimulationRandom(seed).fork(9)
   const shape = only ?? new SimulationRandom(seed).fork(31).pick(shapes)
   const nodes = random.pick([2, 3, 3, 3, 4, 5])
@@ -98,6 +105,7 @@ export function runSeed(seed: number, print?: (line: string) => void, only?: Par
     sharedSubscriptions: random.chance(0.3),
     retains: random.pick([0, 15]),
     ...shape,
+    ...changes,
   })
   clients.run()
   clients.publishToAllTopics()
