@@ -119,9 +119,19 @@ export class RetainedCorrections {
   /** All subscribers get a message of another node that has not become the retained one. */
   forwarded({ topic, stamp }: Message): void {
     const current = this.#parts.broker().retained.stampOf(topic.name)
-    if (stamp === undefined || current === undefined || !isNewer(current, stamp)) return this.cancel(topic.name)
+    if (stamp === undefined || current === undefined || isNewer(stamp, current)) return this.cancel(topic.name)
+    if (!isNewer(current, stamp)) return this.#caughtUp(topic.name)
     for (const { subscriber } of this.#parts.broker().tree.match(topic).deliveries)
       if (this.#isClient(subscriber)) this.#repeatFor(subscriber, topic, current)
+  }
+
+  /** The retained message itself is forwarded. The filter of a session drops it if the session has had it before. */
+  #caughtUp(name: string): void {
+    const sessions = this.#corrections.get(name)?.sessions
+    if (sessions === undefined) return
+    for (const [session, { isRepeat }] of sessions)
+      if (!isRepeat || session.deliveryFilter === undefined) sessions.delete(session)
+    if (sessions.size === 0) this.cancel(name)
   }
 
   /** The last change of this topic only gives a new stamp to an earlier message. */

@@ -83,7 +83,7 @@ const mutants: readonly (readonly [
     'a forwarded copy does not replace the correction',
     /retained twice|exactly once/,
     { retains: 60, subscribe: 25, partition: 4 },
-    () => patch(RetainedCorrections.prototype, 'cancel', () => () => {}),
+    () => patch(RetainedCorrections.prototype, 'forwarded', () => () => {}),
   ],
   [
     'an eviction does not report discarded messages',
