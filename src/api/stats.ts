@@ -34,7 +34,7 @@ export const statsContract = contractOf(paths.stats, () => ({
         denied: counts.describe('Denied log-ins, by the source that denied them.'),
         waited: int.describe('Attempts that had to wait because of earlier failures.'),
         waiting: int.describe('Those that wait now.'),
-        failing: int.describe('Pairs of address and user with failed attempts.'),
+        failing: int.describe('Pairs of address and user with recent wrong passwords.'),
         forgotten: int.describe('Such pairs that were dropped because there were too many.'),
       }),
       reasons: counts.describe('Refusals and connections closed for an error, by MQTT reason code.'),
