@@ -41,8 +41,8 @@ export function limitsWithin(
   const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
   return {
     transactionBytesTotal: Math.floor(limitBytes / 8),
-    // One packet may take all the memory for incomplete packets. Outputs and the admin API turn payloads into strings.
-    packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 8)),
+    // A message is copied several times on its way to the disk. Outputs and the admin API turn payloads into strings.
+    packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 16)),
     retainedBytes: inHeap,
     deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     delayedBytes: Math.floor(limitBytes / 8),

@@ -37,7 +37,7 @@ const million = 1_000_000
 // wrong units.
 const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   packetBytes: size(128, 268_435_460).describe(
-    'Largest packet that a client may send. MQTT 5 clients are told this limit. The default is an eighth of `memory.limitBytes` or of the heap where that is less.',
+    'Largest packet that a client may send. MQTT 5 clients are told this limit. The default is a sixteenth of `memory.limitBytes` or of the heap where that is less.',
   ),
   packetBytesBeforeConnect: size(128, 268_435_460).describe(
     'Largest packet that a client may send before its CONNECT has been accepted.',

@@ -10,16 +10,16 @@ const mebibyte = 2 ** 20
 // The default limits. They determine what unauthenticated clients can do, so changes must be deliberate.
 test('defaults', () => {
   expect(defaultLimits).toEqual({
-    packetBytes: 2_000_000,
-    packetBytesBeforeConnect: 64 * 1024,
+    packetBytes: 268_435_460,
+    packetBytesBeforeConnect: 384 * 1024,
     payloadBytes: 268_435_455,
     bytesBeforeConnectTotal: 64 * mebibyte,
-    connectSeconds: 10,
+    connectSeconds: 120,
     hookSeconds: 5,
-    clientIdBytes: 256,
-    userProperties: 64,
-    userPropertyBytes: 8 * 1024,
-    subscriptionsPerSession: 1000,
+    clientIdBytes: 4096,
+    userProperties: 10_000,
+    userPropertyBytes: 268_435_455,
+    subscriptionsPerSession: 10_000_000,
     topicAliases: 32,
     // With values of 100 and 32, the throughput is only a third.
     receiveMaximum: 1024,
@@ -28,11 +28,11 @@ test('defaults', () => {
     queueBytes: automatic,
     queueBytesTotal: automatic,
     queueDiskPercent: automatic,
-    sessionExpirySeconds: 7 * 24 * 3600,
-    keepAliveSeconds: 600,
-    unsentBytes: mebibyte,
-    stallSeconds: 30,
-    retainedMessages: 1_000_000,
+    sessionExpirySeconds: 2 ** 32 - 1,
+    keepAliveSeconds: 65_535,
+    unsentBytes: 512 * mebibyte,
+    stallSeconds: 600,
+    retainedMessages: 1_000_000_000,
     retainedBytes: 256 * mebibyte,
     delayedMessages: 1_000_000,
     delayedBytes: 1024 * mebibyte,
@@ -54,7 +54,7 @@ test('defaults', () => {
     sharePercent: 90,
     sysSeconds: 10,
   })
-  expect(memoryLimits).toEqual({ queueMessages: 1000, queueBytes: 16 * mebibyte, queueBytesTotal: 1024 * mebibyte })
+  expect(memoryLimits).toEqual({ queueMessages: 1000, queueBytes: 512 * mebibyte, queueBytesTotal: 1024 * mebibyte })
   expect(maxLevels).toBe(100)
   expect(defaultConnectionRates).toEqual({
     atOnce: Infinity,
@@ -69,7 +69,7 @@ test('defaults', () => {
     deduplicationIds: 186_413,
   })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
-    packetBytes: Math.min(defaultLimits.packetBytes, 64 * mebibyte),
+    packetBytes: 32 * mebibyte,
     transactionBytesTotal: 64 * mebibyte,
     retainedBytes: 128 * mebibyte,
     deduplicationIds: 745_654,

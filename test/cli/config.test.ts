@@ -82,7 +82,7 @@ describe('config show', () => {
       `limits.packetBytes\t1000\t${path}:3`,
       'limits.sysSeconds\t7\tGODWIT_LIMITS_SYS_SECONDS',
       `overflow\treject\t${path}:5`,
-      'limits.keepAliveSeconds\t600\tdefault',
+      'limits.keepAliveSeconds\t65535\tdefault',
     ])
       expect(lines).toContain(line)
     expect(sourcesOf(out).size).toBeGreaterThan(30)

@@ -18,12 +18,12 @@ describe('config reload', () => {
       out: '',
       err: `read ${file}\nno setting has changed\nthe reload has disconnected 0 clients\n0 subscriptions are no longer allowed\n`,
     })
-    write('limits: { packetBytes: 5000 }\nstore: { cacheBytes: 2097152 }')
+    write('limits: { hookSeconds: 8 }\nstore: { cacheBytes: 2097152 }')
     const { code, out, err } = await run('config', 'reload')
     expect([code, err]).toEqual([0, expect.stringContaining('need a restart')])
     expect(out.split('\n')).toEqual([
       'SETTING\tBEFORE\tAFTER\tTAKES EFFECT',
-      'limits.packetBytes\t2000000\t5000\tat a reload',
+      'limits.hookSeconds\t5\t8\tat a reload',
       'store.cacheBytes\t16777216\t2097152\tat the next start',
       '',
     ])
