@@ -284,7 +284,9 @@ export class BrokerSimulation {
         this.print(`warn: ${message}`)
         // After a crash, unsynced records may be missing before later ones that are present.
         if (this.#isStarting && message.startsWith('the end of the log has a gap')) return
-        const { clause, remote } = fields as { clause?: string; remote?: string }
+        const { clause, remote, topic } = fields as { clause?: string; remote?: string; topic?: string }
+        // Only a scenario publishes there, to be refused.
+        if (topic?.startsWith('$SYS/')) return
         if (remote === undefined) this.fail('warning', message)
         // A client that reconnects often while its old connections are still open looks like two clients.
         if (message.startsWith('two clients use the same client id')) return
