@@ -261,7 +261,7 @@ describe('start fails', () => {
       'an invalid variable',
       [],
       { GODWIT_LIMITS_PACKET_BYTES: 'x' },
-      'GODWIT_LIMITS_PACKET_BYTES: must be a whole number',
+      'GODWIT_LIMITS_PACKET_BYTES: must be a number of bytes or a size',
     ],
     ['a public address without authentication', ['--listen', 'tcp://0.0.0.0:0'], {}, 'is open to other machines'],
     ['a missing configuration file', ['--config', '/nowhere/godwit.yaml'], {}, 'cannot read /nowhere/godwit.yaml'],

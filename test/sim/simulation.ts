@@ -284,10 +284,10 @@ export class BrokerSimulation {
         this.print(`warn: ${message}`)
         // After a crash, unsynced records may be missing before later ones that are present.
         if (this.#isStarting && message.startsWith('the end of the log has a gap')) return
-        const { clause, remote, topic } = fields as { clause?: string; remote?: string; topic?: string }
-        // Only a scenario publishes there, to be refused.
-        if (topic?.startsWith('$SYS/')) return
+        const { clause, remote, packet, reason } = fields as Partial<Record<string, string>>
         if (remote === undefined) this.fail('warning', message)
+        // The hooks deny some messages and subscriptions on purpose.
+        if ((packet === 'PUBLISH' || packet === 'SUBSCRIBE') && reason === 'notAuthorized') return
         // A client that reconnects often while its old connections are still open looks like two clients.
         if (message.startsWith('two clients use the same client id')) return
         const gone = this.links.find((link) => link.remote === remote)?.wasCut === true

@@ -78,7 +78,7 @@ describe('godwit cluster token', () => {
       expect(Math.abs(expiresMs - Date.now() - seconds * 1000)).toBeLessThan(60_000)
     })
 
-  for (const text of ['', '1', 'h', '1w', '-1h', '0s', '31d', '1.5h', '1e9d'])
+  for (const text of ['', '1', 'h', '1w', '-1h', '0s', '31d', '1.5s', '1e9d'])
     test(`refuses --expires "${text}" with exit code 2`, async () => {
       const { code, err } = await godwit(['cluster', 'token', '--cluster', directory, '--expires', text])
       expect(code).toBe(2)

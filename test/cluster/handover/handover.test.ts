@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { remedies } from '../../../src/message/remedies.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -196,7 +197,11 @@ describe('the owner is down', () => {
     expect(cluster.machine('b').log).toContainEqual({
       level: 'warn',
       message: 'the session is on node a, which cannot be reached',
-      fields: { client: 's', remote: 's', reason: 'serverUnavailable' },
+      fields: expect.objectContaining({
+        client: 's',
+        reason: 'serverUnavailable',
+        remedy: remedies.nodeUnreachable,
+      }) as object,
     })
     // A client with a clean start need not wait for the old session.
     expect(cluster.client('b', 'other', persistent).present).toBe(false)
