@@ -3,7 +3,7 @@ import { Reason, type Refusal } from './reason.ts'
 const reload = 'then run godwit config reload'
 const raise = (key: string): string => `raise ${key}, ${reload}`
 const allow = (actions: string): string =>
-  `allow it with godwit acl set allow ${actions} TOPIC --user USER, or find the deciding rule with godwit acl test`
+  `allow it with godwit acl set allow ${actions} TOPIC --user USER, or in the acl_file of Mosquitto; godwit acl test shows the deciding rule`
 
 /**
  * The configuration key or the command that changes the outcome of a refusal. The texts have placeholders instead of the names that
@@ -29,7 +29,8 @@ export const remedies = {
   userAsClientId: 'give the client a user name, or turn listeners.userNameAsClientId off',
   foreignSession:
     'delete the old session with godwit sessions rm CLIENT, or set auth.sameClientId to takeover or separate',
-  kicked: 'an operator has ended the connection with godwit sessions kick; the client can connect again',
+  kicked:
+    'an operator has ended the connection with godwit sessions kick or godwit sessions rm; the client can connect again',
   // Permissions.
   publish: allow('publish'),
   retain: allow('publish,retain'),
