@@ -284,7 +284,8 @@ export class Links implements Peers, LinkOwner {
     this.#open.delete(link)
     const wasUp = this.#links.get(node) === link
     if (wasUp) this.#links.delete(node)
-    this.#logEnd({ node, remote, end, why }, wasUp ? 'a link has ended' : 'a link could not be established')
+    const level = end === 'refused' && this.#isOfEndedProcess(link) ? 'warn' : logLevels[end]
+    this.#logEnd(level, { node, remote, end, why }, wasUp ? 'a link has ended' : 'a link could not be established')
     if (end === 'itself' && target) this.#dialer.removeSeed(target)
     if (!this.#isStopped) this.#redial(node, target, end === 'refused')
     if (wasUp) for (const module of this.#options.modules) module.unlinked?.(node)
@@ -355,11 +356,21 @@ export class Links implements Peers, LinkOwner {
       this.#dialer.unlinked(known, isRefused)
   }
 
-  #logEnd(fields: { node: NodeId; remote: string; end: LinkEnd; why: string }, message: string): void {
-    const { node, end, why } = fields
-    if (logLevels[end] === 'debug' || this.#loggedReasons.get(node) === why) return this.#log.debug(fields, message)
+  /** The hello of a process can arrive after that of its successor, which needs no action of the operator. */
+  #isOfEndedProcess({ node, hello }: Link): boolean {
+    const accepted = this.#incarnations.get(node)
+    return accepted !== undefined && accepted.address === hello?.address && hello.incarnation < accepted.incarnation
+  }
+
+  #logEnd(
+    level: keyof Log,
+    fields: { node: NodeId; remote: string; end: LinkEnd; why: string },
+    message: string,
+  ): void {
+    const { node, why } = fields
+    if (level === 'debug' || this.#loggedReasons.get(node) === why) return this.#log.debug(fields, message)
     this.#loggedReasons.set(node, why)
-    this.#log[logLevels[end]](fields, message)
+    this.#log[level](fields, message)
   }
 
   #openLinksTo(node: NodeId): Link[] {

@@ -210,6 +210,19 @@ describe('refused links', () => {
     expect(early.recorder.lines).toEqual([])
   })
 
+  test('of an earlier start at the same address, which is an error only for that start', () => {
+    const net = new VirtualNet(13)
+    const a = new Node(net, 'a', 'a:1')
+    new Node(net, 'b', 'b:1', { incarnation: 7 }).links.join('a:1')
+    net.run(100)
+    const early = new Node(net, 'b', 'b:1', { incarnation: 5 })
+    early.links.join('a:1')
+    net.run(1000)
+    const levels = (node: Node) =>
+      node.log.filter(({ why }) => why?.includes('earlier start')).map(({ level }) => level)
+    expect([levels(a), levels(early)]).toEqual([['warn'], ['error']])
+  })
+
   test('of a later start at another address, until the running node with that name stops', () => {
     const net = new VirtualNet(13)
     const a = new Node(net, 'a', 'a:1')
