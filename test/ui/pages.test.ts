@@ -171,7 +171,7 @@ test('users, rule test, configuration and reload', async () => {
   await ui.page.getByLabel('Search', { exact: true }).fill('limits.queuemessages')
   await shows(rows(ui.card('Settings in use')), /limits.queueMessages 5 godwit.yaml:\d+ \w+ /)
   await ui.page.getByLabel('Search', { exact: true }).fill('limits.retainedBytes')
-  await shows(rows(ui.card('Settings in use')), /limits.retainedBytes \d+ [KMG]iB default \w+ /)
+  await shows(rows(ui.card('Settings in use')), /limits.retainedBytes [\d.]+ [KMG]iB default \w+ /)
   ui.expectedErrors = /status of 4.*config\/reload/
   writeFileSync(join(folder, 'godwit.yaml'), `${configuration}mistake: 1\n`)
   await ui.act(ui.main, 'Reload', 'mistake')
