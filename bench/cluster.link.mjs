@@ -25,8 +25,15 @@ const part = {
 }
 const linksOf = (self, clock, net) =>
   new Links({
-    ...{ self, incarnation: 1, address: `${self}:1`, clusterId: 'bench', features: [] },
-    ...{ wire: { oldest: 1, newest: 2 }, host: { clock, random, log: quiet }, net, parts: [part] },
+    self,
+    incarnation: 1,
+    address: `${self}:1`,
+    clusterId: 'bench',
+    features: [],
+    wire: { oldest: 1, newest: 2 },
+    host: { clock, random, log: quiet },
+    net,
+    parts: [part],
   })
 
 /** Sends 1,000 frames, or fewer when the link is congested. @returns the number of the next frame */

@@ -54,14 +54,17 @@ class Replica {
 
   replicate(peers) {
     this.replication = new RetainedReplication({
-      ...{ self: this.self, clock: this.clock, random: host.random, log: silent, peers, retained: this.retained },
-      ...{
-        store: this.store,
-        topics: this.topics,
-        durability: () => 'fsync',
-        members: () => [],
-        tombstoneSeconds: 86_400,
-      },
+      self: this.self,
+      clock: this.clock,
+      random: host.random,
+      log: silent,
+      peers,
+      retained: this.retained,
+      store: this.store,
+      topics: this.topics,
+      durability: () => 'fsync',
+      members: () => [],
+      tombstoneSeconds: 86_400,
     })
     this.replication.start()
   }

@@ -96,8 +96,14 @@ export const diskScenarios = [
   {
     id: 'start-100k',
     load: {
-      ...{ mode: 'pairs', publishers: 1000, subscribers: 100_000, qos: 1, window: 10, sessions: 'offline' },
-      ...{ count: 10_000, check: { messages: 1000, sessions: 100 } },
+      mode: 'pairs',
+      publishers: 1000,
+      subscribers: 100_000,
+      qos: 1,
+      window: 10,
+      sessions: 'offline',
+      count: 10_000,
+      check: { messages: 1000, sessions: 100 },
     },
     quick: { publishers: 20, subscribers: 2000, count: 200 },
     measure: restarted('SIGTERM'),

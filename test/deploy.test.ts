@@ -32,8 +32,14 @@ test('a node of a cluster exports all metrics of docs/reference/metrics.md, the 
       outputs: [scriptedOutput(new ScriptedSink(), { node: 'a' })],
       admin: { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined },
       cluster: {
-        ...{ directory, node: 'a', listen: { host: '127.0.0.1', port: 0 }, settings: defaultClusterSettings, join: [] },
-        ...{ joinToken: undefined, advertise: undefined, clientAddress: undefined },
+        directory,
+        node: 'a',
+        listen: { host: '127.0.0.1', port: 0 },
+        settings: defaultClusterSettings,
+        join: [],
+        joinToken: undefined,
+        advertise: undefined,
+        clientAddress: undefined,
       },
     },
   })

@@ -68,7 +68,10 @@ function accountOfClient(session: Session): ClientAccount {
   const { clientId, published, refused, copies, pending: queued, deadLetters, losses: lost } = session
   return {
     ...clientFields(clientId),
-    ...{ published, refused, copies, queued },
+    published,
+    refused,
+    copies,
+    queued,
     delivered: copies - queued - deadLetters - (lost === undefined ? 0 : totalOf(lost)),
     ...letterField(deadLetters),
     dropped: lost === undefined ? {} : withoutZeros(lost),

@@ -188,7 +188,9 @@ export class AdminApi {
   ): Promise<AdminResponse> {
     const { route } = found
     const exchange: Exchange = {
-      ...{ head, caller, headers: {} },
+      head,
+      caller,
+      headers: {},
       scopeOfToken: (token) => this.#scopeOfToken(token),
       unauthorized: (detail) => this.#unauthorized(detail),
       audited: (change) => audit.describe(change),

@@ -14,8 +14,10 @@ export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]):
     [...new Set(all.flatMap((one) => one[key] ?? []))].slice(0, maxListedClients)
   const unreachable = some('unreachable')
   return {
-    ...{ disconnected: sum('disconnected'), clients: some('clients') },
-    ...{ subscriptions: sum('subscriptions'), restricted: some('restricted') },
+    disconnected: sum('disconnected'),
+    clients: some('clients'),
+    subscriptions: sum('subscriptions'),
+    restricted: some('restricted'),
     ...(unreachable.length > 0 && { unreachable }),
   }
 }

@@ -68,7 +68,12 @@ const rulePage = pageSchema(
     clients: clients.optional().describe('`who` as it was given.'),
     priority: z.int().optional().describe('Of a rule in `permissions`, if it is not 0.'),
     filters: z.enum(['exact', 'wildcard']).optional().describe('Of a rule in `permissions`.'),
-    ...{ effect, who: z.string(), actions: texts, topics: texts, ...place, readOnly },
+    effect,
+    who: z.string(),
+    actions: texts,
+    topics: texts,
+    ...place,
+    readOnly,
   }),
 ).extend({ unused })
 export type RulePage = z.input<typeof rulePage>
@@ -132,7 +137,11 @@ export const ruleQuestion = z.object({
 })
 const rule = z.object({ effect, text: z.string(), ...place })
 export const ruleVerdict = z.object({
-  ...{ user: z.string(), action: z.string(), topic: z.string(), clientId: z.string(), groups: texts },
+  user: z.string(),
+  action: z.string(),
+  topic: z.string(),
+  clientId: z.string(),
+  groups: texts,
   allowed: z.boolean(),
   decisions: z.array(z.object({ action: z.string(), allowed: z.boolean(), why: z.string(), rule: rule.optional() })),
   receiving: z.object({ delivered: z.enum(['all', 'some', 'none']), why: z.string(), rules: z.array(rule) }).optional(),

@@ -68,7 +68,8 @@ export function alarmsOf(status: {
     .filter((node) => !down.has(node))
     .map((node) =>
       ofNode(node, {
-        ...{ alarm: 'node-down', names: { node } },
+        alarm: 'node-down',
+        names: { node },
         text: `node ${node} does not answer, so its alarms are unknown`,
         remedy: 'see godwit cluster status, and the log of that node',
       }),

@@ -102,7 +102,11 @@ export function createParts(
     gauge: options.memory?.gauge,
     held: () => heldMemory({ sessions, retained, tree, watchdogs }),
     clients: () => watchdogs.keys(),
-    ...{ turn, ledger, events, log, now },
+    turn,
+    ledger,
+    events,
+    log,
+    now,
   })
   const retained = new RetainedStore({
     get messages() {
@@ -118,7 +122,15 @@ export function createParts(
   const { entryPages } = options
   const fullQueues = new FullQueues()
   const sessions: Sessions = new Sessions({
-    ...{ slab: new Slab(), entryPages, effects, ledger, store, limits, clock, wheel, fullQueues },
+    slab: new Slab(),
+    entryPages,
+    effects,
+    ledger,
+    store,
+    limits,
+    clock,
+    wheel,
+    fullQueues,
     memoryLimitBytes: () => memory.limitBytes,
     isClustered: !cluster.alone,
   })
@@ -150,7 +162,17 @@ export function createParts(
   const formats = new Formats(options.formats)
   const senders = new Senders()
   const births = new SparkplugBirths({
-    ...{ store, sessions, memory, formats, cluster, retained, topics, hooks, senders, clock, gate },
+    store,
+    sessions,
+    memory,
+    formats,
+    cluster,
+    retained,
+    topics,
+    hooks,
+    senders,
+    clock,
+    gate,
     publish: (message) => later.publishing.submit('certificate', message),
     hasEarlierRelease: () => later.destinations.partitions.hasEarlierRelease,
   })

@@ -183,7 +183,10 @@ export class ClusterNode implements Cluster {
     this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
     this.inventory = new Inventory({
-      ...{ channel: this.channel, drainables: this.#drainables, forwarding: this.forwarding, storedTables: tables },
+      channel: this.channel,
+      drainables: this.#drainables,
+      forwarding: this.forwarding,
+      storedTables: tables,
       now: () => clock.now(),
       broker: () => this.broker,
     })

@@ -91,7 +91,9 @@ export class SettingsExchange {
   #receive(node: string, reader: RecordReader): void {
     if (reader.u8() !== digestVersion) return
     const read = (): ComparedSetting => ({
-      ...{ section: reader.text(), key: reader.text(), digest: reader.text() },
+      section: reader.text(),
+      key: reader.text(),
+      digest: reader.text(),
       effect: reader.u8() as SettingEffect,
     })
     this.#others.set(node, reader.list(read))

@@ -143,8 +143,15 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
   const stateOf = (id: string): string => stateTopic ?? `$SYS/broker/connection/${id}/state`
   const settings: BridgeSettings = {
     ...values,
-    ...{ name, urls, out, in: incoming, username, clientId: values.clientId, maxInflight: values.maxInflight },
-    ...{ maxPacketBytes: values.maxPacketBytes, messagesPerSecond: values.messagesPerSecond },
+    name,
+    urls,
+    out,
+    in: incoming,
+    username,
+    clientId: values.clientId,
+    maxInflight: values.maxInflight,
+    maxPacketBytes: values.maxPacketBytes,
+    messagesPerSecond: values.messagesPerSecond,
     password,
     localStateTopic: state === 'off' ? undefined : (stateTopic === undefined ? '' : tenantPrefix) + stateOf(name),
     remoteStateTopic: state === 'both' ? stateOf : undefined,
@@ -174,7 +181,9 @@ export function bridgeOf(name: string, values: BridgeValues, sources: EntrySourc
 
 const schemes = new Map([
   ...['mqtt', 'mqtts', 'ws', 'wss'].map((scheme) => [scheme, scheme] as const),
-  ...[['tcp', 'mqtt'] as const, ['tls', 'mqtts'] as const, ['ssl', 'mqtts'] as const],
+  ['tcp', 'mqtt'] as const,
+  ['tls', 'mqtts'] as const,
+  ['ssl', 'mqtts'] as const,
 ])
 
 /** Whether one of the URLs in `OutputDefinition.to` names a listener of this broker. */

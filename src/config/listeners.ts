@@ -56,7 +56,10 @@ export function openListener(
   const { acceptDeniedWills, advertise } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
-    ...{ ...address, url, allowAnonymous, durability },
+    ...address,
+    url,
+    allowAnonymous,
+    durability,
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode, advertise }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }

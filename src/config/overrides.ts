@@ -56,8 +56,15 @@ export function variableOf(...path: string[]): string {
 }
 
 export const variables: ReadonlySet<string> = new Set([
-  ...['GODWIT_LISTEN', 'GODWIT_DATA', 'GODWIT_CONFIG', 'GODWIT_LOG_LEVEL', 'GODWIT_ALLOW_PUBLIC'],
-  ...['GODWIT_DURABILITY', 'GODWIT_OVERFLOW', 'GODWIT_REPLICA', 'GODWIT_THREADS'],
+  'GODWIT_LISTEN',
+  'GODWIT_DATA',
+  'GODWIT_CONFIG',
+  'GODWIT_LOG_LEVEL',
+  'GODWIT_ALLOW_PUBLIC',
+  'GODWIT_DURABILITY',
+  'GODWIT_OVERFLOW',
+  'GODWIT_REPLICA',
+  'GODWIT_THREADS',
   ...(['limits', 'store', 'cluster', 'admin'] as const).flatMap((map) =>
     Object.keys(fields[map]).map((name) => variableOf(map, name)),
   ),

@@ -98,7 +98,11 @@ export function valuesInUse(config: Config): object {
     cluster: config.cluster?.settings,
     rates: { connections: config.connectionRates },
     // The others have no value without the file.
-    ...{ auth: undefined, audit: undefined, permissions: undefined, tenants: undefined, file: undefined },
+    auth: undefined,
+    audit: undefined,
+    permissions: undefined,
+    tenants: undefined,
+    file: undefined,
   }
 }
 

@@ -55,7 +55,15 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     ),
     packings: new Slots(maxPackings),
     fetches: new Slots(maxFetches),
-    ...{ stored, topics, clock, deadLetters, limits, quotas, sessionQuota },
-    ...{ tasks: new Tasks(clock), cache: new SegmentCache(), properties: new AddedProperties() },
+    stored,
+    topics,
+    clock,
+    deadLetters,
+    limits,
+    quotas,
+    sessionQuota,
+    tasks: new Tasks(clock),
+    cache: new SegmentCache(),
+    properties: new AddedProperties(),
   }
 }

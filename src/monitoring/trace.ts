@@ -306,12 +306,10 @@ export class Tracing {
       number: ++this.#last,
       wallMs: Math.floor(this.#parts.clock.wall()),
       ...fields,
-      ...{
-        client: cut(clientFields.client),
-        remote: clientFields.remote,
-        topic: cut(fields.topic),
-        detail: cut(fields.detail),
-      },
+      client: cut(clientFields.client),
+      remote: clientFields.remote,
+      topic: cut(fields.topic),
+      detail: cut(fields.detail),
       ...(hasPayload && { payload: payloadText(message) }),
     })
   }

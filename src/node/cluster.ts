@@ -69,8 +69,16 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   storeName(store, config.node, clusterId)
   const address = config.advertise ?? hostPortText({ host: listen.host, port })
   const node: ClusterNode = new ClusterNode({
-    ...{ node: config.node, clusterId, address, join, settings },
-    ...{ host, net, store, recovered, topics },
+    node: config.node,
+    clusterId,
+    address,
+    join,
+    settings,
+    host,
+    net,
+    store,
+    recovered,
+    topics,
     ...(clientAddress !== undefined && { clientAddress }),
   })
   // The process may run longer than its certificate is valid.
@@ -116,7 +124,10 @@ export function openIsolated(context: ClusterHost): OpenCluster | undefined {
   const net: Net = { dial: (_address, _opened, failed) => failed(new Error(why)) }
   const node = new ClusterNode({ ...context, node: name.node, clusterId, address: '', join: [], net, isIsolated: true })
   return {
-    ...{ node, clusterId, address: '', tunnels: undefined },
+    node,
+    clusterId,
+    address: '',
+    tunnels: undefined,
     certificateExpiresMs: () => Infinity,
     expiries: () => [],
     start() {
@@ -133,7 +144,10 @@ function openStandIn({ settings }: ClusterConfig, context: ClusterHost, standIn:
   // Other stand-ins connect to this one.
   new Tunnels(node, context.host.clock)
   return {
-    ...{ node, clusterId, address, tunnels: undefined },
+    node,
+    clusterId,
+    address,
+    tunnels: undefined,
     certificateExpiresMs: () => Infinity,
     expiries: () => [],
     async start() {

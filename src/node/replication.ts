@@ -137,7 +137,10 @@ export class Replication {
     const { data, cluster, replica } = this.#config
     return {
       ...this.#config,
-      ...{ listeners: [], admin: undefined, audit: undefined, tracing: undefined },
+      listeners: [],
+      admin: undefined,
+      audit: undefined,
+      tracing: undefined,
       data: standInFolder(data, node),
       cluster: { ...cluster!, node },
       replica: { ...replica!, node, whenUnreachable: 'reject' },

@@ -430,7 +430,10 @@ export class OutputBuffers {
     outputs.readers.add(buffer)
     buffer.state = this.#states.begin(name, buffer.progress.stream)
     buffer.losses = new SourceLosses({
-      ...{ name, stream: buffer.progress.stream, state: buffer.state, log: this.#broker.parts.host.log },
+      name,
+      stream: buffer.progress.stream,
+      state: buffer.state,
+      log: this.#broker.parts.host.log,
       exists: (address) => directory.nodesOf(address).length > 0,
     })
     const isNew = !outputs.names.includes(name)

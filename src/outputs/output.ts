@@ -132,9 +132,28 @@ export class LocalOutput implements HostedOutput {
     const warning = warnings.filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
     return {
-      ...{ name, kind, to, isStored, filters, stream, state, offset: progress.offset, ...lag },
-      ...{ problem, fullProblem: cause?.why, warning, failingMs, degradation, missingFields: fields?.missing },
-      ...{ sent, skipped, undecided, retries, deadLetters, expired, dropped },
+      name,
+      kind,
+      to,
+      isStored,
+      filters,
+      stream,
+      state,
+      offset: progress.offset,
+      ...lag,
+      problem,
+      fullProblem: cause?.why,
+      warning,
+      failingMs,
+      degradation,
+      missingFields: fields?.missing,
+      sent,
+      skipped,
+      undecided,
+      retries,
+      deadLetters,
+      expired,
+      dropped,
       maxBytes: stream === undefined ? maxBytes : undefined,
     }
   }

@@ -91,10 +91,20 @@ export class PostgresDatabase implements ReplicaDatabase {
   commit({ node, epoch, holder, commit, leaseMs, isCurrent, chunk, publish }: Commit, done: Done<boolean>): void {
     const { changed = [], removed = [], synced, history } = publish ?? {}
     const values = [
-      ...[node, epoch, holder, commit, leaseMs, isCurrent],
-      ...[synced, history && JSON.stringify(history), JSON.stringify(changed), removed],
+      node,
+      epoch,
+      holder,
+      commit,
+      leaseMs,
+      isCurrent,
+      synced,
+      history && JSON.stringify(history),
+      JSON.stringify(changed),
+      removed,
       // The driver would copy the bytes again to make room for a value behind them.
-      ...[chunk?.file, chunk?.position, chunk?.bytes],
+      chunk?.file,
+      chunk?.position,
+      chunk?.bytes,
     ]
     const apply = (client: pg.Client): Promise<pg.QueryResult<{ isApplied: boolean }>> =>
       client.query(sql.commit(this.#schema), values)

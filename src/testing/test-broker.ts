@@ -184,8 +184,14 @@ export class TestBroker {
     const limits = givenLimits(this.#options.limits)
     const [tcp = 0, ws = 0] = this.#urls.map((url) => Number(new URL(url).port))
     this.#running = await runBroker({
-      ...{ disk: this.#disk, clock: this.#clock, faults: this.#faults, observer: this.#observer },
-      ...{ hooks: this.#options, limits, log, ports: [tcp, ws] },
+      disk: this.#disk,
+      clock: this.#clock,
+      faults: this.#faults,
+      observer: this.#observer,
+      hooks: this.#options,
+      limits,
+      log,
+      ports: [tcp, ws],
     })
     this.#urls = this.#running.urls
   }

@@ -88,8 +88,15 @@ test('limits connections and connection rates; a closed connection makes room', 
     return refusal
   }
   expect([0, 0, 0, 499, 500, 500, 5000, 5000, 5000].map(come)).toEqual([
-    ...[undefined, undefined, 'too-fast', 'too-fast', undefined, 'too-fast'],
-    ...[undefined, undefined, 'too-fast'],
+    undefined,
+    undefined,
+    'too-fast',
+    'too-fast',
+    undefined,
+    'too-fast',
+    undefined,
+    undefined,
+    'too-fast',
   ])
   expect(quick.refused).toMatchObject({ 'too-many-at-once': 0, 'too-fast': 4 })
 })

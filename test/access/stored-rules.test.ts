@@ -50,7 +50,9 @@ searchSeeds('after any changes, and in a preview, stored rules decide as compile
 
 test('a change and a check read only their own rules', () => {
   const ruleOf = (at: number): StoredRule => ({
-    ...{ effect: 'allow', actions: ['publish'], topics: [`dev/${at}`] },
+    effect: 'allow',
+    actions: ['publish'],
+    topics: [`dev/${at}`],
     who: { users: [`u${at}`], groups: ['ops'] },
   })
   const rules = new Map(Array.from({ length: 1000 }, (_, at) => [`${at}`, ruleOf(at)]))

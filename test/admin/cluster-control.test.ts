@@ -48,8 +48,14 @@ describe('a cluster of three nodes', () => {
     testCluster.publish(publisher, 'passing', ['nobody gets it'])
     const { nodes, ...rest } = control.status()
     expect(rest).toEqual({
-      ...{ clusterId: 'city', state: 'serving', clients: 1, sessions: 1, evicted: 0, unserved: 0 },
-      ...{ merged: { sessions: 0, messages: 0 }, lost: { offline: 1 } },
+      clusterId: 'city',
+      state: 'serving',
+      clients: 1,
+      sessions: 1,
+      evicted: 0,
+      unserved: 0,
+      merged: { sessions: 0, messages: 0 },
+      lost: { offline: 1 },
     })
     expect(nodes.map(({ node, state }) => `${node} ${state}`)).toEqual(['b self', 'a alive', 'c dead'])
     expect(nodes[2]).toMatchObject({ queueMessages: 2, handoff: true, version: 0 })

@@ -9,15 +9,17 @@ export function fakeTenants(): TenantReport {
   const silent = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0, refused: 0 }
   const tenants = [
     {
-      ...{
-        tenant: 'north',
-        connections: 2,
-        sessions: 3,
-        subscriptions: 1500,
-        retainedMessages: 4,
-        retainedBytes: 98_304,
-      },
-      ...{ messagesIn: 5, messagesOut: 6, bytesIn: 70, bytesOut: 80, refused: 9 },
+      tenant: 'north',
+      connections: 2,
+      sessions: 3,
+      subscriptions: 1500,
+      retainedMessages: 4,
+      retainedBytes: 98_304,
+      messagesIn: 5,
+      messagesOut: 6,
+      bytesIn: 70,
+      bytesOut: 80,
+      refused: 9,
     },
     { tenant: 'south', ...nothing, ...silent },
   ]

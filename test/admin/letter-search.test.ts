@@ -38,7 +38,8 @@ async function twoNodes(isOlder: boolean) {
       return { route, input: input as never }
     }
     const others: OtherNodes = {
-      ...{ self, names: () => [self === 'a' ? 'b' : 'a'] },
+      self,
+      names: () => [self === 'a' ? 'b' : 'a'],
       ask: (node, request) => answers.get(node)!(request, self),
       serve: (answer) => void answers.set(self, answer),
     }

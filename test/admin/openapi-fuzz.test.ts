@@ -29,9 +29,34 @@ interface Operation {
 
 /** Names that exist in the broker, and texts that are often handled wrongly. */
 const texts = [
-  ...['sensor-1', 'a/b', 'a/+', '#', 'home/temperature', '$share/g/a/#', 'alone'],
-  ...['', ' ', '/', '../..', '%', '%00', '\u0000', '\u001b[2J', '<img src=x onerror=alert(1)>', "' OR 1=1", '🦢/ü'],
-  ...['-1', '1e999', 'NaN', 'null', '[]', '{}', '0x10', 'toString', '__proto__', 'x'.repeat(3000)],
+  'sensor-1',
+  'a/b',
+  'a/+',
+  '#',
+  'home/temperature',
+  '$share/g/a/#',
+  'alone',
+  '',
+  ' ',
+  '/',
+  '../..',
+  '%',
+  '%00',
+  '\u0000',
+  '\u001b[2J',
+  '<img src=x onerror=alert(1)>',
+  "' OR 1=1",
+  '🦢/ü',
+  '-1',
+  '1e999',
+  'NaN',
+  'null',
+  '[]',
+  '{}',
+  '0x10',
+  'toString',
+  '__proto__',
+  'x'.repeat(3000),
 ]
 
 function valueOf(schema: Schema, random: SeededRandom): unknown {

@@ -39,7 +39,10 @@ export async function operatedNode() {
     }),
   )
   return {
-    ...{ ...node, url, token, ask },
+    ...node,
+    url,
+    token,
+    ask,
     write: (text: string) => node.write(`${audit}\n${text}`),
     /** Those that accept a body. */
     operations: operations.filter(({ method }) => method !== 'GET'),

@@ -35,7 +35,9 @@ async function plantedNode() {
   const hook = await quotingServer()
   const to = (status: number) => ({ filter: 'd/#', to: `${hook}/${status}`, body: 'raw' })
   const outputs = {
-    ...{ x: to(500), blocked: to(404), rejecting: to(422) },
+    x: to(500),
+    blocked: to(404),
+    rejecting: to(422),
     topic: { filter: 'd/#', to: 'topic', topic: "'t/' + payload.pin" },
     number: { filter: 'd/#', to: 'topic', topic: "'t'", payload: 'int(payload.pin)' },
     key: { filter: 'd/#', to: 'topic', topic: "'t'", payload: "{'a': 1}[payload.pin]" },

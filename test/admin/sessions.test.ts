@@ -94,7 +94,12 @@ describe('one session', () => {
     await third.subscribe('$share/g/x/#', 1, { rap: true, id: 7 })
     const answer = await ask('GET', '/v1/sessions/a%2Fb')
     expect(answer).toMatchObject({
-      ...{ status: 200, client: 'a/b', user: 'ann', state: 'online', node: 'alone', expirySeconds: 1000 },
+      status: 200,
+      client: 'a/b',
+      user: 'ann',
+      state: 'online',
+      node: 'alone',
+      expirySeconds: 1000,
       connection: { protocol: '5.0', transport: 'tcp', tls: false, keepAliveSeconds: 30, cleanStart: true },
       will: { topic: 'gone', qos: 1, retain: true, delaySeconds: 0 },
       filters: [{ filter: '$share/g/x/#', qos: 1, noLocal: false, retainAsPublished: true, subscriptionId: 7 }],

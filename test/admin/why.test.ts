@@ -37,7 +37,9 @@ function publish(client: InProcessClient, count: number, qos: 0 | 1 = 1, bytes =
 }
 
 const rule = (effect: 'allow' | 'deny', actions: Rule['actions'], clientIds?: string[]): Rule => ({
-  ...{ effect, actions, topics: ['#'] },
+  effect,
+  actions,
+  topics: ['#'],
   who: clientIds ? { clientIds } : { everybody: true },
 })
 const allowed = rule('allow', ['publish', 'subscribe', 'receive', 'retain', 'shared'])
@@ -52,69 +54,88 @@ const situations: readonly Situation[] = [
   },
   { name: 'online, QoS 1', answer: 'yes', text: 'at once', prepare: (hand) => subscriber(hand, 'plant/+', 1) },
   {
-    ...{ name: 'online, QoS 2', answer: 'yes', text: 'at once', message: { qos: 2 } },
+    name: 'online, QoS 2',
+    answer: 'yes',
+    text: 'at once',
+    message: { qos: 2 },
     prepare: (hand) => subscriber(hand, 'plant/#', 2),
   },
   {
-    ...{ name: 'no subscription', answer: 'no', text: 'it has no subscriptions' },
+    name: 'no subscription',
+    answer: 'no',
+    text: 'it has no subscriptions',
     prepare: (hand) => void hand.client('sub', kept),
   },
   {
-    ...{ name: 'another filter', answer: 'no', text: 'none of its 1 subscriptions matches plant/1' },
+    name: 'another filter',
+    answer: 'no',
+    text: 'none of its 1 subscriptions matches plant/1',
     prepare: (hand) => subscriber(hand, 'plant/2', 1),
   },
   {
-    ...{ name: 'a wildcard does not match "$"', answer: 'no', text: 'none of its 1', message: { topic: '$x/1' } },
+    name: 'a wildcard does not match "$"',
+    answer: 'no',
+    text: 'none of its 1',
+    message: { topic: '$x/1' },
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{ name: 'offline, QoS 1', answer: 'queued', text: 'it is offline; position 1' },
+    name: 'offline, QoS 1',
+    answer: 'queued',
+    text: 'it is offline; position 1',
     prepare: (hand) => subscriber(hand, '#', 1).close(),
   },
   {
-    ...{ name: 'offline, published with QoS 0', answer: 'no', text: 'publish with QoS 1', message: { qos: 0 } },
+    name: 'offline, published with QoS 0',
+    answer: 'no',
+    text: 'publish with QoS 1',
+    message: { qos: 0 },
     prepare: (hand) => subscriber(hand, '#', 1).close(),
   },
   {
-    ...{ name: 'offline, subscribed with QoS 0', answer: 'no', text: 'subscribe with QoS 1' },
+    name: 'offline, subscribed with QoS 0',
+    answer: 'no',
+    text: 'subscribe with QoS 1',
     prepare: (hand) => subscriber(hand, '#', 0).close(),
   },
   {
-    ...{
-      name: 'a full queue, drop-newest',
-      answer: 'no',
-      text: 'limits.queueMessages is 2',
-      limits: { queueMessages: 2 },
-    },
+    name: 'a full queue, drop-newest',
+    answer: 'no',
+    text: 'limits.queueMessages is 2',
+    limits: { queueMessages: 2 },
     prepare: (hand, pub) => {
       subscriber(hand, '#', 1).close()
       publish(pub, 2)
     },
   },
   {
-    ...{ name: 'a full queue, drop-oldest', answer: 'queued', text: 'the oldest message is dropped' },
-    ...{ limits: { queueMessages: 2 }, overflow: 'drop-oldest' },
+    name: 'a full queue, drop-oldest',
+    answer: 'queued',
+    text: 'the oldest message is dropped',
+    limits: { queueMessages: 2 },
+    overflow: 'drop-oldest',
     prepare: (hand, pub) => {
       subscriber(hand, '#', 1).close()
       publish(pub, 2)
     },
   },
   {
-    ...{
-      name: 'a full queue, reject',
-      answer: 'no',
-      text: 'that of sub',
-      limits: { queueMessages: 2 },
-      overflow: 'reject',
-    },
+    name: 'a full queue, reject',
+    answer: 'no',
+    text: 'that of sub',
+    limits: { queueMessages: 2 },
+    overflow: 'reject',
     prepare: (hand, pub) => {
       subscriber(hand, '#', 1).close()
       publish(pub, 2)
     },
   },
   {
-    ...{ name: 'the full queue of another client, reject', answer: 'no', text: 'that of other' },
-    ...{ limits: { queueMessages: 2 }, overflow: 'reject' },
+    name: 'the full queue of another client, reject',
+    answer: 'no',
+    text: 'that of other',
+    limits: { queueMessages: 2 },
+    overflow: 'reject',
     prepare: (hand, pub) => {
       hand.client('other', kept).subscribe('#', 1).close()
       publish(pub, 2)
@@ -122,85 +143,105 @@ const situations: readonly Situation[] = [
     },
   },
   {
-    ...{ name: 'a queue with too many bytes', answer: 'no', text: 'limits.queueBytes', limits: { queueBytes: 1000 } },
+    name: 'a queue with too many bytes',
+    answer: 'no',
+    text: 'limits.queueBytes',
+    limits: { queueBytes: 1000 },
     prepare: (hand, pub) => {
       subscriber(hand, '#', 1).close()
       publish(pub, 1, 1, 2000)
     },
   },
   {
-    ...{
-      name: 'a full window',
-      answer: 'queued',
-      text: '2 of 2 messages are in flight',
-      limits: { inflightMessages: 2 },
-    },
+    name: 'a full window',
+    answer: 'queued',
+    text: '2 of 2 messages are in flight',
+    limits: { inflightMessages: 2 },
     prepare: (hand, pub) => {
       subscriber(hand, '#', 1)
       publish(pub, 2)
     },
   },
   {
-    ...{ name: 'larger than the client accepts', answer: 'no', text: 'maximum packet size', message: { size: 200 } },
+    name: 'larger than the client accepts',
+    answer: 'no',
+    text: 'maximum packet size',
+    message: { size: 200 },
     prepare: (hand) => {
       const properties = { ...kept.properties, maximumPacketSize: 100 }
       hand.client('sub', { clean: false, properties }).subscribe('#', 1)
     },
   },
   {
-    ...{ name: 'just as large as the client accepts', answer: 'yes', text: 'at once', message: { size: 100 - 14 } },
+    name: 'just as large as the client accepts',
+    answer: 'yes',
+    text: 'at once',
+    message: { size: 100 - 14 },
     prepare: (hand) => {
       const properties = { ...kept.properties, maximumPacketSize: 100 }
       hand.client('sub', { clean: false, properties }).subscribe('#', 1)
     },
   },
   {
-    ...{ name: 'the publisher may not publish', answer: 'no', text: 'publish is not permitted: denied by' },
+    name: 'the publisher may not publish',
+    answer: 'no',
+    text: 'publish is not permitted: denied by',
     rules: [allowed, rule('deny', ['publish'], ['pub'])],
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{
-      name: 'the publisher may not retain',
-      answer: 'no',
-      text: 'retain is not permitted',
-      message: { retain: true },
-    },
+    name: 'the publisher may not retain',
+    answer: 'no',
+    text: 'retain is not permitted',
+    message: { retain: true },
     rules: [allowed, rule('deny', ['retain'])],
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{ name: 'the subscriber may not receive', answer: 'no', text: 'receive is not permitted: denied by' },
+    name: 'the subscriber may not receive',
+    answer: 'no',
+    text: 'receive is not permitted: denied by',
     rules: [allowed, rule('deny', ['receive'], ['sub'])],
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{ name: 'a reserved topic', answer: 'no', text: 'belong to the broker', message: { topic: '$SYS/x' } },
+    name: 'a reserved topic',
+    answer: 'no',
+    text: 'belong to the broker',
+    message: { topic: '$SYS/x' },
     prepare: (hand) => subscriber(hand, '$SYS/#', 1),
   },
   {
-    ...{ name: 'the next member of a group', answer: 'yes', text: 'at once' },
+    name: 'the next member of a group',
+    answer: 'yes',
+    text: 'at once',
     prepare: (hand) => {
       subscriber(hand, '$share/g/#', 1)
       hand.client('other', kept).subscribe('$share/g/#', 1)
     },
   },
   {
-    ...{ name: 'not the next member of a group', answer: 'no', text: 'goes to other, because members take turns' },
+    name: 'not the next member of a group',
+    answer: 'no',
+    text: 'goes to other, because members take turns',
     prepare: (hand) => {
       hand.client('other', kept).subscribe('$share/g/#', 1)
       subscriber(hand, '$share/g/#', 1)
     },
   },
   {
-    ...{ name: 'an offline member of a group', answer: 'no', text: 'goes to other, which is online' },
+    name: 'an offline member of a group',
+    answer: 'no',
+    text: 'goes to other, which is online',
     prepare: (hand) => {
       subscriber(hand, '$share/g/#', 1).close()
       hand.client('other', kept).subscribe('$share/g/#', 1)
     },
   },
   {
-    ...{ name: 'a member of a group that is behind', answer: 'no', text: 'which has room for' },
+    name: 'a member of a group that is behind',
+    answer: 'no',
+    text: 'which has room for',
     prepare: (hand, pub) => {
       subscriber(hand, 'plant/1', 1)
       publish(pub, 3)
@@ -209,32 +250,40 @@ const situations: readonly Situation[] = [
     },
   },
   {
-    ...{ name: 'a group and an ordinary subscription', answer: 'yes', text: 'at once' },
+    name: 'a group and an ordinary subscription',
+    answer: 'yes',
+    text: 'at once',
     prepare: (hand) => {
       hand.client('other', kept).subscribe('$share/g/#', 1)
       subscriber(hand, '$share/g/#', 1).subscribe('plant/1', 1)
     },
   },
   {
-    ...{
-      name: 'the retained limit',
-      answer: 'yes',
-      text: 'at once',
-      limits: { retainedMessages: 0 },
-      message: { retain: true },
-    },
+    name: 'the retained limit',
+    answer: 'yes',
+    text: 'at once',
+    limits: { retainedMessages: 0 },
+    message: { retain: true },
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{ name: 'its own message, without No Local', answer: 'yes', text: 'at once', message: { from: 'sub' } },
+    name: 'its own message, without No Local',
+    answer: 'yes',
+    text: 'at once',
+    message: { from: 'sub' },
     prepare: (hand) => subscriber(hand, '#', 1),
   },
   {
-    ...{ name: 'its own message, with No Local', answer: 'no', text: 'No Local', message: { from: 'sub' } },
+    name: 'its own message, with No Local',
+    answer: 'no',
+    text: 'No Local',
+    message: { from: 'sub' },
     prepare: (hand) => subscriber(hand, '#', 1, { nl: true }),
   },
   {
-    ...{ name: 'a socket that takes no data, QoS 1', answer: 'queued', text: 'bytes wait for its connection' },
+    name: 'a socket that takes no data, QoS 1',
+    answer: 'queued',
+    text: 'bytes wait for its connection',
     limits: { unsentBytes: 1000 },
     prepare: (hand, pub) => {
       const client = hand.client('sub', kept).subscribe('#', 1)

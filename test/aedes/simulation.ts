@@ -55,14 +55,16 @@ export class PersistenceSimulation {
   async open(): Promise<void> {
     this.persistence = new AedesPersistence((topics) => {
       const { store, recovered } = openDiskStore({
-        ...{ disk: this.disk, clock: this.#time, topics, log: silent, storeId: 7 },
-        ...{
-          segmentBytes: this.#segmentBytes,
-          checkpointBytes: 3000,
-          cacheBytes: 16_384,
-          reserveBytes: 0,
-          collectBytesPerSecond: 1e6,
-        },
+        disk: this.disk,
+        clock: this.#time,
+        topics,
+        log: silent,
+        storeId: 7,
+        segmentBytes: this.#segmentBytes,
+        checkpointBytes: 3000,
+        cacheBytes: 16_384,
+        reserveBytes: 0,
+        collectBytesPerSecond: 1e6,
       })
       this.store = store
       return Promise.resolve({ clock: this.#time, store, recovered, close: () => Promise.resolve() })

@@ -31,7 +31,10 @@ describe('each kind of event', () => {
       (server) => void server.open().send(connectPacket(5, { clientId: 'long' })),
       [
         {
-          ...{ type: 'refused', packet: 'CONNECT', client: 'long', count: 1 },
+          type: 'refused',
+          packet: 'CONNECT',
+          client: 'long',
+          count: 1,
           reason: 'clientIdNotValid: a client id of 4 bytes; 3 are allowed',
         },
       ],
@@ -77,7 +80,11 @@ describe('each kind of event', () => {
       [
         { type: 'limit', client: 'sub', topic: 'b', reason: 'limits.subscriptionsPerSession', count: 1 },
         {
-          ...{ type: 'refused', packet: 'SUBSCRIBE', client: 'sub', topic: 'b', count: 1 },
+          type: 'refused',
+          packet: 'SUBSCRIBE',
+          client: 'sub',
+          topic: 'b',
+          count: 1,
           reason: 'a session may have 1 subscriptions',
         },
       ],

@@ -92,8 +92,15 @@ class PersistentBroker {
       this.#failed(`${message}: ${String((fields as { err?: unknown }).err)}`)
     const log = { debug() {}, info() {}, warn() {}, error }
     const { store, recovered } = openDiskStore({
-      ...{ disk: this.#disk, clock: this.process, log, storeId: 7, topics },
-      ...{ reserveBytes: 0, segmentBytes: 32_768, checkpointBytes: 8192, cacheBytes: 32_768 },
+      disk: this.#disk,
+      clock: this.process,
+      log,
+      storeId: 7,
+      topics,
+      reserveBytes: 0,
+      segmentBytes: 32_768,
+      checkpointBytes: 8192,
+      cacheBytes: 32_768,
     })
     const authenticate = ({
       username,
@@ -111,7 +118,13 @@ class PersistentBroker {
       host: { clock: this.process, random: new SeededRandom(5), log },
       // The shared broker has all tenants, so its total limits must not apply.
       limits: { ...defaultLimits, sysSeconds: 0, queueMessages: 20, inflightMessages: 5, subscriptionsPerSession: 6 },
-      ...{ store, topics, cluster: alone, hooks: {}, observer: {}, version: 'tenants', heapBytes: () => 0 },
+      store,
+      topics,
+      cluster: alone,
+      hooks: {},
+      observer: {},
+      version: 'tenants',
+      heapBytes: () => 0,
       access: { logIns, audit: undefined },
       policySet: policySet(rules),
       tenants: configuredTenants,
@@ -355,7 +368,13 @@ class TenantSimulation {
     this.#last = `${client.name} publishes ${topic || `alias ${alias}`}${retain ? ' retained' : ''} q${qos}`
     client.nextId = (client.nextId % 1000) + 1
     client.send({
-      ...{ cmd: 'publish', topic, payload, qos, retain, dup: false, messageId: client.nextId },
+      cmd: 'publish',
+      topic,
+      payload,
+      qos,
+      retain,
+      dup: false,
+      messageId: client.nextId,
       ...(v5 && {
         properties: {
           ...(alias > 0 && { topicAlias: alias }),
@@ -469,21 +488,18 @@ class TenantSimulation {
       const tenant = broker.tenants.get(group)
       const { messages, bytes } = broker.retained.volume(tenant.topicPrefix.text)
       const counted = {
-        ...{
-          sessions: tenant.sessions,
-          connections: tenant.connections,
-          subscriptions: tenant.subscriptions,
-          messages,
-        },
+        sessions: tenant.sessions,
+        connections: tenant.connections,
+        subscriptions: tenant.subscriptions,
+        messages,
         bytes: bytes - scopeBytes(broker, group, tenant.topicPrefix.text),
       }
       const is = {
-        ...{
-          sessions: own.sessions.size,
-          connections: own.sessions.online,
-          subscriptions: [...own.sessions.values()].reduce((sum, { subscriptions }) => sum + subscriptions.size, 0),
-        },
-        ...{ messages: own.retained.size, bytes: own.retained.bytes },
+        sessions: own.sessions.size,
+        connections: own.sessions.online,
+        subscriptions: [...own.sessions.values()].reduce((sum, { subscriptions }) => sum + subscriptions.size, 0),
+        messages: own.retained.size,
+        bytes: own.retained.bytes,
       }
       if (JSON.stringify(counted) !== JSON.stringify(is))
         this.#crossed(`${group} has ${JSON.stringify(is)}, counted are ${JSON.stringify(counted)}`)

@@ -53,8 +53,17 @@ describe('tenants', () => {
     expect([code, err]).toEqual([0, 'not shown: 1 tenant without clients, sessions and retained messages\n'])
     expect(out.split('\n').map((line) => line.split('\t'))).toEqual([
       [
-        ...['TENANT', 'CLIENTS', 'SESSIONS', 'SUBSCRIPTIONS', 'RETAINED', 'RETAINED BYTES'],
-        ...['IN', 'OUT', 'BYTES IN', 'BYTES OUT', 'REFUSED'],
+        'TENANT',
+        'CLIENTS',
+        'SESSIONS',
+        'SUBSCRIPTIONS',
+        'RETAINED',
+        'RETAINED BYTES',
+        'IN',
+        'OUT',
+        'BYTES IN',
+        'BYTES OUT',
+        'REFUSED',
       ],
       'north 2 3 1500 4 98304 5 6 70 80 9'.split(' '),
       'south 0 0 0 0 0 0 0 0 0 0'.split(' '),

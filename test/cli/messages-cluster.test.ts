@@ -10,7 +10,9 @@ test('each node of a cluster answers for retained messages and queues', { timeou
   const on = (node: string, ...args: string[]) => godwit([...args, '--data', cluster.node(node).data])
   const connect = (node: string, clientId: string) =>
     RawClient.connect({ port: cluster.node(node).ports.client } as TestBroker, 5, {
-      ...{ clientId, clean: false, properties: { sessionExpiryInterval: 1000 } },
+      clientId,
+      clean: false,
+      properties: { sessionExpiryInterval: 1000 },
     })
   const reader = await connect('b', 'reader')
   await reader.subscribe('jobs/#', 1)

@@ -15,7 +15,8 @@ async function start(options: TestBrokerOptions) {
   const { broker, data } = await adminNode(options)
   const { outputs } = adminMethods(() => broker.node.api)
   return {
-    ...{ broker, run: shell((args) => godwit([...args, '--data', data])) },
+    broker,
+    run: shell((args) => godwit([...args, '--data', data])),
     reaches: (fields: object) => expect.poll(() => outputs.get('readings'), patient).toMatchObject(fields),
     metrics: async (...names: string[]) => {
       const samples = samplesOf(await scrape(broker, data))

@@ -14,7 +14,8 @@ const odd = 'a/b %2F ../🦢\u202e?#'
 async function startWithQueue(clientId = odd): Promise<AdministeredBroker> {
   const broker = await startAdministered()
   const reader = await RawClient.connect(broker, 5, {
-    ...{ ...persistent, clientId },
+    ...persistent,
+    clientId,
     properties: { sessionExpiryInterval: 1000, receiveMaximum: 2 },
   })
   await reader.subscribe('jobs/#', 2, { id: 7 })

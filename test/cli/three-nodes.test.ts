@@ -11,7 +11,9 @@ const names = ['a', 'b', 'c'] as const
 async function connect(node: Node, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
   const persistent = { clean: false, properties: { sessionExpiryInterval: 3600 } }
   const client = await mqtt.connectAsync(node.url, {
-    ...{ protocolVersion: 5, reconnectPeriod: 0, clientId },
+    protocolVersion: 5,
+    reconnectPeriod: 0,
+    clientId,
     ...persistent,
     ...options,
   })
@@ -64,8 +66,12 @@ const questions: Readonly<Record<string, Answer>> = {
     rows: [
       ['CLIENT', 'FILTER', 'NODE'],
       [
-        ...['lamp-a $share/crew/task a', 'lamp-a plant/# a', 'lamp-b plant/# b'],
-        ...['lamp-c $share/crew/task c', 'lamp-c plant/# c', 'sleeper night b'],
+        'lamp-a $share/crew/task a',
+        'lamp-a plant/# a',
+        'lamp-b plant/# b',
+        'lamp-c $share/crew/task c',
+        'lamp-c plant/# c',
+        'sleeper night b',
       ],
     ],
   },
@@ -189,7 +195,7 @@ async function watch([a, b, c]: readonly Node[]): Promise<void> {
   await Promise.all([events.out.until('\tdisconnected\t'), trace.out.until('closed')])
   await expect
     .poll(() => columns(events.out.text, 'NODE', 'TYPE', 'BY').sort())
-    .toEqual([...['b connected ', 'b disconnected ', 'b taken-over node c', 'c connected ', 'c disconnected ']])
+    .toEqual(['b connected ', 'b disconnected ', 'b taken-over node c', 'c connected ', 'c disconnected '])
   const steps = () => trace.out.text.split('\n').map((line) => line.split(/ +/).slice(1, 3).join(' '))
   await expect.poll(() => steps().filter((step) => step === 'c closed')).toHaveLength(1)
   for (const step of ['b CONNECT', 'b closed', 'c CONNECT', 'c SUBSCRIBE', 'c sent', 'c PUBACK'])

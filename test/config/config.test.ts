@@ -140,7 +140,10 @@ admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope
       settings: { ...defaultClusterSettings, absentOwner: 'fresh', handoffMessages: 10 },
     },
     admin: {
-      ...{ host: '0.0.0.0', port: 80, chosen: true, tokenFile: 'etc/token' },
+      host: '0.0.0.0',
+      port: 80,
+      chosen: true,
+      tokenFile: 'etc/token',
       tokens: [{ file: 'etc/grafana', scope: 'metrics' }],
     },
     connectionRates: defaultConnectionRates,
@@ -291,14 +294,13 @@ describe('the cluster', () => {
 
   test('every key has a variable', () => {
     const given: Record<string, string> = {
-      ...{
-        directory: 'dir',
-        node: 'a',
-        listen: '127.0.0.1:7001',
-        advertise: '10.0.0.1:7001',
-        clientAddress: '[::1]:1',
-      },
-      ...{ join: '10.0.0.2:7001, 10.0.0.3:7001', absentOwner: 'fresh' },
+      directory: 'dir',
+      node: 'a',
+      listen: '127.0.0.1:7001',
+      advertise: '10.0.0.1:7001',
+      clientAddress: '[::1]:1',
+      join: '10.0.0.2:7001, 10.0.0.3:7001',
+      absentOwner: 'fresh',
       ...Object.fromEntries(clusterNumberNames.map((name) => [name, '1000'])),
     }
     expect([...Object.keys(given), 'joinToken'].sort()).toEqual(Object.keys(fields.cluster).sort())

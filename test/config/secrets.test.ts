@@ -83,8 +83,23 @@ describe('an error shows no secret', () => {
   })
 
   test.each([
-    ...['!sesame', '!sesame!', '!a!sesame', '!<sesame', '*sesame', '&sesame [', '|sesame', '>sesame', '@sesame'],
-    ...['"\\U424242zz"', '"a" sesame', "'sesame", '] sesame', 'a: sesame', '!!int sesame', '[sesame', '{sesame}'],
+    '!sesame',
+    '!sesame!',
+    '!a!sesame',
+    '!<sesame',
+    '*sesame',
+    '&sesame [',
+    '|sesame',
+    '>sesame',
+    '@sesame',
+    '"\\U424242zz"',
+    '"a" sesame',
+    "'sesame",
+    '] sesame',
+    'a: sesame',
+    '!!int sesame',
+    '[sesame',
+    '{sesame}',
   ])('for the YAML value %s', (value) => {
     const users = { 'etc/users.yaml': `users:\n  anna:\n    password: ${value}\n` }
     for (const given of [

@@ -5,7 +5,9 @@ test('a URL without a path is the base of a collector, and the headers come from
   const tracing = (file: string, headers = '') =>
     load({ file: `tracing: ${file}`, files: { 'etc/headers': headers } }).tracing
   expect(tracing('{ endpoint: "http://127.0.0.1:4318" }')).toEqual({
-    ...{ url: 'http://127.0.0.1:4318/v1/traces', headers: {}, sampleRatio: 0.01 },
+    url: 'http://127.0.0.1:4318/v1/traces',
+    headers: {},
+    sampleRatio: 0.01,
   })
   expect(
     tracing(

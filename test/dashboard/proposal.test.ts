@@ -47,24 +47,21 @@ const cases: [string[], string[]][] = [
   ],
   [['{"a.b":1,"a":{"b":2},"A B":3}'], ['a_b numeric: 1', 'a_b_2 numeric: 2', 'a_b_3 numeric: 3']],
   ...Object.entries({
-    ...{
-      'pm2.5': 'pm2_5',
-      'Temp (°C)': 'temp_c',
-      batteryLevel: 'battery_level',
-      kWh: 'kwh',
-      温度: '温度',
-      '1': '_1',
-      '': 'value',
-    },
-    ...{
-      'a"\'\\\n\u0001😀': 'a',
-      in: 'in_value',
-      if: 'if',
-      user: 'user_value',
-      xmin: 'xmin_value',
-      constructor: 'constructor',
-    },
-    ...{ ['__proto__']: 'proto', ['ü'.repeat(99)]: 'ü'.repeat(28) },
+    'pm2.5': 'pm2_5',
+    'Temp (°C)': 'temp_c',
+    batteryLevel: 'battery_level',
+    kWh: 'kwh',
+    温度: '温度',
+    '1': '_1',
+    '': 'value',
+    'a"\'\\\n\u0001😀': 'a',
+    in: 'in_value',
+    if: 'if',
+    user: 'user_value',
+    xmin: 'xmin_value',
+    constructor: 'constructor',
+    ['__proto__']: 'proto',
+    ['ü'.repeat(99)]: 'ü'.repeat(28),
   }).map(([key, name]): [string[], string[]] => [[`{${JSON.stringify(key)}:"x"}`], [`${name} text: x`]]),
   [['{"t":nan}\0', '\uFEFF{"t":2}'], ['t double precision: NULL|2']],
   [['21', '+07.5', 'nan'], ['value double precision: 21|+07.5|NULL']],
@@ -143,7 +140,10 @@ test.each([
   const quality = (intValue: number) => ({ properties: { keys: ['Quality'], values: [{ type: 3, intValue }] } })
   const number = (name: string, intValue: number, more = {}) => ({ name, datatype: 3, intValue, ...more })
   const template = (name: string, metrics: object[], more = {}, isDefinition = false) => ({
-    ...{ name, datatype: 19, templateValue: { metrics, isDefinition }, ...more },
+    name,
+    datatype: 19,
+    templateValue: { metrics, isDefinition },
+    ...more,
   })
   const metrics = [
     template('Motor', [number('rpm', 0)], {}, true),
@@ -180,8 +180,13 @@ test('each field of a Protobuf schema becomes a column, also if the sample lacks
   node.broker.inject({ topic: 't', payload: Buffer.from('32050a01611001', 'hex'), qos: 0, retain: true })
   const { items } = await localCalls(() => node.api)(api.topics.search, { text: 't', payload: true })
   expect(propose('t', [items[0]!.retained!]).fields.map(({ expression, type }) => `${expression} ${type}`)).toEqual([
-    ...['payload.heat double precision', 'payload.count numeric', 'payload.place.lat double precision'],
-    ...['payload.data bytea', 'payload.state text', 'payload.labels jsonb', 'payload.at timestamptz'],
+    'payload.heat double precision',
+    'payload.count numeric',
+    'payload.place.lat double precision',
+    'payload.data bytea',
+    'payload.state text',
+    'payload.labels jsonb',
+    'payload.at timestamptz',
     'payload.open boolean',
   ])
 })

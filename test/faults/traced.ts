@@ -34,8 +34,17 @@ export class TracedBroker {
     const words = [
       // Stops the broker only at the traced calls, which is faster. strace cannot inject signals then.
       ...(effect.startsWith('signal=') ? [] : ['--seccomp-bpf']),
-      ...['-ff', '-y', '-s', '0', '-o', join(this.#traces, 'thread'), ...paths.flatMap((path) => ['-P', path])],
-      ...['-e', `trace=${paths.length > 0 ? call : calls}`, '-e', `inject=${call}:${effect}:when=${when}`],
+      '-ff',
+      '-y',
+      '-s',
+      '0',
+      '-o',
+      join(this.#traces, 'thread'),
+      ...paths.flatMap((path) => ['-P', path]),
+      '-e',
+      `trace=${paths.length > 0 ? call : calls}`,
+      '-e',
+      `inject=${call}:${effect}:when=${when}`,
     ]
     const start = ['start', '--listen', 'tcp://127.0.0.1:0', '--data', data, '--config', config]
     this.program = new Program('strace', [...words, process.execPath, main, ...start], {

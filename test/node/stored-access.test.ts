@@ -23,8 +23,10 @@ const user = (password: string, more: StoredUser = {}): StoredUser => ({
   ...more,
 })
 const rule: StoredRule = {
-  ...{ effect: 'allow', who: { groups: ['lamps'] } },
-  ...{ actions: ['publish', 'subscribe', 'receive', 'will'], topics: ['lamps/%u'] },
+  effect: 'allow',
+  who: { groups: ['lamps'] },
+  actions: ['publish', 'subscribe', 'receive', 'will'],
+  topics: ['lamps/%u'],
 }
 const lamp: AccessChanges = { users: [['lamp', user('x', { groups: ['lamps'] })]], rules: [['lamps', rule]] }
 

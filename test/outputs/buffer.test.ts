@@ -29,7 +29,11 @@ function setUp(
   cluster.run(100)
   const hosted = (node: string) => cluster.machine(node).broker.destinations.hosted.get(address)
   return {
-    ...{ cluster, outputs, definition, runners, hosted },
+    cluster,
+    outputs,
+    definition,
+    runners,
+    hosted,
     table: outputs.table('out'),
     figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
     send: (node: string, texts: string[]) => cluster.publish(cluster.client(node, 'sensor'), 't/a', texts),

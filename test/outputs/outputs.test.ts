@@ -46,7 +46,10 @@ async function start(file: object, data = temporaryFolder()) {
   const publishText = (payload: string): boolean =>
     broker.node.broker.inject({ topic: 'a/b', payload: Buffer.from(payload), qos: 1, retain: false })
   return {
-    ...{ ...broker, ...admin, data, publishText },
+    ...broker,
+    ...admin,
+    data,
+    publishText,
     publish: (...numbers: number[]) => numbers.forEach((n) => publishText(`{"n":${n}}`)),
     reload: (next: object) => broker.reload(undefined, partsOf(next)),
     shows: (fields: object, name = 'o') => expect.poll(() => admin.outputs.get(name)).toMatchObject(fields),

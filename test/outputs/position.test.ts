@@ -235,7 +235,11 @@ class Story {
     const { to, filter, stream } = config
     const definition: LoadedOutput = {
       ...bufferDefinition('o', { filters: filter ? [`${filter}/#`] : [], stream, node: 'a', keepSeconds }),
-      ...{ kind: 'model', to, when: undefined, batch: this.#batch, fingerprint: JSON.stringify(config) },
+      kind: 'model',
+      to,
+      when: undefined,
+      batch: this.#batch,
+      fingerprint: JSON.stringify(config),
       createSink: () => this.#sink(to, machine),
     }
     outputs.configure([definition])

@@ -27,7 +27,10 @@ async function start(entries: object, data = temporaryFolder()) {
   ]
   await subscriber.subscribe('#', 0)
   return {
-    ...{ broker, data, admin, publisher },
+    broker,
+    data,
+    admin,
+    publisher,
     shows: (name: string, fields: object) => expect.poll(() => admin.outputs.get(name)).toMatchObject(fields),
     lines: async () => (await received(subscriber)).map(({ topic, payload }) => `${String(topic)} ${String(payload)}`),
   }

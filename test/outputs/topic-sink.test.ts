@@ -64,8 +64,20 @@ test.for<[object, OutputRecord, string]>([
 ])('%j', async ([values, sample, expected]) => expect(await preview(values, sample)).toEqual([expected]))
 
 test.for([
-  ...['$SYS/x', '$events/connected/c', '$tenant/other/x', '$queue/q', '$delayed/1/x', '$dlq/x', '$tx/1/x'],
-  ...['', 'a/+', 'a/#', 'a\0b', '1', '/'.repeat(200), 'a'.repeat(70_000)],
+  '$SYS/x',
+  '$events/connected/c',
+  '$tenant/other/x',
+  '$queue/q',
+  '$delayed/1/x',
+  '$dlq/x',
+  '$tx/1/x',
+  '',
+  'a/+',
+  'a/#',
+  'a\0b',
+  '1',
+  '/'.repeat(200),
+  'a'.repeat(70_000),
 ])('a client cannot choose the topic %#', async (text) => {
   for (const topic of ['a', '$tenant/north/a'])
     await expect(preview({ topic: 'payload' }, record(topic, text))).rejects.toThrow(RecordError)

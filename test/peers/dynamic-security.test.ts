@@ -29,7 +29,9 @@ function fileOf(random: SeededRandom, patterns: readonly string[]) {
   const everything = ['#', '$own/#'].map((topic) => ({ acltype: types[0], topic, allow: true }))
   return {
     defaultACLAccess: {
-      ...{ publishClientSend: random.once(2), publishClientReceive: random.once(2), subscribe: random.once(2) },
+      publishClientSend: random.once(2),
+      publishClientReceive: random.once(2),
+      subscribe: random.once(2),
       unsubscribe: true,
     },
     clients: [
@@ -40,7 +42,8 @@ function fileOf(random: SeededRandom, patterns: readonly string[]) {
       { username: 'none' },
     ],
     groups: ['g', 'G', 'f'].map((groupname) => ({
-      ...{ groupname, roles: roles() },
+      groupname,
+      roles: roles(),
       clients: some(names, 2).map((username) => ({ username, ...priority() })),
     })),
     roles: [

@@ -68,8 +68,12 @@ test('a webhook and godwit fail: a receiver that drops known ids has each messag
     seed,
     isExactlyOnce: true,
     destination: {
-      ...{ kill: () => (state = 'down'), pause: () => (state = 'paused'), fill: () => (state = 'full') },
-      ...{ start: recover, resume: recover, free: recover },
+      kill: () => (state = 'down'),
+      pause: () => (state = 'paused'),
+      fill: () => (state = 'full'),
+      start: recover,
+      resume: recover,
+      free: recover,
       received: () => [...byId.values()],
     },
   })
@@ -143,7 +147,9 @@ async function mixedPostgres(): Promise<void> {
       keepsOrder: true,
     },
     destination: {
-      ...{ kill: database.kill, stop: database.stop, start: database.start },
+      kill: database.kill,
+      stop: database.stop,
+      start: database.start,
       pause: () => database.signal('SIGSTOP'),
       resume: () => database.signal('SIGCONT'),
       received: async () =>
@@ -241,7 +247,9 @@ async function mixedWebhook(): Promise<void> {
       keepsOrder: false,
     },
     destination: {
-      ...{ kill: answers('lost'), stop: answers(503), start: answers(undefined) },
+      kill: answers('lost'),
+      stop: answers(503),
+      start: answers(undefined),
       received: () => [...byId.values()],
     },
   })

@@ -40,7 +40,10 @@ test('listeners with their own settings admit and restrict clients as those of M
   const conf = files.write('mosquitto.conf', ['user root', 'per_listener_settings true', ...lines, ''].join('\n'))
   await new Program('mosquitto', ['-c', conf]).err.until('running')
   const listeners = cases.map(({ named, allowAnonymous }, at) => ({
-    ...{ url: 'tcp://127.0.0.1:0', name: `l${at}`, allowAnonymous, trustUserNames: true },
+    url: 'tcp://127.0.0.1:0',
+    name: `l${at}`,
+    allowAnonymous,
+    trustUserNames: true,
     auth: Object.keys(named).length > 0 ? { mosquitto: named } : {},
   }))
   const expected = await Promise.all(theirs.map(outcomesAt))

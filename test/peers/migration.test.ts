@@ -62,17 +62,31 @@ test(
     writeFileSync(path('acl'), 'user app\ntopic #\n\nuser device\ntopic read all\npattern read to/%c\n')
     const file = path('mosquitto.conf')
     const mosquitto = await startMosquitto(file, [
-      ...['persistence true', `persistence_location ${folder}/`, 'allow_anonymous false'],
-      ...[`password_file ${path('passwords')}`, `acl_file ${path('acl')}`, `listener ${port} 127.0.0.1`],
-      ...[`listener ${tlsPort} 127.0.0.1`, `certfile ${cert}`, `keyfile ${key}`],
-      ...['connection cloud', `address 127.0.0.1:${cloudPort}`, 'remote_clientid site-1', 'local_clientid to-cloud'],
-      ...['topic up/# out 1 "" site/', 'topic down/# in 1'],
+      'persistence true',
+      `persistence_location ${folder}/`,
+      'allow_anonymous false',
+      `password_file ${path('passwords')}`,
+      `acl_file ${path('acl')}`,
+      `listener ${port} 127.0.0.1`,
+      `listener ${tlsPort} 127.0.0.1`,
+      `certfile ${cert}`,
+      `keyfile ${key}`,
+      'connection cloud',
+      `address 127.0.0.1:${cloudPort}`,
+      'remote_clientid site-1',
+      'local_clientid to-cloud',
+      'topic up/# out 1 "" site/',
+      'topic down/# in 1',
     ])
     const url = `mqtt://127.0.0.1:${port}`
     const ca = readFileSync(cert)
     const device = (clientId: string, at: number) =>
       connect(at % 10 === 0 ? `mqtts://127.0.0.1:${tlsPort}` : url, {
-        ...{ clientId, username: 'device', password: 'device-secret', clean: false, ca },
+        clientId,
+        username: 'device',
+        password: 'device-secret',
+        clean: false,
+        ca,
         ...(at % 2 === 1 && { protocolVersion: 5, properties: { sessionExpiryInterval: 86_400 } }),
       })
     await forDevices(async (id, at) => {

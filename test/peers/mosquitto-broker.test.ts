@@ -163,7 +163,10 @@ test('mosquitto_sub shows the MQTT 5 properties of godwit pub', async () => {
   ])
   await pub([
     ...V,
-    ...['-t', 'a', '-m', 'x'],
+    '-t',
+    'a',
+    '-m',
+    'x',
     ...property('publish content-type text/plain'),
     ...property('publish correlation-data 17'),
     ...property('publish payload-format-indicator 1'),

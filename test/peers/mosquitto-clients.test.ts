@@ -125,7 +125,10 @@ describe('mqttv5', () => {
     const subscriber = await subscribed(sub, [...V, '-t', 'a', '-F', '%t %p %C %D %E %F %P %R'], 1)
     await pub([
       ...V,
-      ...['-t', 'a', '-m', 'x'],
+      '-t',
+      'a',
+      '-m',
+      'x',
       ...property('publish content-type text/plain'),
       ...property('publish correlation-data 17'),
       ...property('publish message-expiry-interval 1000'),

@@ -67,8 +67,11 @@ test('properties, subscription options and unusual filters are kept', async () =
   for (const filter of filters) await client.subscribe(filter, 1, { nl: true, rap: true, id: 300 })
   await client.disconnect()
   const properties = {
-    ...{ payloadFormatIndicator: true, contentType: 'text/plain', responseTopic: 'back' },
-    ...{ correlationData: Buffer.from([0, 255]), userProperties: { name: ['one', 'two'] } },
+    payloadFormatIndicator: true,
+    contentType: 'text/plain',
+    responseTopic: 'back',
+    correlationData: Buffer.from([0, 255]),
+    userProperties: { name: ['one', 'two'] },
   }
   const more = { retain: true, properties: { ...properties, messageExpiryInterval: 500 } }
   await publishOnce(await RawClient.connect(mosquitto), '$own/x', 'text', more)
@@ -78,7 +81,9 @@ test('properties, subscription options and unusual filters are kept', async () =
   client = await connect(godwit, 5, 'gerät')
   const messageExpiryInterval = expect.toSatisfy((seconds: number) => seconds > 400 && seconds <= 500) as number
   expect(await client.expect('publish')).toMatchObject({
-    ...{ topic: '$own/x', qos: 1, retain: true },
+    topic: '$own/x',
+    qos: 1,
+    retain: true,
     properties: { ...properties, messageExpiryInterval, subscriptionIdentifier: 300 },
   })
   await client.publish('$own/x', 'no local').expectQuiet()

@@ -35,7 +35,9 @@ export async function startJobs(settings = '') {
   client.on('message', (_topic, payload) => results.push(String(payload)))
   await client.subscribeAsync('result', { qos: 1 })
   return {
-    ...{ broker, port, results },
+    broker,
+    port,
+    results,
     publish: (jobs: readonly string[]) =>
       Promise.all(jobs.map((job) => client.publishAsync(`job/${job}`, job, { qos: 1 }))),
     untilQueue: (expected: object) => expect.poll(() => broker.queues.get('jobs'), untilDone).toMatchObject(expected),
@@ -80,7 +82,11 @@ export function nodeRedWorker(port: number, version: 4 | 5, more: readonly objec
   const flow = example('json', { 1883: String(port), '"protocolVersion": 4': `"protocolVersion": ${version}` })
   writeFileSync(join(folder, 'flows.json'), JSON.stringify([...(JSON.parse(flow) as object[]), ...more]))
   const settings = {
-    ...{ uiHost: '127.0.0.1', httpAdminRoot: false, httpNodeRoot: false, disableEditor: true, credentialSecret: false },
+    uiHost: '127.0.0.1',
+    httpAdminRoot: false,
+    httpNodeRoot: false,
+    disableEditor: true,
+    credentialSecret: false,
     externalModules: { palette: { allowInstall: false }, modules: { allowInstall: false } },
     // Loading all nodes takes several seconds.
     nodesIncludes: ['10-mqtt.js', '10-function.js'],

@@ -79,13 +79,32 @@ async function column({ query }: Postgres, select: string): Promise<unknown[]> {
 test('the default table takes every payload, as jsonb or as bytes', async () => {
   const database = await startPostgres()
   const json = [
-    ...['{"a": 1}', '21.5', 'null', '"a\\tb\\\\n\\\\."', '"\\\\u0000"', '[12345678901234567890123.10]', '"é😀"'],
-    ...['"12e34567"', `"${'['.repeat(5000)}"`],
+    '{"a": 1}',
+    '21.5',
+    'null',
+    '"a\\tb\\\\n\\\\."',
+    '"\\\\u0000"',
+    '[12345678901234567890123.10]',
+    '"é😀"',
+    '"12e34567"',
+    `"${'['.repeat(5000)}"`,
   ]
   const bytes = [
-    ...['', 'ON', '\\.', 'a\0b', '{"a":', '"\\u0000"', '"\\ud800"', '"\\udc00\\ud800"', '"\\\\\\u0000"'],
-    ...['1e999999', '1e-99999', `0.${'1'.repeat(20_000)}`, '['.repeat(50_000) + ']'.repeat(50_000)],
-    ...[Buffer.from([0x22, 0xff, 0x22]), Buffer.from([0x22, 0xed, 0xa0, 0x80, 0x22])],
+    '',
+    'ON',
+    '\\.',
+    'a\0b',
+    '{"a":',
+    '"\\u0000"',
+    '"\\ud800"',
+    '"\\udc00\\ud800"',
+    '"\\\\\\u0000"',
+    '1e999999',
+    '1e-99999',
+    `0.${'1'.repeat(20_000)}`,
+    '['.repeat(50_000) + ']'.repeat(50_000),
+    Buffer.from([0x22, 0xff, 0x22]),
+    Buffer.from([0x22, 0xed, 0xa0, 0x80, 0x22]),
   ]
   const writer = await new Writer(database.url, 'Messages').opened()
   expect(await writer.send(...json, '\t{"a":\r\n"\\ud83d\\ude00"}\n', ...bytes)).toEqual(confirmed)

@@ -58,7 +58,9 @@ test(
       seed: givenSeed ?? 1,
       isExactlyOnce: true,
       destination: {
-        ...{ kill: database.kill, stop: database.stop, start: database.start },
+        kill: database.kill,
+        stop: database.stop,
+        start: database.start,
         ...(disk && { fill, free: disk.free }),
         pause: () => database.signal('SIGSTOP'),
         resume: () => database.signal('SIGCONT'),

@@ -62,12 +62,12 @@ export class Patroni {
     const clients = (this.#etcd = `http://127.0.0.1:${await freePort()}`)
     const peers = `http://127.0.0.1:${await freePort()}`
     const args = [
-      ...[`--listen-client-urls=${clients}`, `--advertise-client-urls=${clients}`, '--enable-v2'],
-      ...[
-        `--listen-peer-urls=${peers}`,
-        `--initial-advertise-peer-urls=${peers}`,
-        `--initial-cluster=default=${peers}`,
-      ],
+      `--listen-client-urls=${clients}`,
+      `--advertise-client-urls=${clients}`,
+      '--enable-v2',
+      `--listen-peer-urls=${peers}`,
+      `--initial-advertise-peer-urls=${peers}`,
+      `--initial-cluster=default=${peers}`,
     ]
     const etcd = new Program('etcd', args, { cwd: this.#folder, env: { ETCD_UNSUPPORTED_ARCH: process.arch } })
     await etcd.err.until('ready to serve client requests')

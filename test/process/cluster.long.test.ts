@@ -190,8 +190,16 @@ describe('cluster identity', () => {
     const token = await godwit(['cluster', 'token', '--cluster', a.identity!]).ended()
     expect(token).toMatchObject({ code: 0 })
     const args = (name: string, data: string, links: number): string[] => [
-      ...['--node', name, '--cluster-listen', `127.0.0.1:${links}`, '--join', a.linkAddress],
-      ...['--listen', 'tcp://127.0.0.1:0', '--data', data],
+      '--node',
+      name,
+      '--cluster-listen',
+      `127.0.0.1:${links}`,
+      '--join',
+      a.linkAddress,
+      '--listen',
+      'tcp://127.0.0.1:0',
+      '--data',
+      data,
     ]
     const [folder, links] = [temporary(), await freePort()]
     const withToken = ['--join-token', token.out.trim()]

@@ -250,8 +250,13 @@ class NodeState {
 
   #connect({ url }: Node, id: string, options: IClientOptions = {}): MqttClient {
     const client = connect(url, {
-      ...{ protocolVersion: 5, clientId: `${id}-${this.#name}`, clean: false, resubscribe: false },
-      ...{ reconnectPeriod: 200, reconnectOnConnackError: true, properties: { sessionExpiryInterval: 3600 } },
+      protocolVersion: 5,
+      clientId: `${id}-${this.#name}`,
+      clean: false,
+      resubscribe: false,
+      reconnectPeriod: 200,
+      reconnectOnConnackError: true,
+      properties: { sessionExpiryInterval: 3600 },
       ...options,
     })
     onTestFinished(() => {

@@ -21,8 +21,15 @@ describe('topics', () => {
   })
 
   test.each([
-    ...['$delayed', '$delayed/', '$delayed/60', '$delayed/60/', '$delayed/-1/a', '$delayed/1.5/a'],
-    ...['$delayed/a/b', '$delayed/99999999999/a', '$delayed/5/$delayed/5/a'],
+    '$delayed',
+    '$delayed/',
+    '$delayed/60',
+    '$delayed/60/',
+    '$delayed/-1/a',
+    '$delayed/1.5/a',
+    '$delayed/a/b',
+    '$delayed/99999999999/a',
+    '$delayed/5/$delayed/5/a',
   ])('%s is refused', (topic) => {
     expect(isDelayed(topics.named(topic))).toBe(true)
     expect(() => parseDelayed(topics.named(topic))).toThrow('$delayed/60/a/b')

@@ -18,7 +18,10 @@ const group = (...members: Fake[]): SharedGroup<Fake> => {
   return made
 }
 const fake = (id: number, room: number, online: boolean): Fake => ({
-  ...{ id, online, room, barred: false },
+  id,
+  online,
+  room,
+  barred: false,
   mayReceive(asked) {
     expect(asked).toBe(topic)
     return !this.barred

@@ -30,8 +30,17 @@ export const malformedFilters = [
 
 /** Filters that break section 4.8.2 of MQTT 5.0. Earlier versions do not have it. */
 export const malformedShares = [
-  ...['$share', '$share/', '$share/g', '$share/g/', '$share//a', '$share//', '$share/+/a', '$share/#', '$share/#/a'],
-  ...['$share/a+b/a', '$share/a#/a'],
+  '$share',
+  '$share/',
+  '$share/g',
+  '$share/g/',
+  '$share//a',
+  '$share//',
+  '$share/+/a',
+  '$share/#',
+  '$share/#/a',
+  '$share/a+b/a',
+  '$share/a#/a',
 ]
 
 export function bytes(...parts: readonly Part[]): Buffer {

@@ -191,7 +191,9 @@ export function describeStore(name: string, home: () => StoreLocation, keeps = t
         for (const number of [...numbers].reverse()) {
           const { message, subscriptionIds, shared } = store.readNow(lsn, number, number * 1000)!
           expect([Buffer.from(message.payload()).toString(), subscriptionIds, shared]).toEqual([
-            ...['to all', [number], undefined],
+            'to all',
+            [number],
+            undefined,
           ])
         }
         expect(store.read(lsn, numbers[0]!, 1_000_000)).toMatchObject({ shared: '$share/g/a/b' })
@@ -235,7 +237,10 @@ export function describeStore(name: string, home: () => StoreLocation, keeps = t
           subscriptions: new Map([['a/#', -5]]),
           incoming: () => [9],
           queue: {
-            ...{ head: 1, next: 4, entryOf: (seq) => entries[seq]!, expiryOf: () => 0 },
+            head: 1,
+            next: 4,
+            entryOf: (seq) => entries[seq]!,
+            expiryOf: () => 0,
             lsnOf: (seq) => lsns[seq]!,
           },
         })

@@ -68,7 +68,8 @@ async function startSite(data: string, filters: readonly string[], hooks: Hooks 
   await eventually(() => remote.of('subscribe').length + remote.of('unsubscribe').length).toBeGreaterThan(0)
   const logIn = (username: string, clientId: string) => ({ clientId, username, password: Buffer.from('secret') })
   return {
-    ...{ site, remote },
+    site,
+    remote,
     run: async (line: string) =>
       expect(await site.run(line.split(' '), { input: 'secret' })).toMatchObject({ code: 0 }),
     connect: (clientId: string, more = {}) => RawClient.connect(site, 5, { ...logIn('ann', clientId), ...more }),

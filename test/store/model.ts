@@ -105,7 +105,12 @@ export class StoreSimulation implements StateSource {
   open(): void {
     const { disk, time, topics } = this
     const opened = openDiskStore({
-      ...{ disk, clock: time, topics, log: this.log, storeId, reserveBytes: 0 },
+      disk,
+      clock: time,
+      topics,
+      log: this.log,
+      storeId,
+      reserveBytes: 0,
       ...this.#options,
     })
     this.store = opened.store

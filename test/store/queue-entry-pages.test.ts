@@ -4,15 +4,13 @@ import { noPage, type QueueEntryPage, pageSlots, QueueEntryPages, slotsFor } fro
 
 describe('QueueEntryPages', () => {
   test.each([
-    ...[
-      [0, 4],
-      [1, 4],
-      [4, 4],
-      [5, 8],
-      [16, 16],
-      [17, 32],
-      [5_000_000, 8_388_608],
-    ],
+    [0, 4],
+    [1, 4],
+    [4, 4],
+    [5, 8],
+    [16, 16],
+    [17, 32],
+    [5_000_000, 8_388_608],
   ] as const)('a queue of %i has %i', (length, slots) => expect(slotsFor(length)).toBe(slots))
 
   test('blocks do not overlap, contain zeros, and are reused', () => {

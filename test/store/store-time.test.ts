@@ -56,8 +56,16 @@ class TestStore implements StateSource {
     const entry = Entry.waiting | (queued.bytes << Entry.bytesShift)
     const will = { topic: 'w', payload: Uint8Array.of(), qos: 0, retain: false, properties: undefined } as const
     this.#session = {
-      ...{ number: this.#store.newSessionNumber(), clientId: 'c', epoch: 1, expirySeconds: hour, username: undefined },
-      ...{ endDueMs: endsMs, willDueMs: endsMs, online: false, subscriptions: new Map(), incoming: () => [] },
+      number: this.#store.newSessionNumber(),
+      clientId: 'c',
+      epoch: 1,
+      expirySeconds: hour,
+      username: undefined,
+      endDueMs: endsMs,
+      willDueMs: endsMs,
+      online: false,
+      subscriptions: new Map(),
+      incoming: () => [],
       will: { ...will, delaySeconds: hour, expirySeconds: -1 },
       queue: { head: 0, next: 1, lsnOf: () => queuedAt, entryOf: () => entry, expiryOf: () => at },
     }
@@ -125,8 +133,12 @@ class TestStore implements StateSource {
 
   #start(): void {
     const { store, recovered } = openDiskStore({
-      ...{ disk: this.#disk, clock: this.#process, topics: this.#topics, log: silent },
-      ...{ storeId: 7, reserveBytes: 0 },
+      disk: this.#disk,
+      clock: this.#process,
+      topics: this.#topics,
+      log: silent,
+      storeId: 7,
+      reserveBytes: 0,
     })
     this.#store = store
     const [session] = recovered.sessions

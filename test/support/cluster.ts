@@ -146,17 +146,21 @@ export class Node {
     const directory = this.identity === undefined ? [] : ['--cluster', this.identity]
     const joins = this.seeds.flatMap((seed) => ['--join', seed])
     this.#program = this.#run([
-      ...['start', ...directory, '--node', this.name, '--cluster-listen', this.linkAddress, ...joins],
-      ...[
-        '--listen',
-        `tcp://${host}:${this.ports.client}`,
-        '--admin',
-        `${host}:0`,
-        '--allow-public',
-        '--data',
-        this.data,
-        ...this.flags,
-      ],
+      'start',
+      ...directory,
+      '--node',
+      this.name,
+      '--cluster-listen',
+      this.linkAddress,
+      ...joins,
+      '--listen',
+      `tcp://${host}:${this.ports.client}`,
+      '--admin',
+      `${host}:0`,
+      '--allow-public',
+      '--data',
+      this.data,
+      ...this.flags,
     ])
     await readListeners(this.#program)
   }

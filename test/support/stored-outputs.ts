@@ -14,7 +14,10 @@ export async function outputNode(settings: object, files = new AuthFiles()) {
   onTestFinished(() => node.close())
   const { outputs, storedOutputs: stored } = adminMethods(() => node.api)
   return {
-    ...{ node, files, outputs, stored },
+    node,
+    files,
+    outputs,
+    stored,
     reload: (changes: object = {}) => node.reload(configOf(changes)),
     publish: (topic: string, text: string): void =>
       expect(node.broker.inject({ topic, payload: Buffer.from(text), qos: 1, retain: false })).toBe(true),

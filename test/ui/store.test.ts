@@ -106,7 +106,10 @@ test('the metrics of a Sparkplug node become rows, and keep their names after a 
     timestamp,
     metrics: Object.entries(values).map(([name, value]) => ({
       ...(isBirth && { name }),
-      ...{ alias: aliases.indexOf(name) + 1, type: types[name as keyof Values], value, timestamp: timestamp++ },
+      alias: aliases.indexOf(name) + 1,
+      type: types[name as keyof Values],
+      value,
+      timestamp: timestamp++,
     })),
   })
   const birth = (values: Values): void => {

@@ -118,7 +118,10 @@ function policyOf(treesOf: (subject: Subject) => RuleTree<Statement>[], isKept?:
     }
   const statements: Statement[] = []
   const stage: Stage = {
-    ...{ statements, size: 0, statementAt: (index) => statements[index]!, withPlaceholders: statements },
+    statements,
+    size: 0,
+    statementAt: (index) => statements[index]!,
+    withPlaceholders: statements,
     covering: search('covering'),
     overlapping: search('overlapping'),
     inOrder(found) {

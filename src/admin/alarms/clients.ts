@@ -45,7 +45,8 @@ export class ClientAlarms {
       const seconds = unacknowledgedSeconds(session, this.#parts.sessions.seconds)
       const inFlight = counted(session.outbox!.unacked, 'message')
       yield {
-        ...{ alarm: 'stalled', names },
+        alarm: 'stalled',
+        names,
         text: `${namesText(names)} has acknowledged nothing for ${seconds} s, with ${inFlight} in flight`,
         remedy: 'restart the client, or disconnect it (godwit sessions kick ID)',
       }

@@ -68,7 +68,8 @@ export class DestinationAlarms {
     for (const source of this.#uncopied.of(sources, nowMs))
       for (const node of partitions.returned.awaitedBy(hosted.get(source)!))
         yield {
-          ...{ alarm: 'no-node', names: { source, node } },
+          alarm: 'no-node',
+          names: { source, node },
           text: `node ${node} has an earlier part of ${source}, which is not yet copied for its Kafka consumers`,
           remedy: 'if the stream does not grow, start or upgrade that node, or give this one more disk space or memory',
         }
@@ -80,7 +81,9 @@ export class DestinationAlarms {
     const who: AlarmNames = reader.group === undefined ? clientNames(reader.client) : { group: shortened(reader.group) }
     const names = { ...who, source }
     this.#overtaken.add(JSON.stringify(names), missed, (count) => ({
-      ...{ alarm: 'overtaken', names, remedy: retentionRemedy },
+      alarm: 'overtaken',
+      names,
+      remedy: retentionRemedy,
       text: `retention has removed ${counted(count, 'message')} of ${source} that ${namesText(who)} had not read`,
     }))
   }
@@ -134,7 +137,8 @@ function* stalled({ members }: Dispatcher, source: string, group: string | undef
     if (!isOverdue) continue
     const names = { ...clientNames(request.client), ...(group !== undefined && { group: shortened(group) }), source }
     yield {
-      ...{ alarm: 'stalled', names },
+      alarm: 'stalled',
+      names,
       text: `${namesText(names)} has not acknowledged a message in time, and has not answered since`,
       remedy:
         'restart the consumer or disconnect it (godwit sessions kick ID); if it needs more time, raise ackSeconds',

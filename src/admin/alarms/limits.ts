@@ -35,7 +35,8 @@ export class LimitAlarms {
     }
     // A refusal replaces the alarm for the same limit and owner that is only nearly reached.
     this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
-      ...{ alarm: 'limit', reason: 'retained-full' },
+      alarm: 'limit',
+      reason: 'retained-full',
       text: `${counted(count, 'message')} not retained, because a limit was reached`,
       remedy: 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
     }))
@@ -55,7 +56,10 @@ export class LimitAlarms {
     if (more === 0) return
     const owner = shortened(ownerText(lastRefused!))
     this.#refusals.add(`${key} ${owner}`, more, (count) => ({
-      ...{ alarm: 'limit', reason: key, names: { owner }, remedy: limitRemedy },
+      alarm: 'limit',
+      reason: key,
+      names: { owner },
+      remedy: limitRemedy,
       text: `${owner} reached ${key} or a share of it ${counted(count, 'time')}, so requests were refused`,
     }))
   }
@@ -67,7 +71,9 @@ export class LimitAlarms {
     const { address: source, bytes } = largest
     const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`
     return {
-      ...{ alarm: 'disk-filling', reason: diskKey, names: { source } },
+      alarm: 'disk-filling',
+      reason: diskKey,
+      names: { source },
       text: `queues and streams use ${percent}% of the disk space that they may use; the largest is ${source} with ${size}`,
       remedy: 'set its maxBytes or the maxAge of a stream, consume or delete its messages, or enlarge the volume',
     }
@@ -78,7 +84,9 @@ function nearlyReached(quota: Quota, percent: number): AlarmCause {
   const largest = quota.largest()
   const owner = largest && shortened(ownerText(largest.owner))
   return {
-    ...{ alarm: 'limit', reason: quota.key, remedy: limitRemedy },
+    alarm: 'limit',
+    reason: quota.key,
+    remedy: limitRemedy,
     ...(owner !== undefined && { names: { owner } }),
     text: `${quota.key} is ${percent}% used${owner === undefined ? '' : `, most of it by ${owner}`}`,
   }

@@ -114,12 +114,10 @@ export class LossAlarms {
     if (this.#letters.repeat(id, 1)) return
     const names = isOfSource ? consumerNames(key) : clientNames(key)
     this.#letters.begin(id, 1, (count) => ({
-      ...{
-        alarm: 'dead-letters',
-        reason,
-        names,
-        remedy: replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`),
-      },
+      alarm: 'dead-letters',
+      reason,
+      names,
+      remedy: replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`),
       text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason})`,
     }))
   }
@@ -142,14 +140,20 @@ function withdrawn(key: string, remedy: string) {
   const names = clientIdOf(key) === '' ? {} : clientNames(key)
   const publisher = namesText(names) || 'a publisher'
   return (count: number): AlarmCause => ({
-    ...{ alarm: 'dropped', reason: 'withdrawn', names, remedy },
+    alarm: 'dropped',
+    reason: 'withdrawn',
+    names,
+    remedy,
     text: `${counted(count, 'delayed message')} of ${publisher} refused when due (withdrawn)`,
   })
 }
 
 function dropped(reason: string, names: AlarmNames, remedy: string, recipient = namesText(names)) {
   return (count: number): AlarmCause => ({
-    ...{ alarm: 'dropped', reason, names, remedy },
+    alarm: 'dropped',
+    reason,
+    names,
+    remedy,
     text: `${counted(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
   })
 }

@@ -63,7 +63,8 @@ export class NodeAlarms {
     for (const { node, state, queueMessages } of unreachable)
       if (state === 'dead' || lasting.has(node))
         yield {
-          ...{ alarm: 'node-down', names: { node } },
+          alarm: 'node-down',
+          names: { node },
           text: `node ${node} is not reachable, with ${counted(queueMessages, 'message')} waiting for it`,
           remedy: cluster.isIsolated
             ? 'this node was started without its cluster: restart it with its cluster options; to run alone: godwit cluster evict NODE'
@@ -89,7 +90,8 @@ function* replicaProblems({ replicator, standIns }: ReplicaControl): Generator<A
     yield problem('another process has taken over the replica', 'stop one of the two processes that use this copy')
   for (const node of standIns)
     yield {
-      ...{ alarm: 'stand-in', names: { node } },
+      alarm: 'stand-in',
+      names: { node },
       text: `node ${node} has failed, and this one runs its stand-in`,
       remedy:
         'start or replace that node (not with an older release); the stand-in ends by itself when it has moved everything, and the log says what it cannot move',

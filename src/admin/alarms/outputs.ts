@@ -15,7 +15,8 @@ export class OutputAlarms {
   /** The counter is stored, so its first value on this node raises no alarm. */
   #droppedBefore = new Map<string, number>()
   readonly #dropped = new RecentEvents((count) => ({
-    ...{ alarm: 'overtaken', remedy: roomRemedy },
+    alarm: 'overtaken',
+    remedy: roomRemedy,
     text: `${counted(count, 'message')} removed that other outputs had not sent`,
   }))
 
@@ -33,7 +34,9 @@ export class OutputAlarms {
       for (const cause of causesOf(stats)) yield { ...cause, names }
       this.#droppedBefore.set(name, stats.dropped)
       this.#dropped.add(name, stats.dropped - (before.get(name) ?? stats.dropped), (count) => ({
-        ...{ alarm: 'overtaken', names, remedy: roomRemedy },
+        alarm: 'overtaken',
+        names,
+        remedy: roomRemedy,
         text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its destination has lost`,
       }))
     }

@@ -21,7 +21,10 @@ function causeOf(self: string, { node, section, settings }: SettingsDifference):
       ? openings.map(({ key, isOwn }) => `only ${isOwn ? self : node} ${shortened(key)}`).join(', and ')
       : `${listed}${isOpen ? '; one of them allows what the other refuses' : ''}`
   return {
-    ...{ alarm: isOpen ? 'node-open' : 'settings-differ', reason: section, names: { node }, remedy },
+    alarm: isOpen ? 'node-open' : 'settings-differ',
+    reason: section,
+    names: { node },
+    remedy,
     text: `nodes ${self} and ${node} differ in their settings for ${section}: ${details}`,
   }
 }

@@ -46,7 +46,10 @@ export function createDashboard(node: DashboardNode): Dashboard {
     sampleOf: async (name) => (await call(api.live.sample, { node: name })).nodes[0],
   })
   return {
-    ...{ listeners, publicUrl, sampler, feed },
+    listeners,
+    publicUrl,
+    sampler,
+    feed,
     history: createHistory(node, node.delays),
     files: new DashboardFiles(readPageFiles, listeners),
     logIns: new DashboardLogIns(host),

@@ -72,7 +72,10 @@ export class LiveSampler {
     return {
       ...overviewOf(this.#node),
       ...(before !== now && { rates: ratesBetween(before.traffic, now.traffic) }),
-      ...{ state, residentBytes, connections: broker.connections, queuedBytes: broker.sessions.queued.bytes },
+      state,
+      residentBytes,
+      connections: broker.connections,
+      queuedBytes: broker.sessions.queued.bytes,
       ...(now.commits && { commits: commitsBetween(before.commits!, now.commits, seconds) }),
       ...(freeBytes < Infinity && {
         disk: { freeBytes: Math.max(0, freeBytes), ...(totalBytes < Infinity && { totalBytes }) },
@@ -84,7 +87,11 @@ export class LiveSampler {
         delayMaxMs: delayMaxSeconds * 1000,
       },
       links: nodes.slice(1).map(({ node, state, version, queueMessages, queueBytes }) => ({
-        ...{ node, state, up: version > 0, queueMessages, queueBytes },
+        node,
+        state,
+        up: version > 0,
+        queueMessages,
+        queueBytes,
         messagesIn: ((now.forwarded.get(node) ?? 0) - (before.forwarded.get(node) ?? 0)) / seconds,
       })),
     }

@@ -36,8 +36,11 @@ export async function peek(
     if (entry === undefined) continue
     bytes += entry.message.bytes
     items.push({
-      ...{ offset, at: timeText(entry.atMs) },
-      ...{ topic: entry.message.topic.name, qos: entry.message.qos, bytes: entry.message.payloadLength },
+      offset,
+      at: timeText(entry.atMs),
+      topic: entry.message.topic.name,
+      qos: entry.message.qos,
+      bytes: entry.message.payloadLength,
       ...expiryField(broker, entry.message.expiresAtMs),
       ...deliveryOf?.(priority, offset),
       ...(payload && contentOf(entry.message)),

@@ -25,17 +25,38 @@ export interface HistorySubject {
 }
 
 const nodeKinds: FigureKinds = {
-  ...{ messagesIn: 'counter', messagesOut: 'counter', bytesIn: 'counter', bytesOut: 'counter' },
-  ...{ dropped: 'counter', refused: 'counter', clients: 'level', sessions: 'level', queued: 'level' },
-  ...{ commitMeanMs: 'peak', commitP99Ms: 'peak', delayMaxMs: 'peak', residentBytes: 'level' },
+  messagesIn: 'counter',
+  messagesOut: 'counter',
+  bytesIn: 'counter',
+  bytesOut: 'counter',
+  dropped: 'counter',
+  refused: 'counter',
+  clients: 'level',
+  sessions: 'level',
+  queued: 'level',
+  commitMeanMs: 'peak',
+  commitP99Ms: 'peak',
+  delayMaxMs: 'peak',
+  residentBytes: 'level',
 }
 const destinationKinds: FigureKinds = {
-  ...{ received: 'counter', acknowledged: 'counter', redelivered: 'counter' },
-  ...{ messages: 'level', bytes: 'level', consumers: 'level', inFlight: 'level', lag: 'peak' },
+  received: 'counter',
+  acknowledged: 'counter',
+  redelivered: 'counter',
+  messages: 'level',
+  bytes: 'level',
+  consumers: 'level',
+  inFlight: 'level',
+  lag: 'peak',
 }
 const outputKinds: FigureKinds = {
-  ...{ received: 'counter', sent: 'counter', retries: 'counter', deadLetters: 'counter', dropped: 'counter' },
-  ...{ lagMessages: 'level', lagSeconds: 'peak' },
+  received: 'counter',
+  sent: 'counter',
+  retries: 'counter',
+  deadLetters: 'counter',
+  dropped: 'counter',
+  lagMessages: 'level',
+  lagSeconds: 'peak',
 }
 
 export function kindsOf(source: string | undefined): FigureKinds {
@@ -56,9 +77,19 @@ export function nodeSubject({ broker, measured }: ScrapedNode, delays: LoopDelay
       before = now
       const { lostTotal, refused, pending } = ledger
       return [
-        ...[messagesIn, messagesOut, bytesIn, bytesOut],
-        ...[lostTotal, refused, sessions.online, sessions.size, pending],
-        ...[meanMs, p99Ms, delays.takeMaxMs(), processUsage().residentBytes],
+        messagesIn,
+        messagesOut,
+        bytesIn,
+        bytesOut,
+        lostTotal,
+        refused,
+        sessions.online,
+        sessions.size,
+        pending,
+        meanMs,
+        p99Ms,
+        delays.takeMaxMs(),
+        processUsage().residentBytes,
       ]
     },
   }

@@ -45,7 +45,10 @@ export async function scrape(node: ScrapedNode): Promise<string> {
   const { tenants, retained, ledger, connections, bans } = broker
   const { connects } = broker.mqtt
   answer.add(nodeMetrics, {
-    ...{ ledger, connections, connects, bans },
+    ledger,
+    connections,
+    connects,
+    bans,
     process: measured.process(),
     broker: broker.stats(),
     refusals: refusals(),

@@ -89,7 +89,15 @@ async function recentSamples(
     .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
     .slice(-maxSamples)
     .map(({ at, payload = '', encoding = 'utf8', properties, birthNote, qos, retain, client = '' }) => ({
-      ...{ topic, at, payload, encoding, properties, birthNote },
-      ...{ qos: qos as 0 | 1 | 2, retain, client, user: '' },
+      topic,
+      at,
+      payload,
+      encoding,
+      properties,
+      birthNote,
+      qos: qos as 0 | 1 | 2,
+      retain,
+      client,
+      user: '',
     }))
 }

@@ -147,7 +147,9 @@ export class StoredOutputChanges {
     await this.#untilKnown()
     const to = store.connectors.find((one) => one.name === connector)?.to
     return {
-      ...{ revision, isSettled, isInFile: store.isInFile(name) },
+      revision,
+      isSettled,
+      isInFile: store.isInFile(name),
       unsent: this.#outputs.hosted.get(name)?.stats().lagMessages,
       lineage: this.#broker.destinations.hosted.get(bufferAddress(name))?.state.lineage,
       connector: to && fingerprint(comparableDestination(to)),

@@ -65,7 +65,10 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
         query,
         { value: ({ connections }) => connections, id: ({ target }) => `${node} ${idOf(target)}`, descending: true },
         ({ target, lastMs, ...loop }) => ({
-          ...{ ...definedOnly(target), ...loop, node, lastAt: timeText(wallMs - (nowMs - lastMs)) },
+          ...definedOnly(target),
+          ...loop,
+          node,
+          lastAt: timeText(wallMs - (nowMs - lastMs)),
           banned: index.find({ ...target, address: loop.remote.replace(/:\d*$/, '') }, wallMs) !== undefined,
         }),
       )

@@ -38,7 +38,9 @@ async function reportOf(control: ReplicaControl, name: string, clock: Clock): Pr
           answerOf<readonly DatabaseWarning[]>((done) => database.warnings(done), clock),
         ])
   const copies = listed?.map(({ node, epoch, isCurrent, leaseLeftMs, standIn }) => ({
-    ...{ node, epoch, standIn },
+    node,
+    epoch,
+    standIn,
     current: isCurrent,
     leaseSeconds: leaseLeftMs / 1000,
   }))

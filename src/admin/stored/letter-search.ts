@@ -70,7 +70,10 @@ export async function searchPart<Entry>(
   }
   const hasMore = count < part.items.length || (count === size && part.total > size) || part.searchedTo !== undefined
   return {
-    ...{ items, keys, total, descending: part.descending },
+    items,
+    keys,
+    total,
+    descending: part.descending,
     ...((hasMore || cursor !== undefined) && { isPartial: true }),
     ...(hasMore && { searchedTo: part.keys[count - 1]! }),
   }

@@ -66,7 +66,9 @@ export class TopicTree {
     const message = retained.get(topic)
     const kept = message && message.expiresAtMs > now() ? seenValue(message, 0, previewBytes) : undefined
     return {
-      ...{ level, topic, hasChildren: this.#names.hasChildren(topic) },
+      level,
+      topic,
+      hasChildren: this.#names.hasChildren(topic),
       rate: counted ? activity.rateOf(counted) : 0,
       messages: counted?.messages ?? 0,
       subscribers: topic === '' ? 0 : this.#subscribers(topic),

@@ -27,8 +27,10 @@ export function* recentValues({ parts }: Broker, topic: string, payload: boolean
   return {
     values: shown.reverse(),
     publishers: Array.from(publishers, ([key, { messages, atMs }]) => ({
-      ...{ client: clientIdOf(key), tenant: tenantOf(key) },
-      ...{ messages, at: timeText(atMs) },
+      client: clientIdOf(key),
+      tenant: tenantOf(key),
+      messages,
+      at: timeText(atMs),
     })),
   }
 }
@@ -80,7 +82,10 @@ export async function storedValues(
 export function shownValue(value: SeenValue, withPayload: boolean, mostBytes?: number): TopicValue {
   const { atMs, qos, retain, bytes, publisher, properties } = value
   return {
-    ...{ at: timeText(atMs), qos, retain, bytes },
+    at: timeText(atMs),
+    qos,
+    retain,
+    bytes,
     ...(publisher !== undefined && { client: clientIdOf(publisher) }),
     ...(withPayload && payloadStartOf(value, mostBytes)),
     ...(withPayload && properties !== undefined && { properties: shownProperties(Buffer.from(properties, 'latin1')) }),

@@ -51,7 +51,16 @@ function statsOf(name: string, tenant: Tenant | undefined, retained: RetainedSto
   const { messages, bytes } = retained.volume(new TenantTopicPrefix(name).text)
   const { messagesIn = 0, messagesOut = 0, bytesIn = 0, bytesOut = 0 } = traffic ?? {}
   return {
-    ...{ tenant: name, connections, sessions, subscriptions, retainedMessages: messages, retainedBytes: bytes },
-    ...{ messagesIn, messagesOut, bytesIn, bytesOut, refused },
+    tenant: name,
+    connections,
+    sessions,
+    subscriptions,
+    retainedMessages: messages,
+    retainedBytes: bytes,
+    messagesIn,
+    messagesOut,
+    bytesIn,
+    bytesOut,
+    refused,
   }
 }

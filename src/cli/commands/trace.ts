@@ -57,7 +57,10 @@ async function trace(target: TraceTarget, flags: TraceFlags, io: Io): Promise<vo
 /** `12:03:44.120 a PUBLISH     switch-3 plant/light QoS 1: 2 bytes` */
 function lineOf({ at, node, step, client, remote, topic, qos, detail, payload }: ShownStep): string {
   const words = [
-    ...[at.slice(11, 23), node, step.padEnd(11), client === '' ? '-' : client],
+    at.slice(11, 23),
+    node,
+    step.padEnd(11),
+    client === '' ? '-' : client,
     ...(step === 'CONNECT' && remote !== undefined ? [`from ${remote}`] : []),
     ...(topic === undefined ? [] : [topic]),
     ...(qos === undefined ? [] : [`QoS ${qos}`]),

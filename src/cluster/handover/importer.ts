@@ -148,7 +148,11 @@ export class SessionImporter {
     })
     if (!isSent) return false
     const pending: PendingImport = {
-      ...{ from: node, id, clientId, epoch, waiting },
+      from: node,
+      id,
+      clientId,
+      epoch,
+      waiting,
       state: new ImportStatus(),
       imported: undefined,
       session: undefined,

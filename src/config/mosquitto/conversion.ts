@@ -134,7 +134,8 @@ export class Conversion {
     const isPublic = kept.some(({ allowsAnonymous, hosts }) => allowsAnonymous && !hosts.every(isLoopback))
     return {
       listeners: entries.map(({ url, listener }) => ({
-        ...{ url, ...listener.settings() },
+        url,
+        ...listener.settings(),
         ...(!isShared &&
           !(importsUsers && Object.keys(listener.auth).length === 0) && { auth: withTakeover(listener.auth) }),
       })),

@@ -144,7 +144,10 @@ export class ConfListener {
     if (version === 'tlsv1' || version === 'tlsv1.1')
       this.get('tls_version')!.mark('unsupported', 'clients need TLS 1.2 or newer')
     return {
-      ...{ cert: file('certfile'), key: file('keyfile'), ca, ciphers: this.#ciphers() },
+      cert: file('certfile'),
+      key: file('keyfile'),
+      ca,
+      ciphers: this.#ciphers(),
       ...(requestCert && { requestCert, crl: crl && [crl] }),
       // Mosquitto looks up only the client's own certificate in the lists.
       ...(requestCert && crl && { crlScope: 'client' }),

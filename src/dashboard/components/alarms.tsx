@@ -12,7 +12,11 @@ const queues: Link = ['All queues and streams', linkTo('queues')]
 
 /** The page about a kind of alarm, besides those of its names. */
 const pagesOfKinds: Readonly<Record<string, Link>> = {
-  ...{ disk: nodes, memory: nodes, replica: nodes, 'disk-filling': queues, overtaken: queues },
+  disk: nodes,
+  memory: nodes,
+  replica: nodes,
+  'disk-filling': queues,
+  overtaken: queues,
   limit: ['Limits', linkTo('configuration')],
 }
 

@@ -37,7 +37,16 @@ const powers = Array.from({ length: 60 }, (_, power) => power)
 const decimalSteps = powers.flatMap((power) => [1, 2, 5].map((step) => Number(`${step}e${power - 12}`)))
 const binarySteps = powers.map((power) => 2 ** power)
 const timeSteps = [
-  ...[1, 2, 5, 10, 30, 60, 120, 300, 600, 1800],
+  1,
+  2,
+  5,
+  10,
+  30,
+  60,
+  120,
+  300,
+  600,
+  1800,
   ...[1, 2, 3, 6, 12, 24, 48, 168, 720, 2160, 8760, 87_600].map((hours) => hours * 3600),
 ]
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })

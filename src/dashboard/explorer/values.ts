@@ -98,7 +98,12 @@ export async function loadRetained(name: string, payload: boolean): Promise<(Val
     (found?.topic === name && found.retained) || {}
   return {
     ...retained,
-    ...{ format, decoded, bytesFields, schemaFields, decodeError, birthNote },
+    format,
+    decoded,
+    bytesFields,
+    schemaFields,
+    decodeError,
+    birthNote,
     retain: true,
     at: new Date(Date.now() - retained.ageSeconds * 1000).toISOString(),
   }

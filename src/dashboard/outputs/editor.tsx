@@ -94,7 +94,14 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
   const { definition, mistake } = checked(draft, stored)
   const { topic = '', values = [] } = sampled.samples ?? {}
   const samples = values.map(({ payload, encoding, properties, at, client, qos, retain, birthNote }) => ({
-    ...{ topic, payload, encoding, properties, at, client, retain, birthNote },
+    topic,
+    payload,
+    encoding,
+    properties,
+    at,
+    client,
+    retain,
+    birthNote,
     qos: qos as 0 | 1 | 2,
   }))
   const preview = useDebounced(api.storedOutputs.preview, definition && { name, definition, messages: samples })

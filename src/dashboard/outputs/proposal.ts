@@ -3,8 +3,17 @@
 import { numberOf, type Payload, readable } from '../explorer/payload.ts'
 
 export const columnTypes = [
-  ...['text', 'double precision', 'numeric', 'bigint', 'integer', 'boolean'],
-  ...['timestamptz', 'date', 'uuid', 'jsonb', 'bytea'],
+  'text',
+  'double precision',
+  'numeric',
+  'bigint',
+  'integer',
+  'boolean',
+  'timestamptz',
+  'date',
+  'uuid',
+  'jsonb',
+  'bytea',
 ] as const
 
 export interface ProposedColumn {

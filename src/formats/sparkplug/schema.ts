@@ -162,6 +162,13 @@ const elementTypes = [...numberTypes, 'Boolean', 'String', 'DateTime']
 export const dataTypes: readonly string[] = [
   'Unknown',
   ...elementTypes,
-  ...['Text', 'UUID', 'DataSet', 'Bytes', 'File', 'Template', 'PropertySet', 'PropertySetList'],
+  'Text',
+  'UUID',
+  'DataSet',
+  'Bytes',
+  'File',
+  'Template',
+  'PropertySet',
+  'PropertySetList',
   ...elementTypes.map((name) => `${name}Array`),
 ]

@@ -44,8 +44,13 @@ const offline = { will: undefined, willDueMs: Infinity, online: false } as const
 /** Writes the content of a mosquitto.db to an empty store. Each message is one record, however many queues have it. */
 export class MosquittoTransfer {
   readonly counts = {
-    ...{ retained: 0, sessions: 0, subscriptions: 0, queued: 0, forBridges: 0 },
-    ...{ expiredSessions: 0, expiredMessages: 0 },
+    retained: 0,
+    sessions: 0,
+    subscriptions: 0,
+    queued: 0,
+    forBridges: 0,
+    expiredSessions: 0,
+    expiredMessages: 0,
   }
   readonly remarks = { missing: 0, qos0: 0, repeated: 0, full: 0, longId: 0, expiring: 0, noBridge: 0 }
   readonly #file: MosquittoFile

@@ -41,8 +41,13 @@ const unexplained = new Set<number>([
 const receiveMaximum = 1024
 const primaryCheckMs = 60_000
 const needsOperator = new Set<number>([
-  ...[Reason.unsupportedProtocolVersion, Reason.clientIdNotValid, Reason.badUserNameOrPassword],
-  ...[Reason.notAuthorized, Reason.banned, Reason.retainNotSupported, Reason.topicNameInvalid],
+  Reason.unsupportedProtocolVersion,
+  Reason.clientIdNotValid,
+  Reason.badUserNameOrPassword,
+  Reason.notAuthorized,
+  Reason.banned,
+  Reason.retainNotSupported,
+  Reason.topicNameInvalid,
 ])
 
 /** Finds an address and a protocol version with which the remote broker accepts the bridge. */
@@ -115,7 +120,11 @@ export class BridgeConnector {
     const ignore = (): void => {}
     let link: BridgeLink | undefined
     const events: BridgeLinkEvents = {
-      ...{ incoming: ignore, acknowledged: ignore, subscribed: ignore, pinged: ignore, ended: stop },
+      incoming: ignore,
+      acknowledged: ignore,
+      subscribed: ignore,
+      pinged: ignore,
+      ended: stop,
       connack: (connack) => {
         endCheck(link!, connack)
         stop()

@@ -14,8 +14,14 @@ import type { BridgeSettings } from './settings.ts'
 const invalidContent = new Set<number>([Reason.topicNameInvalid, Reason.payloadFormatInvalid, Reason.packetTooLarge])
 /** Reason codes that concern the state of the remote broker. Others may concern the message or all messages. */
 const temporary = new Set<number>([
-  ...[Reason.quotaExceeded, Reason.messageRateTooHigh, Reason.packetIdInUse, Reason.serverBusy],
-  ...[Reason.serverShuttingDown, Reason.sessionTakenOver, Reason.keepAliveTimeout, Reason.administrativeAction],
+  Reason.quotaExceeded,
+  Reason.messageRateTooHigh,
+  Reason.packetIdInUse,
+  Reason.serverBusy,
+  Reason.serverShuttingDown,
+  Reason.sessionTakenOver,
+  Reason.keepAliveTimeout,
+  Reason.administrativeAction,
 ])
 /** Most batches that wait for an answer. */
 export const batchWindow = 32

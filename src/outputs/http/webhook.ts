@@ -37,7 +37,9 @@ let lastTime = { ms: NaN, text: '' }
 export function webhookSink(target: HttpTarget, settings: WebhookSettings, { host, buffer }: SinkContext): Sink {
   const { each, batch, concurrency, keys } = settings
   return new HttpSink<WebhookPart & Part>(target, buffer, {
-    ...{ each, concurrency, partsPerRequest: batch },
+    each,
+    concurrency,
+    partsPerRequest: batch,
     part(record) {
       const { type, content } = contentOf(record, settings)
       // A request is made in one turn, so a long text is encoded here.

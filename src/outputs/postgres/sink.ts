@@ -136,8 +136,15 @@ export class PostgresSink implements Sink {
       return done({ type: 'blocked', why: `to ${(error as Error).message}` })
     }
     const session: SinkSession = {
-      ...{ connection, stream, table: undefined, position: undefined },
-      ...{ answered: Promise.resolve(), unanswered: 0, failures: 0, formerStreams, formerPositions: [] },
+      connection,
+      stream,
+      table: undefined,
+      position: undefined,
+      answered: Promise.resolve(),
+      unanswered: 0,
+      failures: 0,
+      formerStreams,
+      formerPositions: [],
       stopChecks: this.#clock.every(checkMs, () => this.#check(session, lost)),
     }
     this.#session = session

@@ -73,7 +73,11 @@ function lacksPassword({ password }: pg.Client, error: Error): boolean {
 function driverOptions(parameters: PostgresParameters, usesTls: boolean): pg.ClientConfig {
   const { user, dbname, options, application_name, fallback_application_name = 'godwit' } = parameters
   return {
-    ...{ user, options, application_name, fallback_application_name, database: dbname },
+    user,
+    options,
+    application_name,
+    fallback_application_name,
+    database: dbname,
     ssl: usesTls && tlsOptions(parameters),
     sslnegotiation: usesTls && parameters.sslnegotiation === 'direct' ? 'direct' : 'postgres',
     enableChannelBinding: usesTls && parameters.channel_binding !== 'disable',

@@ -132,7 +132,12 @@ function refusedFor(action: Action, why: string): RuleResult {
 export function answerRecord({ user, action, topic }: Question, { clientId, groups }: Subject, answer: RuleAnswer) {
   const { allowed, decisions, receiving, unusable } = answer
   return {
-    ...{ user, action, topic, clientId, groups: [...(groups ?? [])], allowed },
+    user,
+    action,
+    topic,
+    clientId,
+    groups: [...(groups ?? [])],
+    allowed,
     decisions: decisions.map(({ rule, ...rest }) => ({ ...rest, ...(rule && { rule: ruleRecord(rule) }) })),
     ...(receiving && { receiving: { ...receiving, rules: receiving.rules.map(ruleRecord) } }),
     unusable,

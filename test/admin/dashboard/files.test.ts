@@ -19,7 +19,13 @@ test('serves only the listed files without a token, with a strict policy', async
   const listeners = () => ['tcp://127.0.0.1:1883', 'ws://0.0.0.0:8083/mqtt', 'wss://[::1]:8084/mqtt']
   const files = new DashboardFiles(() => readPageFiles(pages), listeners)
   const admin = await openAdmin({
-    ...{ host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined, data, log, audited() {} },
+    host: '127.0.0.1',
+    port: 0,
+    chosen: true,
+    tokenFile: undefined,
+    data,
+    log,
+    audited() {},
     ...controlled(new FakeControl()),
     dashboard: { files, logIns: new DashboardLogIns(nodeHost(log)) },
   })

@@ -16,11 +16,16 @@ function cluster() {
   }
   const ignore = (): void => {}
   const server = new AdminApi({
-    ...{ tokens: [], sameSecret: () => false, host: '', audited: ignore },
+    tokens: [],
+    sameSecret: () => false,
+    host: '',
+    audited: ignore,
     log: { debug: ignore, info: ignore, warn: ignore, error: ignore },
     routes: historyRoutes({ read }, { wall: () => wall.ms }),
     nodes: {
-      ...{ self: 'a', names: () => Object.keys(answers), serve: ignore },
+      self: 'a',
+      names: () => Object.keys(answers),
+      serve: ignore,
       ask: (node) => Promise.resolve(Buffer.from(JSON.stringify(answers[node]))),
     },
   })

@@ -37,9 +37,19 @@ export class ScriptedSink implements Sink {
 /** The output `readings` for `plant/#`, unless `given` says otherwise. */
 export function scriptedOutput(sink: Sink, given: Partial<OutputDefinition> = {}): OutputDefinition {
   return {
-    ...{ name: 'readings', tenant: undefined, filters: ['plant/#'], stream: undefined, node: undefined },
-    ...{ maxBytes: 2 ** 20, overflow: 'reject', keepSeconds: 3600, batch: 100, when: undefined },
-    ...{ kind: 'webhook', to: 'https://example.com/hook', fingerprint: '' },
+    name: 'readings',
+    tenant: undefined,
+    filters: ['plant/#'],
+    stream: undefined,
+    node: undefined,
+    maxBytes: 2 ** 20,
+    overflow: 'reject',
+    keepSeconds: 3600,
+    batch: 100,
+    when: undefined,
+    kind: 'webhook',
+    to: 'https://example.com/hook',
+    fingerprint: '',
     loadSink: () => Promise.resolve(() => sink),
     ...given,
   }

@@ -20,7 +20,10 @@ function siteOf() {
     process.enter(() => action(broker, process.wall()))
   }
   return {
-    ...{ cluster, watcher, connect, on },
+    cluster,
+    watcher,
+    connect,
+    on,
     /** Leaves a will, a delayed message and a half message, with `name` in their payloads. */
     leave(this: void, node: string, id: string, name = id, username = id) {
       const will = { topic: 'door', payload: `${name} delayed will`, delaySeconds: 400 }

@@ -38,7 +38,10 @@ function withBacklog<Cluster extends TestCluster>(create: (outputs: SimulatedOut
   cluster.until(() => runs('a'))
   fill('a', 200)
   return {
-    ...{ cluster, runs, senders, fill },
+    cluster,
+    runs,
+    senders,
+    fill,
     stoppedBy: () => outputs.buffers(cluster.machine('a')).stoppedBy,
     /** The nodes that have sent, in their order. */
     turns: () => senders.filter((node, at) => node !== senders[at - 1]).join(''),

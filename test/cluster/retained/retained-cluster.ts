@@ -122,15 +122,15 @@ export class Replica implements Peers {
     }
     this.#topics = new TopicTable()
     const { store, recovered } = openDiskStore({
-      ...{
-        disk: this.#disk,
-        clock,
-        topics: this.#topics,
-        log: silent,
-        storeId: 7,
-        reserveBytes: 0,
-      },
-      ...{ segmentBytes: 64 * 1024, checkpointBytes: 16 * 1024, cacheBytes: 16_384 },
+      disk: this.#disk,
+      clock,
+      topics: this.#topics,
+      log: silent,
+      storeId: 7,
+      reserveBytes: 0,
+      segmentBytes: 64 * 1024,
+      checkpointBytes: 16 * 1024,
+      cacheBytes: 16_384,
     })
     this.store = store
     this.retained = new RetainedStore(options.limits ?? unlimited)
@@ -138,7 +138,13 @@ export class Replica implements Peers {
     for (const message of recovered.retained) this.retained.restore(message)
     clock.every(100, () => this.retained.removeExpired(time.now()))
     this.replication = new RetainedReplication({
-      ...{ self: this.name, clock, random: this.#random, log: silent, peers: this, retained: this.retained, store },
+      self: this.name,
+      clock,
+      random: this.#random,
+      log: silent,
+      peers: this,
+      retained: this.retained,
+      store,
       topics: this.#topics,
       rows: clusterTables(store).node,
       durability: () => 'fsync',

@@ -120,7 +120,10 @@ export class TestClient {
       }),
       ...(will && {
         will: {
-          ...{ topic: will.topic, payload: Buffer.from(will.payload), qos: 1, retain: will.retain ?? false },
+          topic: will.topic,
+          payload: Buffer.from(will.payload),
+          qos: 1,
+          retain: will.retain ?? false,
           ...(will.delaySeconds !== undefined && { properties: { willDelayInterval: will.delaySeconds } }),
         },
       }),

@@ -79,7 +79,10 @@ export class Machine {
       clusterId: 'city',
       address: this.address,
       join: this.join.map((name) => `${name}:7001`),
-      ...{ host, store, recovered, topics },
+      host,
+      store,
+      recovered,
+      topics,
       net: { dial: (address, opened, failed) => this.dial(address, opened, failed) },
       settings: { ...defaultClusterSettings, ...options.settings },
       clientAddress: `${this.name}.example:1883`,
@@ -104,7 +107,9 @@ export class Machine {
   protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): Broker {
     const { options, random } = this.testCluster
     const broker = new Broker({
-      ...{ store, topics, cluster },
+      store,
+      topics,
+      cluster,
       host: { clock, random: random.fork(2000 + this.testCluster.starts), log: this.logger() },
       limits: { ...simulatedLimits, ...options.limits },
       ...(options.keeping && { durabilityPolicy: options.keeping }),

@@ -13,7 +13,9 @@ export function randomFaults(seed: number): string[] {
   const faults = new Set<string>()
   const newest = names.map(() => (random.once(3) ? 1 : 2))
   const options = (at: number, incarnation: number) => ({
-    ...{ incarnation, wire: { oldest: 1, newest: newest[at]! }, limits: { creditBytes } },
+    incarnation,
+    wire: { oldest: 1, newest: newest[at]! },
+    limits: { creditBytes },
   })
   const nodes = names.map((name, at) => new Node(net, name, `${name}:1`, options(at, 1)))
   const reachAll = (node: Node): void => {

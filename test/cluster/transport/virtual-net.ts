@@ -203,8 +203,14 @@ export class Node {
     net.nodes.set(address, this)
     this.incarnation = options.incarnation ?? 1
     this.links = new Links({
-      ...{ self: name, incarnation: 1, address, clusterId: 'cluster', wire: { oldest: 1, newest: 2 } },
-      ...{ host, net: net.net(this), modules: [this.recorder] },
+      self: name,
+      incarnation: 1,
+      address,
+      clusterId: 'cluster',
+      wire: { oldest: 1, newest: 2 },
+      host,
+      net: net.net(this),
+      modules: [this.recorder],
       ...options,
     })
     this.links.onRefused((node) => this.refused.push(node))

@@ -26,7 +26,10 @@ function setUp(changes: Partial<BufferDefinition> = {}, options: TestClusterOpti
   cluster.run(300)
   const client = (node: string, username: string) => cluster.client(node, username, { username })
   return {
-    ...{ cluster, table, client, outputs },
+    cluster,
+    table,
+    client,
+    outputs,
     figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
     fullOwners: () => outputs.buffers(cluster.machine('a')).stored('out')!.fullOwners,
     /** Publishes one by one until a message is refused. @returns the number of accepted ones */
@@ -227,7 +230,8 @@ test('the output names the user whose share is used up, and the reason of a refu
   eve.onPacket = (packet) => void (packet.cmd === 'puback' && reasons.add(packet.properties?.reasonString))
   cluster.publish(eve, 't/a', Array<string>(12).fill(text('')))
   expect(outputs.hosted.get('out')!.stats()).toMatchObject({
-    ...{ lagMessages: 9, isFull: false },
+    lagMessages: 9,
+    isFull: false,
     warning: expect.stringContaining('the share of user "eve@north"') as unknown,
   })
   expect([...reasons].at(-1)).toContain('the share of user "eve@north" in $output/out is full')

@@ -73,7 +73,12 @@ test.for(Object.keys(layouts) as (keyof typeof layouts)[])(
     const { start, file } = site(db)
     const broker = await start()
     expect(broker.log.find(({ message }) => message === 'mosquitto.db is imported')!.fields).toMatchObject({
-      ...{ retained: 1, sessions: 1, subscriptions: 1, queued: 2, expiredSessions: 1, expiredMessages: 1 },
+      retained: 1,
+      sessions: 1,
+      subscriptions: 1,
+      queued: 2,
+      expiredSessions: 1,
+      expiredMessages: 1,
     })
     expect(broker.node.broker.sessions.get('c')).toMatchObject({
       expirySeconds: 5000,

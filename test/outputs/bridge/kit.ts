@@ -28,7 +28,10 @@ export async function startSite(bridge?: object, options: TestBrokerOptions = {}
     return message && Buffer.from(message.payload()).toString()
   }
   return {
-    ...{ ...broker, data, retained, outputs },
+    ...broker,
+    data,
+    retained,
+    outputs,
     url: `mqtt://127.0.0.1:${broker.port}`,
     publish: (topic: string, payload: string, { qos = 1, retain = false }: IClientPublishOptions = {}) =>
       broker.node.broker.inject({ topic, payload: Buffer.from(payload), qos, retain }),

@@ -19,7 +19,10 @@ export async function bridgedTo(port: number, settings: object) {
   ]
   const copy = { filter: 't/#', to: 'topic', topic: "'copy/' + levels[1]", retain: false }
   return {
-    ...{ local, here, there, output },
+    local,
+    here,
+    there,
+    output,
     async connect(): Promise<void> {
       await local.reload(undefined, partsOf({ bridges: { b: { url: proxy.url, ...settings } }, outputs: { copy } }))
       await local.connected()

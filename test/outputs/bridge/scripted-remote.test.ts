@@ -5,7 +5,13 @@ import { Reason } from '../../../src/message/reason.ts'
 import { eventually, numbers, partsOf, scriptedRemote, startSite, watch } from './kit.ts'
 
 const publish = (topic: string, payload: string, more: Partial<IPublishPacket> = {}): IPublishPacket => ({
-  ...{ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: false, retain: false },
+  cmd: 'publish',
+  topic,
+  payload,
+  qos: 1,
+  messageId: 1,
+  dup: false,
+  retain: false,
   ...more,
 })
 

@@ -22,7 +22,11 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
   let node = 'b'
   const definition = (): LoadedOutput => ({
     ...bufferDefinition('cloud', { filters: ['out/#'], node }),
-    ...{ kind: 'bridge', to: '', when: undefined, batch: 500, fingerprint: JSON.stringify(changes) },
+    kind: 'bridge',
+    to: '',
+    when: undefined,
+    batch: 500,
+    fingerprint: JSON.stringify(changes),
     createSink: (context) =>
       new Bridge({ ...settings, ...changes }, context, (...dial) =>
         remote.dialFrom(context.host.clock as Process)(...dial),

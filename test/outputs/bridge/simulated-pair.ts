@@ -46,7 +46,12 @@ export class SimulatedPair {
       this.#outputs.configure([
         {
           ...bufferDefinition('cloud', buffer),
-          ...{ kind: 'bridge', to: '', when: undefined, batch: 500, fingerprint: '', bridged: ['t/#'] },
+          kind: 'bridge',
+          to: '',
+          when: undefined,
+          batch: 500,
+          fingerprint: '',
+          bridged: ['t/#'],
           createSink: (context) => new Bridge(settings, context, this.#dial),
         },
       ])
@@ -157,7 +162,10 @@ export class SimulatedPair {
     }
     const accept = (): StreamEvents =>
       remote.broker.accept({
-        ...{ remote: 'bridge', pause() {}, end: () => toBridge(close), destroy: close },
+        remote: 'bridge',
+        pause() {},
+        end: () => toBridge(close),
+        destroy: close,
         write: (bytes, written) => {
           const copy = Buffer.from(bytes)
           world.time.after(0, () => far!.enter(written))

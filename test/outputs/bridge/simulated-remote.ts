@@ -13,10 +13,23 @@ export const rule = (filter: string) => ({
 })
 const absent = { clientId: undefined, username: undefined, password: undefined, maxInflight: undefined }
 export const bridgeSettings: BridgeSettings = {
-  ...{ name: 'cloud', urls: ['mqtt://remote'], roundRobin: false, bridgeFlag: true, protocol: '5', retain: true },
-  ...{ cleanStart: false, sessionExpirySeconds: 1000, keepAliveSeconds: 60, timeoutSeconds: 30, ...absent },
-  ...{ maxPacketBytes: undefined, messagesPerSecond: undefined, out: [rule('out/#')], in: [rule('in/#')] },
-  ...{ localStateTopic: undefined, remoteStateTopic: undefined },
+  name: 'cloud',
+  urls: ['mqtt://remote'],
+  roundRobin: false,
+  bridgeFlag: true,
+  protocol: '5',
+  retain: true,
+  cleanStart: false,
+  sessionExpirySeconds: 1000,
+  keepAliveSeconds: 60,
+  timeoutSeconds: 30,
+  ...absent,
+  maxPacketBytes: undefined,
+  messagesPerSecond: undefined,
+  out: [rule('out/#')],
+  in: [rule('in/#')],
+  localStateTopic: undefined,
+  remoteStateTopic: undefined,
 }
 
 interface RemoteSession {

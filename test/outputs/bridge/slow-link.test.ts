@@ -67,7 +67,11 @@ function setUp(qos: 0 | 1 | 2, bytesPerSecond: number, reasonCode?: number) {
     outputs.configure([
       {
         ...bufferDefinition('cloud', { filters: ['out/#'] }),
-        ...{ kind: 'bridge', to: '', when: undefined, batch: 500, fingerprint: '' },
+        kind: 'bridge',
+        to: '',
+        when: undefined,
+        batch: 500,
+        fingerprint: '',
         createSink: (context) => new Bridge(settings, context, dialFrom(context.host.clock as Process)),
       },
     ])

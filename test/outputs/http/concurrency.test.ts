@@ -22,7 +22,9 @@ async function start(settings: object, data = temporaryFolder(), streams = {}) {
   const admin = adminMethods(() => broker.node.api)
   const publisher = await RawClient.connect(broker, 5)
   return {
-    ...{ broker, data, admin },
+    broker,
+    data,
+    admin,
     publish: (topic: string, payload: unknown) => send(publisher, `t/${topic}`, {}, JSON.stringify(payload)),
     shows: (fields: object) => expect.poll(() => admin.outputs.get('o'), { timeout: 20_000 }).toMatchObject(fields),
   }

@@ -14,16 +14,16 @@ test('the default body has the whole message, whose text reaches no header', asy
   const properties = encodeMessageProperties({ userProperties: [['x-evil', 'a\r\nb: c']] }, noPropertyLimits)
   const { body, headers, url } = await requestFor({}, recordOf('{"temp":21.5}', { properties, topic: 'a/"\n' }))
   expect(JSON.parse(body.toString())).toEqual({
-    ...{
-      id: 'm_1',
-      time: '2023-11-14T22:13:20.123Z',
-      topic: 'a/"\n',
-      qos: 1,
-      retain: false,
-      client: 'c7',
-      user: 'ann',
-    },
-    ...{ encoding: 'json', properties: { 'x-evil': 'a\r\nb: c' }, payload: { temp: 21.5 } },
+    id: 'm_1',
+    time: '2023-11-14T22:13:20.123Z',
+    topic: 'a/"\n',
+    qos: 1,
+    retain: false,
+    client: 'c7',
+    user: 'ann',
+    encoding: 'json',
+    properties: { 'x-evil': 'a\r\nb: c' },
+    payload: { temp: 21.5 },
   })
   expect([url, Object.keys(headers).sort().join()]).toEqual([
     '/hook',

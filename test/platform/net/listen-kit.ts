@@ -37,7 +37,11 @@ export function listenOptions(setup: Setup = {}): Omit<ListenOptions, 'accept'> 
   const admission = { open: () => undefined, identified() {}, close() {}, settings: {} }
   const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
   return {
-    ...{ transport: tls ? 'tls' : 'tcp', host, port, path: '', closed() {} },
+    transport: tls ? 'tls' : 'tcp',
+    host,
+    port,
+    path: '',
+    closed() {},
     settings: { tls, proxies: new TrustedProxies(proxies), isOriginAllowed: () => true },
     pending: new PendingConnections({ clock, log, report, admission, limits, maxSockets: 10_000 }),
     endedSockets: new EndedSockets(clock),

@@ -123,8 +123,12 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
   test('with a certificate of the cluster authority without a node name', async () => {
     const { a, pair } = await two()
     const socket = connect({
-      ...{ port: a.port, host: '127.0.0.1', rejectUnauthorized: false, ALPNProtocols: ['godwit/1'] },
-      ...{ cert: pair.certificate, key: pair.key },
+      port: a.port,
+      host: '127.0.0.1',
+      rejectUnauthorized: false,
+      ALPNProtocols: ['godwit/1'],
+      cert: pair.certificate,
+      key: pair.key,
     })
     socket.on('error', () => {})
     await closed(socket)
@@ -397,7 +401,12 @@ describe('joining with a token', () => {
     const { directory, a } = await issuer()
     const { certificate: cert, key } = await join_(a.address, directory.token(inAnHour()))
     const socket = connect({
-      ...{ port: a.port, host: '127.0.0.1', rejectUnauthorized: false, ALPNProtocols: ['godwit-join'], cert, key },
+      port: a.port,
+      host: '127.0.0.1',
+      rejectUnauthorized: false,
+      ALPNProtocols: ['godwit-join'],
+      cert,
+      key,
     })
     let answer = ''
     socket.on('data', (chunk: Buffer) => (answer += chunk.toString()))

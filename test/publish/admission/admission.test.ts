@@ -26,8 +26,17 @@ async function connackOf(site: Site, willTopic: string): Promise<unknown> {
 
 const open = { permissions: undefined }
 const invalid = [
-  ...['$delayed/1893456000000/door/a', '$delayed/5', '$delayed/5/$tx/1/door/a', '$delayed/5/$queue/none'],
-  ...['$tx', '$tx//door/a', '$tx/1', '$tx/1/$delayed/5/door/a', '$queue', '$queue/none', '$stream/none/a'],
+  '$delayed/1893456000000/door/a',
+  '$delayed/5',
+  '$delayed/5/$tx/1/door/a',
+  '$delayed/5/$queue/none',
+  '$tx',
+  '$tx//door/a',
+  '$tx/1',
+  '$tx/1/$delayed/5/door/a',
+  '$queue',
+  '$queue/none',
+  '$stream/none/a',
 ]
 
 describe('an invalid address', () => {

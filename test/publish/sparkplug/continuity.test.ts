@@ -29,8 +29,13 @@ import { Deployment } from '../../sim/replica/deployment.ts'
 
 const formats = [{ filter: 'spBv1.0/#', format: sparkplugFormat }]
 const kinds: Record<string, string> = {
-  ...{ N: 'NBIRTH/n', D: 'DBIRTH/n/d', E: 'DBIRTH/n/e' },
-  ...{ n: 'NDATA/n', d: 'DDATA/n/d', e: 'DDATA/n/e', c: 'NCMD/n' },
+  N: 'NBIRTH/n',
+  D: 'DBIRTH/n/d',
+  E: 'DBIRTH/n/e',
+  n: 'NDATA/n',
+  d: 'DDATA/n/d',
+  e: 'DDATA/n/e',
+  c: 'NCMD/n',
 }
 
 function packetOf(step: string, wallStartMs = 0) {
@@ -234,7 +239,11 @@ function withBridge(nodes: string[]) {
   const settings = { ...bridgeSettings, in: [rule('spBv1.0/#')] as BridgeRule[] }
   const definition: LoadedOutput = {
     ...bufferDefinition('cloud', { filters: ['out/#'], node: nodes.length > 1 ? 'a' : undefined }),
-    ...{ kind: 'bridge', to: '', when: undefined, batch: 500, fingerprint: '' },
+    kind: 'bridge',
+    to: '',
+    when: undefined,
+    batch: 500,
+    fingerprint: '',
     createSink: (context) =>
       new Bridge(settings, context, (...dial) => remote.dialFrom(context.host.clock as Process)(...dial)),
   }

@@ -13,7 +13,11 @@ searchSeeds('only jobs that crash or stop their worker become dead letters', [4,
   const nodes = ['a', 'b']
   const isQueue = random.chance(0.7)
   const cluster = new DestinationCluster('ab').configure(isQueue ? queue : stream, {
-    ...{ node: 'a', ackSeconds: 2, maxDeliveries: 1, key: 'property:key', prefetch: random.pick([undefined, 8]) },
+    node: 'a',
+    ackSeconds: 2,
+    maxDeliveries: 1,
+    key: 'property:key',
+    prefetch: random.pick([undefined, 8]),
     ...(isQueue && { strategy: random.pick(strategies) }),
   })
   const jobs = numbers(0, 80)

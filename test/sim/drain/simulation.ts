@@ -24,7 +24,10 @@ export class DrainSimulation {
     const random = (this.#random = new SimulationRandom(seed).fork(9))
     const outputs = createOutputs()
     const options: TestClusterOptions = {
-      ...{ destinations, limits, joinsAll: true, skewMs: random.pick([0, 3000]) },
+      destinations,
+      limits,
+      joinsAll: true,
+      skewMs: random.pick([0, 3000]),
       withBroker: outputs.attach,
       keeps: { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192 },
       networkConditions: { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 },

@@ -208,11 +208,23 @@ async function stamped(data: string, first: number, then: () => void): Promise<v
   const topics = new TopicTable()
   const { disk, storeId } = folder
   const { store, recovered } = openDiskStore({
-    ...{ disk, storeId, clock: host.clock, log: silent, topics, checksum, segmentBytes: 4096 },
+    disk,
+    storeId,
+    clock: host.clock,
+    log: silent,
+    topics,
+    checksum,
+    segmentBytes: 4096,
   })
   let count = first
   const broker = new Broker({
-    ...{ host: { ...host, clock }, store, topics, hooks: {}, observer: {}, version: '', heapBytes: () => 0 },
+    host: { ...host, clock },
+    store,
+    topics,
+    hooks: {},
+    observer: {},
+    version: '',
+    heapBytes: () => 0,
     limits: { ...defaultLimits, sysSeconds: 0, sessionExpirySeconds: 7 * 24 * 3600 },
     cluster: {
       ...alone,

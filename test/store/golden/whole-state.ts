@@ -73,8 +73,15 @@ function expectPublishing(cluster: TestCluster): void {
   }
   expect(send('$tx/interrupted/$commit', '2')).toBe(0)
   expect(received(cluster, 'a', 'inbox')).toEqual([
-    ...['id old', 'committed old', 'id new', 'committed new', largeHalf, 'second half'],
-    ...['again unknown', 'open old', 'open new'],
+    'id old',
+    'committed old',
+    'id new',
+    'committed new',
+    largeHalf,
+    'second half',
+    'again unknown',
+    'open old',
+    'open new',
   ])
   for (const colour of ['red', 'blue']) send('colour/1', colour, 1, { userProperties: { colour } })
   expect(received(cluster, 'a', 'picky')).toEqual(['red'])

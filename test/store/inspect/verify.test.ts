@@ -31,7 +31,12 @@ function start(disk: SimDisk): Start {
   const copy = clone(disk, new SimulationRandom(1), () => {})
   try {
     const { store, recovered } = openDiskStore({
-      ...{ disk: copy, clock, topics: new TopicTable(), log, storeId, reserveBytes: 0 },
+      disk: copy,
+      clock,
+      topics: new TopicTable(),
+      log,
+      storeId,
+      reserveBytes: 0,
       ...sizes,
     })
     const sessions = Array.from(recovered.sessions, (session) => {

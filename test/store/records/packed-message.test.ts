@@ -8,7 +8,13 @@ const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, (_, 
 const contentOf = (message: Message): object => {
   const { topic, qos, retain, persistent, properties, expiresAtMs, publisher, stamp } = message
   return {
-    ...{ qos, retain, persistent, expiresAtMs, publisher, stamp, name: topic.name },
+    qos,
+    retain,
+    persistent,
+    expiresAtMs,
+    publisher,
+    stamp,
+    name: topic.name,
     topic: Buffer.from(topic.bytes).toString(),
     wire: Buffer.from(topic.wire).toString(),
     properties: properties && [...properties],

@@ -46,8 +46,13 @@ describe('a session head is read as it was written', () => {
         ...head,
         username: 'u',
         will: {
-          ...{ topic: 'ä/b', payload: Uint8Array.from({ length: 70_000 }, (_, i) => i & 255), qos: 2, retain: true },
-          ...{ delaySeconds: 4_294_967_295, expirySeconds: 0, properties: Uint8Array.of(1, 1) },
+          topic: 'ä/b',
+          payload: Uint8Array.from({ length: 70_000 }, (_, i) => i & 255),
+          qos: 2,
+          retain: true,
+          delaySeconds: 4_294_967_295,
+          expirySeconds: 0,
+          properties: Uint8Array.of(1, 1),
         },
       },
     ],
@@ -59,7 +64,8 @@ describe('a session head is read as it was written', () => {
     const { endDueMs, willDueMs, ...rest } = head
     expect(readHead(new RecordReader().over(bytes, 0, bytes.length))).toEqual({
       ...rest,
-      ...{ endDueStoreMs: endDueMs + offsetMs, willDueStoreMs: willDueMs + offsetMs },
+      endDueStoreMs: endDueMs + offsetMs,
+      willDueStoreMs: willDueMs + offsetMs,
     })
     for (let end = 0; end < Math.min(bytes.length, 100); end++)
       expect(() => readHead(new RecordReader().over(bytes, 0, end))).toThrow(CorruptRecordError)
@@ -137,7 +143,9 @@ describe('a message record is read as it was written', () => {
       const framed = Uint8Array.of(7, 7, ...bytes, 7)
       reader.over(framed, 2, framed.length - 1)
       expect([reader.retains, reader.publisher, reader.packetId]).toEqual([
-        ...[round % 2 === 0, publisher, publisher === 0 ? 0 : 65_535],
+        round % 2 === 0,
+        publisher,
+        publisher === 0 ? 0 : 65_535,
       ])
       expect(reader.countedBytes).toBe(message.bytes)
       const face = ({ session, seq, flags, wide, ids, filter }: Recipient) => {

@@ -149,8 +149,19 @@ export class PublishRun {
     const expected = messages * this.#deliveries
     const queued = acked * this.#copies
     return {
-      ...{ mode, qos, publishers, subscribers, sizeBytes, window },
-      ...{ sent, acked, received, expected, lost: Math.max(0, expected - received), duplicates, outOfOrder },
+      mode,
+      qos,
+      publishers,
+      subscribers,
+      sizeBytes,
+      window,
+      sent,
+      acked,
+      received,
+      expected,
+      lost: Math.max(0, expected - received),
+      duplicates,
+      outOfOrder,
       dropped: this.#bench.fleet.dropped,
       connectSeconds: round(connectSeconds, 3),
       seconds: round(seconds, 4),

@@ -56,6 +56,11 @@ async function sessions(client: AdminClient, hash: Hash): Promise<readonly objec
   return items.map(({ client: id, user, state, since, subscriptions, queued, inflight, bytes }) => ({
     client: hash(id),
     ...(user !== undefined && { user: hash(user) }),
-    ...{ state, since, subscriptions, queued, inflight, bytes },
+    state,
+    since,
+    subscriptions,
+    queued,
+    inflight,
+    bytes,
   }))
 }

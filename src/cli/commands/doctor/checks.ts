@@ -259,7 +259,10 @@ export async function nodeFindings(client: AdminClient): Promise<readonly Findin
 async function outputs(client: AdminClient): Promise<readonly Finding[]> {
   const { items } = await client.call(api.outputs.list, { limit: 1000 })
   const finding = (text: string, name: string, level: Finding['level'], advice?: string): Finding => ({
-    ...{ level, subject: 'outputs', message: `${name} ${text}`, redacted: text.split(':', 1)[0]! },
+    level,
+    subject: 'outputs',
+    message: `${name} ${text}`,
+    redacted: text.split(':', 1)[0]!,
     ...(advice !== undefined && { advice }),
   })
   return items.flatMap(({ name, state, lagMessages, lastError = 'no answer yet' }) => {

@@ -80,8 +80,15 @@ const retainedHeads = ['TOPIC', 'QOS', 'BYTES', 'EXPIRES']
 function printCsv({ sessions, retained = [], damage }: StoreListing, io: Io): void {
   const records =
     sessions?.map(({ clientId, epoch, connected, ends, queued, incoming, will, subscriptions }) => [
-      ...[ownerText(clientId), epoch, connected, ends ?? '', queued.messages, queued.bytes, incoming.length],
-      ...[will?.topic ?? '', subscriptions.map(({ filter }) => filter).join(' ')],
+      ownerText(clientId),
+      epoch,
+      connected,
+      ends ?? '',
+      queued.messages,
+      queued.bytes,
+      incoming.length,
+      will?.topic ?? '',
+      subscriptions.map(({ filter }) => filter).join(' '),
     ]) ?? retained.map(({ topic, qos, bytes, expires }) => [topic, qos, bytes, expires ?? ''])
   io.stdout.write([sessions ? sessionHeads : retainedHeads, ...records].map(csvLine).join(''))
   if (damage.length > 0) note(io, damageText(damage))

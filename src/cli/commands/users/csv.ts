@@ -148,7 +148,11 @@ function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineErro
   }
   try {
     parse(content, {
-      ...{ delimiter, trim, record_delimiter: '\n', relax_column_count: true, relax_quotes: true },
+      delimiter,
+      trim,
+      record_delimiter: '\n',
+      relax_column_count: true,
+      relax_quotes: true,
       cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
       on_record: add,
     })

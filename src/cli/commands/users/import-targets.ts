@@ -24,7 +24,9 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
     new Map([...users].filter(([name]) => names.has(name)).map(([name, user]) => [name, withTexts(user)]))
   const before = named(readUsers(file, true))
   return {
-    ...{ name: file, hasScram: flags.scram === true, users: before },
+    name: file,
+    hasScram: flags.scram === true,
+    users: before,
     check(users) {
       const problems = tenantProblems(users, flags, io)
       return problems.length > 0 ? Promise.reject(new ConfigError(problems)) : Promise.resolve()
@@ -65,7 +67,9 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
   if (inFile) throw new CliError(Exit.refused, `the user "${inFile.name}" is in a file: change it there`)
   const before = await read()
   return {
-    ...{ name: 'the store', hasScram, users: before },
+    name: 'the store',
+    hasScram,
+    users: before,
     async check(users) {
       const preview = await change(users, true)
       if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)

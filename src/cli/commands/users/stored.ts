@@ -87,7 +87,8 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   const progress = new Progress(io)
   const { size } = passwordFileUsers(from, io)
   const { changed, preview } = await importPasswordFile(call, from.text, {
-    ...{ replace, dryRun },
+    replace,
+    dryRun,
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
       progress.end()

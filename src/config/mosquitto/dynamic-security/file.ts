@@ -36,8 +36,14 @@ const schema = z.object({
   }).prefault({}),
   clients: list(
     map({
-      ...{ username: name, clientid: text, disabled: flag(false), roles },
-      ...{ encoded_password: text, password: text, salt: text, iterations: priority(0) },
+      username: name,
+      clientid: text,
+      disabled: flag(false),
+      roles,
+      encoded_password: text,
+      password: text,
+      salt: text,
+      iterations: priority(0),
       groups: list(map({ groupname: name })),
     }),
   ),

@@ -166,7 +166,10 @@ const actionsByKind: Readonly<Record<CheckKind, readonly Action[]>> = {
 /** Joins the topics of equal checks, and then the actions of equal topics. */
 function rulesOf(checks: readonly (readonly [RankedCheck, Who])[]): Rule[] {
   const single = checks.map(([{ kind, effect, topic, priority, filters }, who]): Rule => ({
-    ...{ effect, who, actions: actionsByKind[kind], topics: [topic] },
+    effect,
+    who,
+    actions: actionsByKind[kind],
+    topics: [topic],
     ...definedOnly({ priority: priority || undefined, filters }),
   }))
   return joinedBy('actions', joinedBy('topics', single)).sort((a, b) => (b.priority ?? 0) - (a.priority ?? 0))

@@ -86,7 +86,8 @@ function SaveRule({ rule }: { rule?: Rule }): VNode {
       },
       actions: actions.filter((action) => values[action]),
       topics: filtersOf(values.topics, rule?.topics),
-      ...{ replaces: rule?.id, dryRun },
+      replaces: rule?.id,
+      dryRun,
     })
   }
   return (

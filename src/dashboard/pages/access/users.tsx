@@ -65,8 +65,12 @@ function UserActions({ user }: { user: User }): VNode {
   const { name } = user
   const update = ({ password, generate, tenant, groups }: Values, dryRun: boolean) =>
     call(api.access.updateUser, {
-      ...{ name, password, dryRun, generatePassword: generate !== undefined },
-      ...{ tenant: tenant ?? null, groups: namesOf(groups, user.groups) },
+      name,
+      password,
+      dryRun,
+      generatePassword: generate !== undefined,
+      tenant: tenant ?? null,
+      groups: namesOf(groups, user.groups),
     })
   return (
     <div class="buttons-of-entry">
