@@ -1,20 +1,24 @@
 // A folder of src may import only from lower layers, and from itself.
 // Only src/platform, src/cli and src/main.ts may touch Node's I/O, clock or randomness.
+
+// These folders are divided by subject, and may import from each other: a rate can cause a ban, which is an event.
+const services = ['access', 'limits', 'monitoring', 'connections', 'collections', 'cluster-port', 'broker-services.ts']
+// Each layer calls these folders where it reads or writes an old encoding. They may import from all layers below the API.
+const compatibility = ['older-formats', 'previous-release']
 const layers = [
   ['message', 'host.ts', 'version.ts'],
   ['util'],
   ['mqtt'],
   ['platform'],
   ['routing', 'store', 'formats'],
-  ['sessions', 'retain', 'access', 'replica'],
-  ['clients', 'collections'],
-  ['monitoring', 'authorization', 'cluster-port'],
-  ['limits', 'durability'],
-  ['broker-services.ts'],
+  ['sessions', 'retain', 'replica', 'expressions'],
+  services,
   ['destinations'],
+  ['sparkplug'],
   ['publish'],
   ['broker'],
   ['cluster', 'outputs', 'kafka'],
+  ['bridges'],
   ['api'],
   ['admin', 'config'],
   ['node'],
@@ -34,7 +38,11 @@ const upward = layers.flatMap((folders, layer) =>
     from: { path: path(folder) },
     to: {
       path: '^src/',
-      pathNot: [path(folder), ...layers.slice(0, layer).flat().map(path), ...(layer === 0 ? ['^src/host\\.ts$'] : [])],
+      pathNot: [
+        ...(folders === services ? services : [folder]),
+        ...layers.slice(0, layer).flat(),
+        ...(layer === 0 ? ['host.ts'] : compatibility),
+      ].map(path),
     },
   })),
 )
@@ -42,6 +50,17 @@ const upward = layers.flatMap((folders, layer) =>
 module.exports = {
   forbidden: [
     ...upward,
+    {
+      name: 'compatibility-stays-below-the-api',
+      severity: 'error',
+      from: { path: compatibility.map(path) },
+      to: {
+        path: layers
+          .slice(layers.findIndex(([first]) => first === 'api'))
+          .flat()
+          .map(path),
+      },
+    },
     {
       name: 'dashboard-uses-the-admin-api',
       comment: 'The dashboard runs in a browser. It uses only the contract of the admin API',

@@ -8,7 +8,7 @@ import type { BridgeOptions, ConnectorSettings, OutputSettings } from './config/
 import type { Log } from './host.ts'
 import type { QoS } from './message/topic.ts'
 import { startNode } from './node.ts'
-import { availableMemory } from './platform/memory.ts'
+import { availableMemory } from './platform/process/memory.ts'
 import { readText } from './platform/files/read-file.ts'
 
 export { Denied } from './access/hooks.ts'
@@ -39,7 +39,7 @@ export type {
   SessionOwner,
   WhyOptions,
 } from './admin/methods.ts'
-export { AdminProblem } from './admin/problem.ts'
+export { AdminProblem } from './admin/http/problem.ts'
 export type { ListPage } from './api/pages.ts'
 export type { BrokerStatus } from './api/status.ts'
 export type { SessionDetails, SessionSummary } from './api/sessions.ts'

@@ -28,7 +28,7 @@ process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall)
 // The clock is read for each packet, and the global is a getter that looks up its module each time.
 Object.defineProperty(globalThis, 'performance', { value: performance, writable: true, configurable: true })
 if (process.argv[2] === 'start') {
-  const { keepHeapHeadroom, useCompilers } = await import('./platform/process.ts')
+  const { keepHeapHeadroom, useCompilers } = await import('./platform/process/process.ts')
   keepHeapHeadroom()
   // Until the modules of the broker are loaded.
   useCompilers(false)

@@ -1,5 +1,5 @@
 import type { PeerCertificate } from '../host.ts'
-import { attempt } from '../platform/attempt.ts'
+import { attempt } from '../util/attempt.ts'
 import type { JwtKey } from './login/jwt-keys.ts'
 import type { Rule } from './rules/rules.ts'
 

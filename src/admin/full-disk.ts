@@ -1,6 +1,6 @@
 import type { Clock } from '../host.ts'
 import { type Store, whyFull } from '../store/port.ts'
-import { AdminProblem } from './problem.ts'
+import { AdminProblem } from './http/problem.ts'
 
 const checkMs = 200
 

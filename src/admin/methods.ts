@@ -11,11 +11,11 @@ import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
-import { type Api, localCalls, unlessMissing } from './requests.ts'
+import { type Api, localCalls, unlessMissing } from './http/requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
 import { type OutputMethods, outputMethods, type StoredOutputMethods, storedOutputMethods } from './outputs/methods.ts'
-import { type RouteMethods, routeMethods } from './route-methods.ts'
-import type { PossibleMessage } from './why.ts'
+import { type RouteMethods, routeMethods } from './http/route-methods.ts'
+import type { PossibleMessage } from './messages/why.ts'
 
 export interface PageOptions {
   /** Most items on the page, 1 to 1000. Default: 100. */

@@ -3,7 +3,7 @@ import { finish, type Steps } from '../util/steps.ts'
 import { naturalOrder } from '../api/natural-order.ts'
 import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
 import { KeyedHash } from '../util/keyed-hash.ts'
-import { AdminProblem } from './problem.ts'
+import { AdminProblem } from './http/problem.ts'
 
 /** A cursor contains two keys of a list, and must fit into a URL. */
 const maxKey = 400

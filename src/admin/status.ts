@@ -1,7 +1,7 @@
 import type { NodeOverview } from '../api/status.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { OutputControl } from '../outputs/control.ts'
-import { accountOfNode } from './accounting.ts'
+import { accountOfNode } from './messages/accounting.ts'
 import type { Alarms } from './alarms/alarms.ts'
 import type { ReplicaControl } from './routes/replica.ts'
 

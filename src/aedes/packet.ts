@@ -1,5 +1,5 @@
 import { asBuffer } from '../message/bytes.ts'
-import { attempt } from '../platform/attempt.ts'
+import { attempt } from '../util/attempt.ts'
 import { Message } from '../message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
 import type { QoS, TopicTable } from '../message/topic.ts'

@@ -1,4 +1,4 @@
-import { attempt } from '../platform/attempt.ts'
+import { attempt } from '../util/attempt.ts'
 import { parseFilter, parseTopicName, type TopicTable } from '../message/topic.ts'
 import { type Grant, packGrant, unpackGrant } from '../routing/delivery.ts'
 import { SubscriptionTree } from '../routing/tree.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
-import { isInYearRange, parseTime } from '../platform/parse-time.ts'
+import { isInYearRange, parseTime } from '../platform/text/parse-time.ts'
 import { int, plainFilter } from './fields.ts'
 import { letterReasons } from './letter-reasons.ts'
 import { shownContent, tenantName } from './messages.ts'

@@ -15,7 +15,7 @@ import {
 import { MqttError, Reason } from '../message/reason.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability } from '../store/port.ts'
-import type { Client } from '../clients/client.ts'
+import type { Client } from '../connections/mqtt-client.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import type { BrokerParts } from './parts.ts'
 import type { Presence } from './presence/presence.ts'

@@ -15,7 +15,7 @@ import { type Conditions, conditionsOf, partitionCondition, selectedPartition } 
 import type { Session } from '../sessions/session.ts'
 import { fullStore, type Lsn } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
-import type { Client } from '../clients/client.ts'
+import type { Client } from '../connections/mqtt-client.ts'
 import {
   authorizeFilters,
   countRefusedFilter,

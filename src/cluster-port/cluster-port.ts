@@ -12,7 +12,7 @@ import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
 import type { Durability, Lsn, RecoveredSession } from '../store/port.ts'
 import type { ReservedAhead } from '../store/reservations.ts'
-import type { Client } from '../clients/client.ts'
+import type { Client } from '../connections/mqtt-client.ts'
 import type { CloseOptions } from '../mqtt/closed-by-broker.ts'
 
 export interface RemoteAckListener {

@@ -1,5 +1,5 @@
 import type { Stamp } from '../message/stamp.ts'
-import { attempt } from '../platform/attempt.ts'
+import { attempt } from '../util/attempt.ts'
 import type { CollectionEntry, EndNote, Incarnation, MergeRules } from './collection-entry.ts'
 import { joinEntries, noEntry, withoutValue, withValue } from './collection-entry.ts'
 

@@ -6,23 +6,19 @@ import { isTenantTopic } from '../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { readText } from '../message/text.ts'
 import { parseFilter, parseTopicName } from '../message/topic.ts'
-import { type BridgeRule, type BridgeSettings, reversed } from '../outputs/bridge/settings.ts'
+import { type BridgeRule, type BridgeSettings, reversed } from '../bridges/settings.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { defaultPorts } from '../platform/net/default-ports.ts'
 import type { DialTls } from '../platform/net/dial.ts'
 import { certificateFilesIn, keyPairFault } from '../platform/tls/client-files.ts'
-import { lazyModule } from '../platform/descriptors.ts'
+import { lazyModule } from '../platform/process/descriptors.ts'
 import { besideFile } from './files.ts'
 import type { ListenAddress } from './listener.ts'
 import { bufferShape, Entry, type EntrySources, sectionSchema } from './outputs/entry.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
 const bridgeModules = lazyModule(() =>
-  Promise.all([
-    import('../outputs/bridge/bridge.ts'),
-    import('../platform/net/dial.ts'),
-    import('../outputs/bridge/end-session.ts'),
-  ]),
+  Promise.all([import('../bridges/bridge.ts'), import('../platform/net/dial.ts'), import('../bridges/end-session.ts')]),
 )
 
 const urlRule = 'must be a URL like mqtt://host:1883, mqtts://host, ws://host/mqtt or wss://host/mqtt'

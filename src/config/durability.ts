@@ -1,4 +1,4 @@
-import type { DurabilityRule } from '../durability/durability.ts'
+import type { DurabilityRule } from '../sessions/durability.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import type { RequestedListener } from './listeners.ts'

@@ -1,4 +1,4 @@
-import { definedOnly } from '../platform/defined-only.ts'
+import { definedOnly } from '../util/defined-only.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile, type ReadFile, tryRead } from './files.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { LogLevel } from '../api/log-level.ts'
 import { flagName } from '../api/units.ts'
-import { definedOnly } from '../platform/defined-only.ts'
+import { definedOnly } from '../util/defined-only.ts'
 import type { Limits } from '../limits/limits.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import type { Durability } from '../store/port.ts'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { type ConnectionRateLimits, defaultConnectionRates } from '../access/rates/connection-rates.ts'
-import type { SendingRates } from '../access/rates/message-rates.ts'
-import type { Rate } from '../access/rates/token-bucket.ts'
+import { type ConnectionRateLimits, defaultConnectionRates } from '../limits/rates/connection-rates.ts'
+import type { SendingRates } from '../limits/rates/message-rates.ts'
+import type { Rate } from '../limits/rates/token-bucket.ts'
 import { size, wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 

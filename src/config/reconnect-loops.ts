@@ -1,4 +1,4 @@
-import { defaultReconnectLoops } from '../access/rates/reconnect-loops.ts'
+import { defaultReconnectLoops } from '../access/bans/reconnect-loops.ts'
 import { duration, wholeNumber } from '../api/fields.ts'
 import { object } from './schema-parts.ts'
 

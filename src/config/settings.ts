@@ -1,7 +1,7 @@
 import { automatic } from '../sessions/queue-limits.ts'
 import { joined } from '../access/rules/rule-tree.ts'
 import type { ConfigChange, Setting } from '../api/configuration.ts'
-import { definedOnly } from '../platform/defined-only.ts'
+import { definedOnly } from '../util/defined-only.ts'
 import type { Config, ConfigSources } from './config.ts'
 import { parseFile } from './file.ts'
 import { hostPortText } from './host-port.ts'

@@ -1,6 +1,6 @@
 import type { Channel } from '../cluster-port/channel.ts'
 import { GroupStarts } from './stream/group-starts.ts'
-import { AddedProperties } from './added-properties.ts'
+import { AddedProperties } from '../message/added-properties.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
 import type { Senders } from './output/senders.ts'

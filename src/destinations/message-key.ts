@@ -1,6 +1,6 @@
 import type { Message } from '../message/message.ts'
 import { userPropertyOf } from '../message/user-properties.ts'
-import { isRecord, recordKeyOf } from './log/record-form.ts'
+import { isRecord, recordKeyOf } from '../formats/kafka-record.ts'
 
 export type KeyOf = (message: Message) => string
 export type OwnKeyOf = (message: Message) => string | undefined

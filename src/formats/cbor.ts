@@ -3,7 +3,7 @@
 import type { Token, Tokenizer } from 'cborg'
 import { asBuffer } from '../message/bytes.ts'
 import { loadModule } from '../platform/load-package.ts'
-import { parseTime } from '../platform/parse-time.ts'
+import { parseTime } from '../platform/text/parse-time.ts'
 import type { Steps } from '../util/steps.ts'
 import {
   checkDepth,

@@ -1,5 +1,5 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
-import { NodeCalls, type NodeCallsContext } from '../publish/node-calls.ts'
+import { NodeCalls, type NodeCallsContext } from '../cluster-port/node-calls.ts'
 import { hashOf } from '../util/hash.ts'
 
 export interface KafkaEndpoint {

@@ -1,5 +1,5 @@
 import type { BrokerParts } from '../broker/parts.ts'
-import { checkClient, type Peer } from '../clients/peer.ts'
+import { checkClient, type Peer } from '../connections/peer.ts'
 import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
 import type { Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'

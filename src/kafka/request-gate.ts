@@ -1,5 +1,5 @@
 import type { Broker } from '../broker/broker.ts'
-import { holdWhileConnected, type Peer } from '../clients/peer.ts'
+import { holdWhileConnected, type Peer } from '../connections/peer.ts'
 import { Reason } from '../message/reason.ts'
 
 /**

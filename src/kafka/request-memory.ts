@@ -1,5 +1,5 @@
 import type { BrokerParts } from '../broker/parts.ts'
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import { Reason } from '../message/reason.ts'
 import { anonymous, type Quota } from '../store/quotas.ts'
 import { malformedRequest } from './wire/errors.ts'

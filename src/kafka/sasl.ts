@@ -1,7 +1,7 @@
 import { scramMethod } from '../access/login/scram.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { PeerLogIn } from '../broker/connect/authentication.ts'
-import { checkClient } from '../clients/peer.ts'
+import { checkClient } from '../connections/peer.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
 import { type Api, type Call, type Handler, handler, type ResponseOf } from './api.ts'

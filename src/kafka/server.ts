@@ -1,5 +1,5 @@
 import type { Broker } from '../broker/broker.ts'
-import { addressOf, checkClient } from '../clients/peer.ts'
+import { addressOf, checkClient } from '../connections/peer.ts'
 import type { ByteStream } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
 import { MqttError, Reason, reasonName } from '../message/reason.ts'

@@ -1,4 +1,4 @@
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import { isDestinationName, partitionAddress, shownAddress, topicPrefixOf } from '../destinations/address.ts'
 import type { StreamDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'

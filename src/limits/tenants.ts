@@ -1,4 +1,4 @@
-import type { SendingRates } from '../access/rates/message-rates.ts'
+import type { SendingRates } from './rates/message-rates.ts'
 import { Traffic } from '../mqtt/output.ts'
 import { Tenant, type TenantLimits } from '../sessions/tenant.ts'
 import { tenantOf } from '../sessions/client-key.ts'

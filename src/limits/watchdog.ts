@@ -1,7 +1,7 @@
 import { MqttError, Reason } from '../message/reason.ts'
 import type { Timed, TimingWheel } from '../sessions/wheel.ts'
 import type { Limits } from './limits.ts'
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import { remedies } from '../message/remedies.ts'
 
 /** Closes a connection without CONNECT in time, after 1.5 times its keep alive [MQTT-3.1.2-22], or when its socket stalls. */

@@ -1,4 +1,4 @@
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import type { Clock, Log } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../message/reason.ts'
@@ -8,7 +8,7 @@ import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { type EventLog, maxText, type RefusalReport } from './events.ts'
-import { isMqttClient } from '../clients/client.ts'
+import { isMqttClient } from '../connections/mqtt-client.ts'
 
 interface RefusalParts {
   readonly log: Log

@@ -11,8 +11,8 @@ import { packetIdOf, seqOfPacketId } from '../sessions/ring.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { Session } from '../sessions/session.ts'
 import { Entry, type Store } from '../store/port.ts'
-import type { Client } from '../clients/client.ts'
-import type { PeerSession, Peer } from '../clients/peer.ts'
+import type { Client } from '../connections/mqtt-client.ts'
+import type { PeerSession, Peer } from '../connections/peer.ts'
 
 export const traceKinds = ['client', 'topic', 'ip'] as const
 

@@ -1,6 +1,6 @@
 import type { Hooks } from '../access/hooks.ts'
 import type { Policy } from '../access/rules/rules.ts'
-import type { PolicySet } from '../authorization/authorization.ts'
+import type { PolicySet } from '../access/authorization/authorization.ts'
 import type { Config } from '../config/config.ts'
 import { policiesOf } from '../config/permissions.ts'
 import { storedUserOf, type UserLookup } from './stored-users.ts'

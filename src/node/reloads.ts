@@ -1,6 +1,6 @@
 import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
-import { AdminProblem } from '../admin/problem.ts'
+import { AdminProblem } from '../admin/http/problem.ts'
 import type { AppliedChanges, Deletions, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'

@@ -2,7 +2,7 @@ import type { Steps } from '../util/steps.ts'
 import type { Log } from '../host.ts'
 import { Reason } from '../message/reason.ts'
 import type { TlsContexts } from '../platform/tls/contexts.ts'
-import { checkClient, type Peer } from '../clients/peer.ts'
+import { checkClient, type Peer } from '../connections/peer.ts'
 import { remedies } from '../message/remedies.ts'
 
 /** TLS checks revocation lists only in the handshake, so a new list is also applied to the connected clients of its listener. */

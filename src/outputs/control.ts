@@ -1,10 +1,11 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Message } from '../message/message.ts'
 import type { BufferDefinition } from './definition.ts'
-import type { Expression } from './expression.ts'
-import type { MissingField } from './fields.ts'
-import type { Degradation } from './outcomes.ts'
-import type { OutputRecord, Sink } from './sink.ts'
+import type { Expression } from '../expressions/expression.ts'
+import type { MissingField } from '../expressions/fields.ts'
+import type { Degradation } from './reader/outcomes.ts'
+import type { OutputRecord } from '../expressions/record.ts'
+import type { Sink } from './sink.ts'
 import type { OutputState } from './states.ts'
 
 // What the admin API, metrics and alarms use of outputs and bridges.

@@ -1,11 +1,11 @@
 import type { Broker } from '../broker/broker.ts'
 import type { Clock, Host } from '../host.ts'
-import type { BridgeSettings } from './bridge/settings.ts'
-import type { OutputBuffer } from './buffer.ts'
-import type { Expression } from './expression.ts'
+import type { BridgeSettings } from '../bridges/settings.ts'
+import type { OutputBuffer } from './buffer/buffer.ts'
+import type { Expression } from '../expressions/expression.ts'
 import type { Sink } from './sink.ts'
 import type { OutputState } from './states.ts'
-import type { SetUpTable } from './table-setup.ts'
+import type { SetUpTable } from './postgres/table-setup.ts'
 
 /** Which messages an output gets, and where they wait. */
 export interface BufferDefinition {

@@ -1,7 +1,7 @@
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { HostedOutput, OutputStats } from './control.ts'
 import type { LocalOutput } from './output.ts'
-import type { OutputRecord } from './sink.ts'
+import type { OutputRecord } from '../expressions/record.ts'
 
 const sums = [
   'offset',

@@ -1,7 +1,7 @@
 // A replayed dead letter follows newer messages. It is delivered, but must not replace what they have retained.
 
 import { Message } from '../message/message.ts'
-import type { OutputRecord } from './sink.ts'
+import type { OutputRecord } from '../expressions/record.ts'
 import type { OutputState } from './states.ts'
 import { ownText } from '../message/own-text.ts'
 

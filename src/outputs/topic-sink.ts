@@ -14,19 +14,12 @@ import { sessionKey } from '../sessions/client-key.ts'
 import { whyFull, type Lsn } from '../store/port.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { SinkContext } from './definition.ts'
-import { type ElementConversion, convert, type Splitter } from './each.ts'
-import type { Expression } from './expression.ts'
-import { toJson } from './json.ts'
-import { encodeText } from './pausable.ts'
-import {
-  type Batch,
-  type OpenResult,
-  type OutputRecord,
-  type Position,
-  RecordError,
-  type SendResult,
-  type Sink,
-} from './sink.ts'
+import { type ElementConversion, convert, type Splitter } from '../expressions/each.ts'
+import type { Expression } from '../expressions/expression.ts'
+import { toJson } from '../expressions/json.ts'
+import { encodeText } from '../expressions/pausable.ts'
+import { type OutputRecord, RecordError } from '../expressions/record.ts'
+import type { Batch, OpenResult, Position, SendResult, Sink } from './sink.ts'
 import { originOf, type RetainedOrigin, withoutRetain } from './superseded.ts'
 
 export interface TopicSettings {

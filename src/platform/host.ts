@@ -1,6 +1,6 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import type { Clock, Host, Log, Random } from '../host.ts'
-import { Turns } from './turns.ts'
+import { Turns } from './process/turns.ts'
 
 /** All brokers of a process share its event loop. */
 export const turns = new Turns(() => performance.now())

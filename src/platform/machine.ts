@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { hostname, networkInterfaces } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { attempt } from './attempt.ts'
+import { attempt } from '../util/attempt.ts'
 import { readText } from './files/read-file.ts'
 
 /** What the meaning of a mosquitto.conf depends on, besides its text. */

@@ -1,5 +1,5 @@
 import type { BrokerServices } from '../broker-services.ts'
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
 import type { BatchSequence, SequenceRefusal } from '../destinations/log/producer-sequences.ts'
 import { MessageStream } from '../destinations/stream/stream.ts'

@@ -1,6 +1,6 @@
 import { asError } from '../message/reason.ts'
 import type { Topic } from '../message/topic.ts'
-import type { Peer } from '../clients/peer.ts'
+import type { Peer } from '../connections/peer.ts'
 import type { BrokerServices } from '../broker-services.ts'
 
 type SlowMatchParts = Pick<BrokerServices, 'tree' | 'pace' | 'clock'>

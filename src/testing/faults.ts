@@ -1,5 +1,5 @@
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
-import type { Client } from '../clients/client.ts'
+import type { Client } from '../connections/mqtt-client.ts'
 import type { ByteStream } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'

@@ -1,15 +1,15 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { ConnectionRates } from '../../src/access/rates/connection-rates.ts'
-import { MessageRate } from '../../src/access/rates/message-rates.ts'
+import { ConnectionRates } from '../../src/limits/rates/connection-rates.ts'
+import { MessageRate } from '../../src/limits/rates/message-rates.ts'
 import { ClientPermissions, Permissions } from '../../src/access/rules/permissions.ts'
 import { Act } from '../../src/access/rules/rules.ts'
-import { TokenBucket } from '../../src/access/rates/token-bucket.ts'
+import { TokenBucket } from '../../src/limits/rates/token-bucket.ts'
 import { TenantTopicPrefix } from '../../src/mqtt/tenant-topic-prefix.ts'
-import { simulatePermissions } from '../broker/permission-simulation.ts'
-import { simulateTenants } from '../broker/tenant-simulation.ts'
+import { simulatePermissions } from './authorization/permission-simulation.ts'
+import { simulateTenants } from '../limits/tenant-simulation.ts'
 import { patch } from '../sim/patch.ts'
 import { compare } from './permission-comparison.ts'
-import { bucketsDiffer, connectionsDiffer, messagesDiffer } from './rate-limit-models.ts'
+import { bucketsDiffer, connectionsDiffer, messagesDiffer } from '../limits/rate-limit-models.ts'
 
 // Checks that the models of permissions, rate limits and tenants detect bugs. Each bug replaces a public method at run time.
 

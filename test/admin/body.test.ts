@@ -1,7 +1,7 @@
 // @run slow
 import { expect, test } from 'vitest'
-import { parseBody } from '../../src/admin/body.ts'
-import { checkedBy } from '../../src/admin/problem.ts'
+import { parseBody } from '../../src/admin/http/body.ts'
+import { checkedBy } from '../../src/admin/http/problem.ts'
 import { requestedTime } from '../../src/api/fields.ts'
 import { queuedMessage } from '../../src/api/queue.ts'
 import { operatedNode } from './operated.ts'

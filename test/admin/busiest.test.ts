@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { BusiestSampler } from '../../src/admin/busiest.ts'
+import { BusiestSampler } from '../../src/admin/sessions/busiest.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 test('the busiest clients and topics since the last request', () => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { DeletedUserSessions } from '../../src/admin/deleted-users.ts'
-import { Accounts } from '../../src/authorization/accounts.ts'
+import { DeletedUserSessions } from '../../src/admin/access/deleted-users.ts'
+import { Accounts } from '../../src/access/authorization/accounts.ts'
 import { Collections } from '../../src/collections/collections.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { EventQueue, quiet } from '../store/wal/log-folder.ts'

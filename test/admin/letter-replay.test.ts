@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { AdminProblem } from '../../src/admin/problem.ts'
+import { AdminProblem } from '../../src/admin/http/problem.ts'
 import { LetterReplay } from '../../src/admin/stored/dead-letter-admin.ts'
 import type { FullLetter } from '../../src/api/resend.ts'
 

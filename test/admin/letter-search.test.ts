@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { AcrossNodes, type OtherNodes } from '../../src/admin/across-nodes.ts'
-import { AdminProblem } from '../../src/admin/problem.ts'
+import { AcrossNodes, type OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
+import { AdminProblem } from '../../src/admin/http/problem.ts'
 import { deadLetterRoutes } from '../../src/admin/routes/stored-messages.ts'
 import { searchedLetters } from '../../src/admin/stored/letter-search.ts'
 import { api, type ApiCall, httpRequestOf, type InputOf } from '../../src/api/index.ts'

@@ -3,7 +3,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { openAdmin, type AdminOptions, type OpenAdmin } from '../../src/admin/listener.ts'
+import { openAdmin, type AdminOptions, type OpenAdmin } from '../../src/admin/http/listener.ts'
 import { FakeControl } from './fake-control.ts'
 import { controlled, exchange, recordedLog, requestHead } from './kit.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { QueueAdmin } from '../../src/admin/queue.ts'
-import { SessionAdmin } from '../../src/admin/sessions.ts'
+import { QueueAdmin } from '../../src/admin/sessions/queue.ts'
+import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import type { QueueItem, QueueSearch } from '../../src/api/queue.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { RetainedAdmin } from '../../src/admin/retained.ts'
+import { RetainedAdmin } from '../../src/admin/messages/retained.ts'
 import type { RetainedItem, RetainedSearch } from '../../src/api/retained.ts'
 import { startBroker } from '../support/broker.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { AdminProblem } from '../../src/admin/problem.ts'
-import { drainClients } from '../../src/admin/session-drain.ts'
+import { AdminProblem } from '../../src/admin/http/problem.ts'
+import { drainClients } from '../../src/admin/sessions/session-drain.ts'
 import { godwit } from '../cli/godwit.ts'
 import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'

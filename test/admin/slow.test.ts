@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { slowClients } from '../../src/admin/slow.ts'
+import { slowClients } from '../../src/admin/sessions/slow.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 
 const page = { limit: 10, cursor: undefined }

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
 import type { BrokerStatus } from '../../src/api/status.ts'
-import { compileExpression } from '../../src/outputs/expression.ts'
+import { compileExpression } from '../../src/expressions/expression.ts'
 import { alarmsAt, destinations, offline, patient } from '../admin/alarms/kit.ts'
 import { adminNode } from '../admin/node.ts'
 import { ScriptedSink, scriptedOutput } from '../admin/outputs/kit.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { variants } from '../outputs/bridge/reconnects.ts'
-import { both, SimulatedPair } from '../outputs/bridge/simulated-pair.ts'
+import { variants } from '../bridges/reconnects.ts'
+import { both, SimulatedPair } from '../bridges/simulated-pair.ts'
 import { TestCluster } from './support/test-cluster.ts'
 
 const persistent = { clean: false, expirySeconds: 10_000 }

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { defaultConnectionRates } from '../../src/access/rates/connection-rates.ts'
+import { defaultConnectionRates } from '../../src/limits/rates/connection-rates.ts'
 import { noTenants } from '../../src/limits/tenants.ts'
 import { defaultLimits } from '../../src/limits/limits.ts'
 import { automatic } from '../../src/sessions/queue-limits.ts'

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { localCalls } from '../../src/admin/requests.ts'
+import { localCalls } from '../../src/admin/http/requests.ts'
 import { api } from '../../src/api/index.ts'
 import type { StoredDefinition } from '../../src/api/stored-outputs.ts'
 import { misfitOf, rowOf } from '../../src/dashboard/outputs/cells.ts'

@@ -1,6 +1,6 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
-import { explainPublish } from '../../src/admin/why.ts'
+import { explainPublish } from '../../src/admin/messages/why.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'

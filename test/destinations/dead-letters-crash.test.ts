@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../src/durability/durability.ts'
+import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 

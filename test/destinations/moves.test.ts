@@ -1,7 +1,7 @@
 // @run slow
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test, vi } from 'vitest'
-import { clusterControl } from '../../src/admin/cluster-control.ts'
+import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'

@@ -1,7 +1,7 @@
 import { encode } from 'cborg'
 import { expect, test } from 'vitest'
 import { cborFormat } from '../../src/formats/formats.ts'
-import { toJson } from '../../src/outputs/json.ts'
+import { toJson } from '../../src/expressions/json.ts'
 import { finish } from '../../src/util/steps.ts'
 
 const tagged = (tag: number, value: unknown): string =>

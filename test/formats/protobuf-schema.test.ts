@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { ValueBudget } from '../../src/formats/decoded.ts'
 import { decodeProtobuf } from '../../src/formats/protobuf/decode.ts'
 import { ProtobufSchema } from '../../src/formats/protobuf/schema.ts'
-import { toJson } from '../../src/outputs/json.ts'
+import { toJson } from '../../src/expressions/json.ts'
 import { finish } from '../../src/util/steps.ts'
 
 function decoded(source: string, hex = '', name = 'M'): string {

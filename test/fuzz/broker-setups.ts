@@ -1,8 +1,8 @@
 import { Denied, type Hooks } from '../../src/access/hooks.ts'
 import { compileRules, type Rule } from '../../src/access/rules/rules.ts'
-import type { PolicySet } from '../../src/authorization/authorization.ts'
+import type { PolicySet } from '../../src/access/authorization/authorization.ts'
 import { defaultLimits, type Limits } from '../../src/limits/limits.ts'
-import type { Rates } from '../../src/limits/rates.ts'
+import type { Rates } from '../../src/limits/rates/throttle.ts'
 
 /** A configuration of a broker: limits, hooks, rules and rates. */
 export interface BrokerSetup {

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
-import { SessionAdmin } from '../../src/admin/sessions.ts'
+import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Api } from '../../src/kafka/api.ts'
 import { createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'

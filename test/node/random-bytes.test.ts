@@ -1,7 +1,7 @@
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { openAdmin } from '../../src/admin/listener.ts'
+import { openAdmin } from '../../src/admin/http/listener.ts'
 import { FakeControl } from '../admin/fake-control.ts'
 import { cluster, identity, TestNode } from '../platform/identity/test-cluster.ts'
 import { controlled, recordedLog } from '../admin/kit.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../src/api/log-level.ts'
-import { ConversionRoom } from '../../src/outputs/conversion-room.ts'
-import { OutputReader } from '../../src/outputs/reader.ts'
+import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import { OutputReader } from '../../src/outputs/reader/reader.ts'
 import { Tasks } from '../../src/util/tasks.ts'
 import { World } from './reader-kit.ts'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { Clock } from '../../src/host.ts'
-import { Draft } from '../../src/outputs/draft.ts'
-import { compileExpression } from '../../src/outputs/expression.ts'
-import { RecentOutcomes } from '../../src/outputs/outcomes.ts'
+import { Draft } from '../../src/outputs/reader/draft.ts'
+import { compileExpression } from '../../src/expressions/expression.ts'
+import { RecentOutcomes } from '../../src/outputs/reader/outcomes.ts'
 import { ScriptedSink } from '../admin/outputs/kit.ts'
 import { recordOf } from './payload-record.ts'
 

@@ -1,6 +1,6 @@
 import { Message } from '../../src/message/message.ts'
 import { TopicTable } from '../../src/message/topic.ts'
-import type { OutputRecord } from '../../src/outputs/sink.ts'
+import type { OutputRecord } from '../../src/expressions/record.ts'
 
 const topic = new TopicTable().named('plant/p7')
 

@@ -1,18 +1,11 @@
 import { silentLog } from '../../src/api/log-level.ts'
 import type { StreamStart } from '../../src/destinations/consumer.ts'
-import { ConversionRoom } from '../../src/outputs/conversion-room.ts'
-import type { Expression } from '../../src/outputs/expression.ts'
-import { OutputReader, type Target } from '../../src/outputs/reader.ts'
-import {
-  type Batch,
-  type OpenResult,
-  type OutputRecord,
-  type Position,
-  RecordError,
-  type SendResult,
-  type Sink,
-} from '../../src/outputs/sink.ts'
-import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/source.ts'
+import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import type { Expression } from '../../src/expressions/expression.ts'
+import { OutputReader, type Target } from '../../src/outputs/reader/reader.ts'
+import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
+import type { Batch, OpenResult, Position, SendResult, Sink } from '../../src/outputs/sink.ts'
+import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/buffer/source.ts'
 import { Tasks } from '../../src/util/tasks.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { SimulationRandom } from '../sim/random.ts'

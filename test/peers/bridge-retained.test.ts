@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { eventually, numbers } from '../outputs/bridge/kit.ts'
-import { bridgedTo, expectEqualAfterReconnect, variants } from '../outputs/bridge/reconnects.ts'
+import { eventually, numbers } from '../bridges/kit.ts'
+import { bridgedTo, expectEqualAfterReconnect, variants } from '../bridges/reconnects.ts'
 import { freePort, Program, temporary } from '../support/program.ts'
 import { bySize } from '../support/size.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type OutputRecord, RecordError } from '../../src/outputs/sink.ts'
+import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
 import { recordOf, send, sinkOf } from '../support/http-outputs.ts'
 import { SeededRandom } from '../support/random.ts'
 import { caseCount, givenSeed } from '../support/size.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { oldSpaceLimit } from '../../src/platform/memory.ts'
+import { oldSpaceLimit } from '../../src/platform/process/memory.ts'
 import { MiB } from '../../src/util/units.ts'
 
 test.each([

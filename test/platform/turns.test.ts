@@ -1,7 +1,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { clock } from '../../src/platform/host.ts'
-import { Turns } from '../../src/platform/turns.ts'
+import { Turns } from '../../src/platform/process/turns.ts'
 import { startBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import type { Host } from '../../src/host.ts'
-import type { OpenResult, OutputRecord, SendResult } from '../../src/outputs/sink.ts'
+import type { OutputRecord } from '../../src/expressions/record.ts'
+import type { OpenResult, SendResult } from '../../src/outputs/sink.ts'
 import { clock } from '../../src/platform/host.ts'
 import { load } from '../config/given.ts'
 import { arrivalMs, batchOf, outputGiven, recordOf } from '../support/http-outputs.ts'

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { DrainProgress } from '../../src/cluster/drain.ts'
 import { Message } from '../../src/message/message.ts'
-import { batchCodec } from '../../src/publish/transfer/batch.ts'
+import { batchCodec } from '../../src/cluster-port/transfer/batch.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { numbers } from '../destinations/kit.ts'
 import { caseCount } from '../support/size.ts'

@@ -1,9 +1,9 @@
 // @run slow
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import { accountOfNode, accountsOfClients, accountsOfTopics } from '../../src/admin/accounting.ts'
+import { accountOfNode, accountsOfClients, accountsOfTopics } from '../../src/admin/messages/accounting.ts'
 import { totalOf } from '../../src/sessions/losses.ts'
-import { DurabilityRules } from '../../src/durability/durability.ts'
+import { DurabilityRules } from '../../src/sessions/durability.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { SeededRandom } from '../support/random.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { parseFilter } from '../../src/message/topic.ts'
-import { DurabilityRules } from '../../src/durability/durability.ts'
+import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { entryBytes, memoryLimits } from '../../src/sessions/queue-limits.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'

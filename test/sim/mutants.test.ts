@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { AckGate } from '../../src/durability/ack-gate.ts'
+import { AckGate } from '../../src/connections/ack-gate.ts'
 import { Message } from '../../src/message/message.ts'
 import { OutputPages } from '../../src/mqtt/output-pages.ts'
 import { Output } from '../../src/mqtt/output.ts'

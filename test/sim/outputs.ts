@@ -1,10 +1,11 @@
 import type { Broker } from '../../src/broker/broker.ts'
 import { Tasks } from '../../src/util/tasks.ts'
-import { OutputBuffers } from '../../src/outputs/buffers.ts'
+import { OutputBuffers } from '../../src/outputs/buffer/buffers.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
-import { ConversionRoom } from '../../src/outputs/conversion-room.ts'
-import { OutputReader } from '../../src/outputs/reader.ts'
-import { type OutputRecord, type Position, RecordError, type Sink } from '../../src/outputs/sink.ts'
+import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import { OutputReader } from '../../src/outputs/reader/reader.ts'
+import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
+import type { Position, Sink } from '../../src/outputs/sink.ts'
 import type { Machine } from '../cluster/support/machine.ts'
 
 export function bufferDefinition(name: string, changes: Partial<BufferDefinition> = {}): BufferDefinition {

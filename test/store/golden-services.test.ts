@@ -9,7 +9,7 @@ import { defaultStore } from '../../src/config/store.ts'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { startAdministered } from '../cli/administered.ts'
 import { passwordLine } from '../node/kit.ts'
-import { eventually, scriptedRemote } from '../outputs/bridge/kit.ts'
+import { eventually, scriptedRemote } from '../bridges/kit.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
 

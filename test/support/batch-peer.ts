@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'
-import type { Peer } from '../../src/clients/peer.ts'
+import type { Peer } from '../../src/connections/peer.ts'
 import { Message } from '../../src/message/message.ts'
 import { MqttError, type Reason } from '../../src/message/reason.ts'
 import { ClosedByBroker } from '../../src/mqtt/closed-by-broker.ts'

@@ -5,7 +5,8 @@ import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/message/message.ts'
 import { Topic } from '../../src/message/topic.ts'
 import type { SinkContext } from '../../src/outputs/definition.ts'
-import type { Batch, OutputRecord, SendResult, Sink } from '../../src/outputs/sink.ts'
+import type { OutputRecord } from '../../src/expressions/record.ts'
+import type { Batch, SendResult, Sink } from '../../src/outputs/sink.ts'
 import { load } from '../config/given.ts'
 
 export const arrivalMs = 1_700_000_000_123

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { garbageCollector } from '../../src/platform/process.ts'
+import { garbageCollector } from '../../src/platform/process/process.ts'
 import { KeyQueue } from '../../src/util/key-queue.ts'
 import { mix } from '../../src/util/hash.ts'
 

@@ -1,5 +1,5 @@
 import type { PeerCertificate } from '../../host.ts'
-import { parseJson } from '../../platform/attempt.ts'
+import { parseJson } from '../../util/attempt.ts'
 import { subjectOf } from '../../platform/identity/subject.ts'
 import { type AuthenticationResult, type Authenticator, type Credentials, isName } from '../identity.ts'
 

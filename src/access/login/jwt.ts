@@ -1,7 +1,7 @@
 import type * as jose from 'jose'
 import type { JWK, JWTPayload } from 'jose'
 import type { Log } from '../../host.ts'
-import { lazyModule } from '../../platform/descriptors.ts'
+import { lazyModule } from '../../platform/process/descriptors.ts'
 import { type ClaimedIdentity, identityOf } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from '../identity.ts'
 import type { JwtKey } from './jwt-keys.ts'

@@ -1,5 +1,5 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../../host.ts'
-import { attempt } from '../../platform/attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { isName, userIdentity, type Denial, type Identity, type UserTraits } from '../identity.ts'
 
 // The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677). The server never receives the password, and a stolen

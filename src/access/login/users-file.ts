@@ -1,6 +1,6 @@
 import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, Scalar, visit, type YAMLMap } from 'yaml'
 import { isTenantName, tenantNameRule } from '../../message/tenant-name.ts'
-import { attempt } from '../../platform/attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { isName, type Affiliation, type LogInLimits } from '../identity.ts'
 import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
@@ -9,7 +9,7 @@ import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
 import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
 import { type EntryFields, type Layout, layoutOf, readEntry, writeEntry } from './users-entries.ts'
-import { numberText, typingFaults, yamlText } from '../../platform/typed-yaml.ts'
+import { numberText, typingFaults, yamlText } from '../../platform/text/typed-yaml.ts'
 
 // The users file, which both people and the broker edit:
 //

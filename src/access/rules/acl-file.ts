@@ -1,5 +1,5 @@
 import { parseFilter } from '../../message/topic.ts'
-import { specialSpace, specialSpaceFault } from '../../platform/typed-text.ts'
+import { specialSpace, specialSpaceFault } from '../../platform/text/typed-text.ts'
 import type { LineError } from '../login/mosquitto-passwords.ts'
 import { patternOf } from './placeholders.ts'
 import { Act, type Policy, RuleStage, type Statement } from './rules.ts'

@@ -13,9 +13,9 @@ import { batchLength, sumOfPreviews } from '../../api/access-changes.ts'
 import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../../api/access.ts'
 import { api, type ApiCall } from '../../api/index.ts'
 import type { Random } from '../../host.ts'
-import { definedOnly } from '../../platform/defined-only.ts'
-import { AdminProblem, malformed, missing } from '../problem.ts'
-import type { RouteHandling } from '../route.ts'
+import { definedOnly } from '../../util/defined-only.ts'
+import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import type { RouteHandling } from '../http/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
 
 type Contract = typeof accessContract

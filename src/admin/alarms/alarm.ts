@@ -1,7 +1,7 @@
 import type { AlarmKind } from '../../api/alarm-kinds.ts'
 import type { AlarmNames } from '../../api/status.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { clientFields } from '../accounting.ts'
+import { clientFields } from '../messages/accounting.ts'
 
 /** What a check has found. While kind, reason and names stay the same, it is the same alarm. */
 export interface AlarmCause {

@@ -6,7 +6,7 @@ import type { HostedDestination } from '../../destinations/hosted-destination.ts
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
-import { isUnreachable } from '../control.ts'
+import { isUnreachable } from '../cluster/control.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
 import { Increases, Lasting, RecentEvents } from './recent.ts'

@@ -1,6 +1,6 @@
 import type { LiveSample } from '../../api/dashboard.ts'
-import { ratesBetween, type TrafficTotals } from '../../broker/monitoring/traffic-rates.ts'
-import { type ProcessStats, ProcessMeter } from '../../platform/process-stats.ts'
+import { ratesBetween, type TrafficTotals } from '../../monitoring/traffic-rates.ts'
+import { type ProcessStats, ProcessMeter } from '../../platform/process/process-stats.ts'
 import { type DurationHistogram, durationBounds } from '../../store/duration-histogram.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { overviewOf } from '../status.ts'

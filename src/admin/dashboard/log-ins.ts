@@ -1,7 +1,7 @@
 import type { Scope } from '../../api/scopes.ts'
 import type { Clock, Random } from '../../host.ts'
 import { sameSecret, type HttpRequest } from '../../platform/http/server.ts'
-import { AdminProblem } from '../problem.ts'
+import { AdminProblem } from '../http/problem.ts'
 import { isPublicHost } from './public-url.ts'
 
 /** A log-in code, or the value of a cookie. */

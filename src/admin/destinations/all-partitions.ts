@@ -3,7 +3,7 @@ import { api, type ApiCall, type ApiRoute } from '../../api/index.ts'
 import { cursorOf, type ListPage, type PageRequest } from '../../api/pages.ts'
 import { sum } from '../../api/units.ts'
 import { mergePages, shortKey } from '../pages.ts'
-import { AdminProblem, knownProblem, malformed, missing } from '../problem.ts'
+import { AdminProblem, knownProblem, malformed, missing } from '../http/problem.ts'
 import type { DestinationAdmin } from './destination-admin.ts'
 import { groupTotalOf, totalOf } from './totals.ts'
 

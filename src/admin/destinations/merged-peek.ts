@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import type { DestinationItem, peekPage, peekQuery } from '../../api/destinations.ts'
 import { sum } from '../../api/units.ts'
 import { pageBytes, textBytes } from '../pages.ts'
-import { malformed } from '../problem.ts'
+import { malformed } from '../http/problem.ts'
 import { type AllPartitions, needsPartition } from './all-partitions.ts'
 
 type Page = z.output<typeof peekPage>

@@ -3,7 +3,7 @@ import type { ListPage } from '../../api/pages.ts'
 import type { Settings, DestinationKind } from '../../api/destination-settings.ts'
 import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../../api/destinations.ts'
 import type { PageOptions } from '../methods.ts'
-import { unlessMissing } from '../requests.ts'
+import { unlessMissing } from '../http/requests.ts'
 
 /** `earliest`, `latest`, an offset, a Unix time in milliseconds, or a time in ISO 8601. */
 export type GivenPosition = string | number

@@ -8,8 +8,8 @@ import type { MessageLog } from '../../destinations/log/message-log.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
-import { contentOf, expiryField } from '../messages.ts'
-import { malformed } from '../problem.ts'
+import { contentOf, expiryField } from '../messages/messages.ts'
+import { malformed } from '../http/problem.ts'
 import { partitionPoint } from '../../util/search.ts'
 
 /** A page ends when messages of this size were read. */

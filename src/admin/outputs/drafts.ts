@@ -8,8 +8,8 @@ import {
 import type { Broker } from '../../broker/broker.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
-import { type TableReport, type TableRequest, TableRequestError } from '../../outputs/table-setup.ts'
-import { AdminProblem, malformed } from '../problem.ts'
+import { type TableReport, type TableRequest, TableRequestError } from '../../outputs/postgres/table-setup.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
 import { Preview, sampleRecord } from './preview.ts'
 import type { OutputStore } from './store.ts'
 

@@ -3,8 +3,8 @@ import type { OutputExplanation, OutputPreview, OutputSummary } from '../../api/
 import type { ListPage } from '../../api/pages.ts'
 import type { GivenPosition } from '../destinations/methods.ts'
 import type { PageOptions } from '../methods.ts'
-import { unlessMissing } from '../requests.ts'
-import { type RouteMethods, routeMethods } from '../route-methods.ts'
+import { unlessMissing } from '../http/requests.ts'
+import { type RouteMethods, routeMethods } from '../http/route-methods.ts'
 
 export interface OutputMethods {
   list(options?: PageOptions): Promise<ListPage<OutputSummary>>

@@ -9,7 +9,7 @@ import { fingerprint } from '../../platform/fingerprint.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import { serial } from '../../util/steps.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed, missing } from '../problem.ts'
+import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { OutputStore } from './store.ts'
 
 /** Each has a connection, and PostgreSQL accepts 100 by default. */

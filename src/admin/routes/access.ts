@@ -13,8 +13,8 @@ import { type ConfiguredTenants, tenantFault } from '../../limits/tenants.ts'
 import { AccessAdmin } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
 import { unlessRefused } from '../access/refused-log-in.ts'
-import { malformed, parseField } from '../problem.ts'
-import { bind, type Route } from '../route.ts'
+import { malformed, parseField } from '../http/problem.ts'
+import { bind, type Route } from '../http/route.ts'
 
 /** The users and rules that a node has loaded. */
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {

@@ -1,8 +1,8 @@
 import { clusterContract, type GivenUp, type LeftBehind } from '../../api/cluster.ts'
 import { healthContract } from '../../api/health.ts'
-import type { ClusterControl } from '../control.ts'
-import { AdminProblem } from '../problem.ts'
-import { bind, type Route } from '../route.ts'
+import type { ClusterControl } from '../cluster/control.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { bind, type Route } from '../http/route.ts'
 
 /** For load balancers and orchestrators: these paths need no token. */
 export function healthRoutes(control: ClusterControl): readonly Route[] {

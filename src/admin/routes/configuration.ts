@@ -1,7 +1,7 @@
 import { configContract, logLevelContract } from '../../api/configuration.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { LogLevels } from '../log-levels.ts'
-import { bind, type Route } from '../route.ts'
+import { bind, type Route } from '../http/route.ts'
 
 /** The configuration of a node. */
 export function configurationRoutes(configuration: ConfigurationControl): readonly Route[] {

@@ -7,8 +7,8 @@ import { checkOrigin, cookieText } from '../dashboard/log-ins.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
 import { maxViewers } from '../dashboard/live-feed.ts'
-import { AdminProblem } from '../problem.ts'
-import { bind, type Caller, type Exchange, type Route } from '../route.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { bind, type Caller, type Exchange, type Route } from '../http/route.ts'
 
 interface LogInParts extends Pick<Dashboard, 'logIns' | 'feed' | 'listeners' | 'publicUrl'> {
   readonly clock: Clock

@@ -6,7 +6,7 @@ import {
 } from '../../api/destinations.ts'
 import { plainSettings } from '../../api/destination-settings.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
-import { bind, type Handlers, type Route } from '../route.ts'
+import { bind, type Handlers, type Route } from '../http/route.ts'
 import { peek } from '../destinations/peek.ts'
 import { api, type ApiCall } from '../../api/index.ts'
 import { AllPartitions } from '../destinations/all-partitions.ts'

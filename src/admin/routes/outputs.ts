@@ -2,7 +2,7 @@ import { outputContract, type OutputSummary } from '../../api/outputs.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { joinSummaries, type OutputAdmin } from '../outputs/output-admin.ts'
 import { combineExplanations } from '../outputs/why.ts'
-import { bind, type Route } from '../route.ts'
+import { bind, type Route } from '../http/route.ts'
 
 type Rewound = Awaited<ReturnType<OutputAdmin['rewind']>>
 

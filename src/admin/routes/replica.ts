@@ -3,8 +3,8 @@ import type { Clock } from '../../host.ts'
 import type { CopyState, Done } from '../../replica/database.ts'
 import type { DatabaseWarning, PostgresDatabase } from '../../replica/postgres.ts'
 import type { Replicator } from '../../replica/replicator.ts'
-import { AdminProblem } from '../problem.ts'
-import { bind, type Route } from '../route.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { bind, type Route } from '../http/route.ts'
 
 /** The replication of a node, as far as the admin API needs it. */
 export interface ReplicaControl {

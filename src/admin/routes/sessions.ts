@@ -1,11 +1,11 @@
 import { sessionQueueContract } from '../../api/queue.ts'
 import { sessionContract } from '../../api/sessions.ts'
 import type { Broker } from '../../broker/broker.ts'
-import type { ClusterControl } from '../control.ts'
-import type { QueueAdmin } from '../queue.ts'
-import { bind, type Route } from '../route.ts'
-import { drainClients } from '../session-drain.ts'
-import type { SessionAdmin } from '../sessions.ts'
+import type { ClusterControl } from '../cluster/control.ts'
+import type { QueueAdmin } from '../sessions/queue.ts'
+import { bind, type Route } from '../http/route.ts'
+import { drainClients } from '../sessions/session-drain.ts'
+import type { SessionAdmin } from '../sessions/sessions.ts'
 
 export function sessionRoutes(sessions: SessionAdmin, broker: Broker, control: ClusterControl): readonly Route[] {
   return bind(sessionContract, {

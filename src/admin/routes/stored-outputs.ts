@@ -4,7 +4,7 @@ import type { OutputControl } from '../../outputs/control.ts'
 import { OutputDrafts } from '../outputs/drafts.ts'
 import type { OutputStore } from '../outputs/store.ts'
 import { StoredOutputChanges } from '../outputs/stored-changes.ts'
-import { bind, type Route } from '../route.ts'
+import { bind, type Route } from '../http/route.ts'
 
 export function storedOutputRoutes(
   broker: Broker,

@@ -2,7 +2,7 @@ import type { DelayedSelection } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../message/topic.ts'
-import { parsePublisher } from '../../authorization/stored-publisher.ts'
+import { parsePublisher } from '../../access/authorization/stored-publisher.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StoredSelector } from './selection.ts'
 

@@ -2,7 +2,7 @@ import { type SliceClock, Slices } from '../../util/steps.ts'
 import type { Affected } from '../../api/stored-messages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StoredMessages } from '../../sessions/stored/stored-messages.ts'
-import { untilDurable } from '../publishing.ts'
+import { untilDurable } from '../messages/publishing.ts'
 import { refuseStalled } from '../full-disk.ts'
 
 /** Tests a message by its number. */

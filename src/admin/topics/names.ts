@@ -5,7 +5,7 @@ import { hiddenPrefixLength } from '../../message/tenant-name.ts'
 import { parseFilter, topicMatches } from '../../message/topic.ts'
 import type { ItemPosition } from '../../retain/ordered.ts'
 import { maxListedLength } from '../../monitoring/topic-activity.ts'
-import { parseField } from '../problem.ts'
+import { parseField } from '../http/problem.ts'
 import { partitionPoint } from '../../util/search.ts'
 
 /** Which names a pass over the topics selects. */

@@ -7,7 +7,7 @@ import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
 import { followedPayloadBytes, type SeenValue, seenValue, valueBytes } from '../../monitoring/topic-values.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
-import { shownProperties } from '../messages.ts'
+import { shownProperties } from '../messages/messages.ts'
 import { AnswerDecoder } from './decoded.ts'
 import type { Formats } from '../../formats/formats.ts'
 

@@ -25,8 +25,8 @@ import {
   holdUntilAnswered,
   holdWhileConnected,
   needsLogIn,
-} from '../../clients/peer.ts'
-import type { ClientBans } from './client-bans.ts'
+} from '../../connections/peer.ts'
+import type { ClientBans } from '../../access/bans/client-bans.ts'
 import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import type { BrokerServices } from '../../broker-services.ts'

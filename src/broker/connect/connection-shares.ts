@@ -1,5 +1,5 @@
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import type { Tenants } from '../../limits/tenants.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { ownerOf, type Quota, type Quotas } from '../../store/quotas.ts'

@@ -2,7 +2,7 @@ import { type Attempt, Attempts, type Claim } from '../../access/login/attempt.t
 import { Backoff } from '../../access/login/backoff.ts'
 import { EarlyChecks } from '../../access/login/early-checks.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { addressOf, holdUntilAnswered, type Peer } from '../../clients/peer.ts'
+import { addressOf, holdUntilAnswered, type Peer } from '../../connections/peer.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { KnownDevices, type KnownDevicesParts } from './known-devices.ts'
 

@@ -2,7 +2,7 @@ import type { PasswordTurn } from '../../access/identity.ts'
 import { BusyError } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
 export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'watchdogs' | 'wheel'>

@@ -2,7 +2,7 @@ import type { BrokerServices } from '../../broker-services.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import { NodeCalls, type NodeCallsContext } from '../../publish/node-calls.ts'
+import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
 

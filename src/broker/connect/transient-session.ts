@@ -1,4 +1,4 @@
-import type { Peer, PeerSession } from '../../clients/peer.ts'
+import type { Peer, PeerSession } from '../../connections/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { assert } from '../../message/reason.ts'
 import { SessionRights } from '../../sessions/session-rights.ts'

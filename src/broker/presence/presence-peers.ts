@@ -1,4 +1,4 @@
-import { NodeCalls, type NodeCallsContext } from '../../publish/node-calls.ts'
+import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'

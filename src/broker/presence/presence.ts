@@ -1,6 +1,6 @@
 import { Message } from '../../message/message.ts'
 import { noteAbout } from '../../message/sender-note.ts'
-import type { Client } from '../../clients/client.ts'
+import type { Client } from '../../connections/mqtt-client.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'

@@ -1,7 +1,7 @@
 import { lstatSync, readdirSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import { attempt } from '../../platform/attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { isSameDirectory } from '../../platform/files/same-path.ts'
 import { type Io, note } from './io.ts'
 

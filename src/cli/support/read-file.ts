@@ -3,7 +3,7 @@ import { faultText, type ReadFile, type ReadPieces } from '../../config/files.ts
 import { readPieces, readText } from '../../platform/files/read-file.ts'
 import { readOwned, readOwnedPieces } from '../../platform/files/owned-file.ts'
 import { CliError, Exit } from './io.ts'
-import { attempt } from '../../platform/attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 
 /** Reads files that a configuration names. */
 export const readTextFile: ReadFile = (path, secret) => (secret ? readOwned(path) : readText(path))

@@ -8,7 +8,7 @@
 // Frames of unknown types, and bytes after the known fields, are ignored. Newer versions use this to add frames and fields.
 
 /** Wire versions of this release. Two nodes use the newest version that both support; if there is none, they do not connect. */
-export const wireVersions = { oldest: 2, newest: 3 } as const
+export const wireVersions = { oldest: 2, newest: 4 } as const
 
 /** The high nibble selects the module that handles the frame (`ClusterModule.family`). */
 export const FrameType = {

@@ -1,4 +1,4 @@
-import { type BridgeRule, filtersOverlap } from '../../outputs/bridge/settings.ts'
+import { type BridgeRule, filtersOverlap } from '../../bridges/settings.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
 import { defaultPorts } from '../../platform/net/default-ports.ts'
 

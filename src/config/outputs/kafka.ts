@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { lazyModule } from '../../platform/descriptors.ts'
+import { lazyModule } from '../../platform/process/descriptors.ts'
 import { expression } from '../expression.ts'
 import { authoritiesOf, httpShape, urlOf } from './http.ts'
 import { outputKind } from './kind.ts'

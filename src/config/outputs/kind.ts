@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import type { OutputDefinition } from '../../outputs/definition.ts'
-import type { Splitter } from '../../outputs/each.ts'
-import type { Expression } from '../../outputs/expression.ts'
+import type { Splitter } from '../../expressions/each.ts'
+import type { Expression } from '../../expressions/expression.ts'
 
 /** What a kind needs to check one entry of `outputs` or `bridges`. */
 export interface EntryContext {

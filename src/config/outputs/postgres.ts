@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { expression } from '../expression.ts'
 import { splitPassword } from '../replica.ts'
 import { fileName } from '../schema-parts.ts'
-import { lazyModule } from '../../platform/descriptors.ts'
+import { lazyModule } from '../../platform/process/descriptors.ts'
 import { outputKind } from './kind.ts'
 
 const sinkModule = lazyModule(() => import('../../outputs/postgres/sink.ts'))

@@ -4,7 +4,7 @@ import { MqttError } from '../../message/reason.ts'
 import { parseTopicName } from '../../message/topic.ts'
 import { expression, textExpression } from '../expression.ts'
 import { flag } from '../schema-parts.ts'
-import { lazyModule } from '../../platform/descriptors.ts'
+import { lazyModule } from '../../platform/process/descriptors.ts'
 import { outputKind } from './kind.ts'
 
 const sinkModule = lazyModule(() => import('../../outputs/topic-sink.ts'))

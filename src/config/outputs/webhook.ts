@@ -3,7 +3,7 @@ import { wholeNumber } from '../../api/fields.ts'
 import { expression } from '../expression.ts'
 import { fileName } from '../schema-parts.ts'
 import { isSecretPath, shownUrl, hidden } from '../secrets.ts'
-import { lazyModule } from '../../platform/descriptors.ts'
+import { lazyModule } from '../../platform/process/descriptors.ts'
 import { targetOf, httpShape, urlOf } from './http.ts'
 import { type EntryContext, outputKind } from './kind.ts'
 

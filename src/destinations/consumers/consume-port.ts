@@ -1,6 +1,6 @@
-import { notAllowed } from '../../authorization/authorization.ts'
+import { notAllowed } from '../../access/authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { checkClient, type Peer } from '../../clients/peer.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
 import { assert, MqttError, Reason } from '../../message/reason.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { feedSize } from '../../sessions/session-size.ts'

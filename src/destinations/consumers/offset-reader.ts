@@ -1,4 +1,4 @@
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { shownAddress, topicOfAddress } from '../address.ts'

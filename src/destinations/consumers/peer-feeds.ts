@@ -1,5 +1,5 @@
 import type { BrokerServices } from '../../broker-services.ts'
-import type { Peer, PeerSession } from '../../clients/peer.ts'
+import type { Peer, PeerSession } from '../../connections/peer.ts'
 import type { Message } from '../../message/message.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'

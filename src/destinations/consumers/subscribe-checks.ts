@@ -1,6 +1,6 @@
-import { notAllowed } from '../../authorization/authorization.ts'
+import { notAllowed } from '../../access/authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { type ClientFacts, clientInfo, type Peer } from '../../clients/peer.ts'
+import { type ClientFacts, clientInfo, type Peer } from '../../connections/peer.ts'
 import { originalOf } from '../../message/dead-letter-topic.ts'
 import { isAboutEvents } from '../../message/event-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'

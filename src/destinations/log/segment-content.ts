@@ -4,7 +4,7 @@ import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../mess
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { withShortenedTopic } from './long-topics.ts'
-import { timestampOf } from './record-form.ts'
+import { timestampOf } from '../../formats/kafka-record.ts'
 import { withBirthNote } from '../../message/sender-note.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.

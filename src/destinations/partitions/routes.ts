@@ -4,7 +4,7 @@ import { type Topic, topicMatches, type TopicTable } from '../../message/topic.t
 import { conditionTest } from '../../sessions/property-filters.ts'
 import { partitionAddress, partitionTopic, topicOfAddress } from '../address.ts'
 import { bindingsOf, type ClientDefinition } from '../definition.ts'
-import { bytesOfKey } from '../log/record-form.ts'
+import { bytesOfKey } from '../../formats/kafka-record.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { partitionOfKey } from './murmur2.ts'
 

@@ -1,6 +1,6 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { Message } from '../../message/message.ts'
-import { propertyName } from '../added-properties.ts'
+import { propertyName } from '../../message/added-properties.ts'
 import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
 import type { HostContext } from '../hosted-destination.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'

@@ -1,6 +1,6 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
-import { type AddedProperties, propertyName } from '../added-properties.ts'
+import { type AddedProperties, propertyName } from '../../message/added-properties.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached, type StreamStart } from '../consumer.ts'
 import type { StreamDefinition } from '../definition.ts'
 import type { Dispatcher } from '../dispatch/dispatcher.ts'

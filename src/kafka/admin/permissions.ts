@@ -1,5 +1,5 @@
-import { notAllowed } from '../../authorization/authorization.ts'
-import { clientInfo } from '../../clients/peer.ts'
+import { notAllowed } from '../../access/authorization/authorization.ts'
+import { clientInfo } from '../../connections/peer.ts'
 import { destinationNameRule, shownAddress, topicOfAddress } from '../../destinations/address.ts'
 import { authorizeFilters, type FilterToCheck } from '../../destinations/consumers/subscribe-checks.ts'
 import type { MqttError } from '../../message/reason.ts'

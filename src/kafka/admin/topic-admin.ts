@@ -1,4 +1,4 @@
-import { checkClient } from '../../clients/peer.ts'
+import { checkClient } from '../../connections/peer.ts'
 import { shownAddress } from '../../destinations/address.ts'
 import { type Call, type Handler, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'

@@ -1,4 +1,4 @@
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import { type Api, type Call, type Handler, handler } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, boolean, bytes, int16, int32, nullableString, string, struct, type Written } from '../wire/fields.ts'

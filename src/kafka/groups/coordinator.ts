@@ -1,4 +1,4 @@
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import { topicPrefixOf } from '../../destinations/address.ts'
 import { isGroupName } from '../../destinations/consumers/consume-port.ts'
 import { anonymous } from '../../store/quotas.ts'

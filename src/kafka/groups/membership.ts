@@ -1,4 +1,4 @@
-import { addressOf, type Peer } from '../../clients/peer.ts'
+import { addressOf, type Peer } from '../../connections/peer.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf, type ResponseOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'

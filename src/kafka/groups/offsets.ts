@@ -1,4 +1,4 @@
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import { partitionIndex } from '../../destinations/address.ts'
 import { inOrder } from '../../util/in-order.ts'
 import { type Api, type Call, type Handler, handler, type RequestOf } from '../api.ts'

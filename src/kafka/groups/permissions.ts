@@ -1,5 +1,5 @@
-import { notAllowed } from '../../authorization/authorization.ts'
-import { checkClient, type ClientFacts, type Peer } from '../../clients/peer.ts'
+import { notAllowed } from '../../access/authorization/authorization.ts'
+import { checkClient, type ClientFacts, type Peer } from '../../connections/peer.ts'
 import { shownAddress } from '../../destinations/address.ts'
 import {
   authorizeFilters,

@@ -1,4 +1,4 @@
-import { checkClient } from '../../clients/peer.ts'
+import { checkClient } from '../../connections/peer.ts'
 import { inOrder } from '../../util/in-order.ts'
 import { authorizeChange } from '../admin/permissions.ts'
 import { isCreatedBy } from '../admin/topic-changes.ts'

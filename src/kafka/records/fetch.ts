@@ -1,4 +1,4 @@
-import { checkClient, type Peer } from '../../clients/peer.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
 import type { ReadEnd } from '../../destinations/consumers/offset-reader.ts'
 import { usedOffsets } from '../../destinations/log/gaps.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'

@@ -1,5 +1,5 @@
 import type { BrokerParts } from '../../broker/parts.ts'
-import { holdWhileConnected, type Peer } from '../../clients/peer.ts'
+import { holdWhileConnected, type Peer } from '../../connections/peer.ts'
 import { MessageRoom, RoomAccount } from '../../sessions/message-room.ts'
 
 /** Limits the decoded batches that wait for `authorizePublish`. A connection has at most one. */

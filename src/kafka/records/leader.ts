@@ -1,4 +1,4 @@
-import type { Peer } from '../../clients/peer.ts'
+import type { Peer } from '../../connections/peer.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { KafkaContext } from '../api.ts'

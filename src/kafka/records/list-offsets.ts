@@ -1,4 +1,4 @@
-import { checkClient } from '../../clients/peer.ts'
+import { checkClient } from '../../connections/peer.ts'
 import { firstOfLatest, firstSince, type TimedOffset } from '../../destinations/log/timestamps.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import { inOrder } from '../../util/in-order.ts'

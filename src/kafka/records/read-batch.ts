@@ -1,6 +1,6 @@
-import { streamNames } from '../../destinations/added-properties.ts'
+import { streamNames } from '../../message/added-properties.ts'
 import type { BatchSequence } from '../../destinations/log/producer-sequences.ts'
-import { maxTimestampMs, RecordProperty } from '../../destinations/log/record-form.ts'
+import { maxTimestampMs, RecordProperty } from '../../formats/kafka-record.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { copyBytes, viewOf } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'

@@ -1,4 +1,4 @@
-import { streamNames } from '../../destinations/added-properties.ts'
+import { streamNames } from '../../message/added-properties.ts'
 import {
   claimedTopicHeader,
   hasPropertyAt,
@@ -10,7 +10,7 @@ import {
   shownHeaderName,
   topicHeader,
   valueAt,
-} from '../../destinations/log/record-form.ts'
+} from '../../formats/kafka-record.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
 import type { KeyOf } from '../../destinations/message-key.ts'
 import { copyInto, RepeatedCopy, sameBytes, varintLength, writeVarint } from '../../message/bytes.ts'

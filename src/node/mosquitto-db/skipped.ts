@@ -1,5 +1,5 @@
 import type { Config } from '../../config/config.ts'
-import { attempt } from '../../platform/attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { fileVersion, ImportFolder } from '../../platform/files/import-files.ts'
 
 /** Why a start leaves out what mosquitto.db has now, if it does. */

@@ -1,13 +1,13 @@
 // How a message, an element or a line becomes a point of InfluxDB.
 
-import { compileExpression, type Expression, type Value } from '../expression.ts'
-import { isSmallPart, keysIn, memberOf } from '../large-object.ts'
-import { isList } from '../json.ts'
-import { atOnce, kept, mapList, someOf } from '../pausable.ts'
-import { isNanText } from '../payload.ts'
-import { copyOfText } from '../payload-text.ts'
-import { NothingToSend, type OutputRecord, RecordError } from '../sink.ts'
-import { instantOf } from '../time-value.ts'
+import { compileExpression, type Expression, type Value } from '../../expressions/expression.ts'
+import { isSmallPart, keysIn, memberOf } from '../../expressions/large-object.ts'
+import { isList } from '../../expressions/json.ts'
+import { atOnce, kept, mapList, someOf } from '../../expressions/pausable.ts'
+import { isNanText } from '../../expressions/payload.ts'
+import { copyOfText } from '../../expressions/payload-text.ts'
+import { NothingToSend, type OutputRecord, RecordError } from '../../expressions/record.ts'
+import { instantOf } from '../../expressions/time-value.ts'
 import {
   type Field,
   fieldOf,

@@ -5,14 +5,14 @@ import {
   recordKeyOf,
   shownHeaderName,
   timestampOf,
-} from '../../destinations/log/record-form.ts'
+} from '../../formats/kafka-record.ts'
 import type { Message } from '../../message/message.ts'
 import { decodeMessageProperties } from '../../message/message-properties.ts'
-import type { Splitter } from '../each.ts'
-import { type Expression, type Value, whyNoValue } from '../expression.ts'
-import { toJson } from '../json.ts'
-import { encodeText } from '../pausable.ts'
-import { type OutputRecord, RecordError } from '../sink.ts'
+import type { Splitter } from '../../expressions/each.ts'
+import { type Expression, type Value, whyNoValue } from '../../expressions/expression.ts'
+import { toJson } from '../../expressions/json.ts'
+import { encodeText } from '../../expressions/pausable.ts'
+import { type OutputRecord, RecordError } from '../../expressions/record.ts'
 
 export interface RecordSettings {
   readonly each: Splitter | undefined

@@ -1,5 +1,5 @@
 import type { Clock } from '../../host.ts'
-import { OneShotTimer } from '../attempts.ts'
+import { OneShotTimer } from '../reader/attempts.ts'
 
 /** The warning outlasts a throttle time, so that it stays between two of them. */
 const shownMs = 10_000

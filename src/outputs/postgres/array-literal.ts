@@ -1,4 +1,4 @@
-import { encodeText, joinList, mapText } from '../pausable.ts'
+import { encodeText, joinList, mapText } from '../../expressions/pausable.ts'
 
 type ArrayElement = string | null
 

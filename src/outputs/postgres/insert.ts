@@ -1,7 +1,7 @@
 import type pg from 'pg'
 import { copyFrom } from '../../platform/postgres/copy.ts'
 import type { SliceClock } from '../../util/steps.ts'
-import { acrossTurns } from '../pausable.ts'
+import { acrossTurns } from '../../expressions/pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { throwWithContext } from './failures.ts'
 import type { CopyRows } from './rows.ts'

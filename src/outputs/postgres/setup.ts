@@ -3,7 +3,7 @@
 import pg from 'pg'
 import type { Clock } from '../../host.ts'
 import { PostgresPrimary } from '../../platform/postgres/primary.ts'
-import { type TableReport, type TableRequest, TableRequestError } from '../table-setup.ts'
+import { type TableReport, type TableRequest, TableRequestError } from './table-setup.ts'
 import { defaultKey } from './default-table.ts'
 import { reasonOf, TableSetupError } from './failures.ts'
 import { type PostgresSinkSettings, rowShapeOf } from './sink.ts'

@@ -5,10 +5,10 @@ import type pg from 'pg'
 import type { Clock } from '../../host.ts'
 import type { PostgresAccess } from '../../platform/postgres/primary.ts'
 import type { SinkContext } from '../definition.ts'
-import { convert, type ElementConversion, type Splitter } from '../each.ts'
-import type { Expression } from '../expression.ts'
-import { toJson } from '../json.ts'
-import { acrossTurns, mapList, someOf } from '../pausable.ts'
+import { convert, type ElementConversion, type Splitter } from '../../expressions/each.ts'
+import type { Expression } from '../../expressions/expression.ts'
+import { toJson } from '../../expressions/json.ts'
+import { acrossTurns, mapList, someOf } from '../../expressions/pausable.ts'
 import {
   type Batch,
   type OpenResult,

@@ -2,7 +2,7 @@
 // a lock only with a view or a foreign table.
 
 import type pg from 'pg'
-import type { TableReport } from '../table-setup.ts'
+import type { TableReport } from './table-setup.ts'
 import type { TargetTable } from './table.ts'
 import type { RowShape } from './values.ts'
 

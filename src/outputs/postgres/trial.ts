@@ -7,7 +7,7 @@
 
 import pg from 'pg'
 import type { SliceClock } from '../../util/steps.ts'
-import { acrossTurns, joinList, once } from '../pausable.ts'
+import { acrossTurns, joinList, once } from '../../expressions/pausable.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'

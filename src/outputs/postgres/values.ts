@@ -2,14 +2,14 @@
 
 import { type Buffer, isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../message/bytes.ts'
-import { type Instant, isInYearRange, parseTime } from '../../platform/parse-time.ts'
-import type { TimeZone } from '../../platform/time-zone.ts'
-import type { Expression, Value } from '../expression.ts'
-import { isList, toJson } from '../json.ts'
-import { addWork, encodeText, joinList, kept, mapList, once } from '../pausable.ts'
-import { isNanText, Payload, type PayloadJson, payloadOf } from '../payload.ts'
-import { type OutputRecord, RecordError } from '../sink.ts'
-import { instantOf } from '../time-value.ts'
+import { type Instant, isInYearRange, parseTime } from '../../platform/text/parse-time.ts'
+import type { TimeZone } from '../../platform/text/time-zone.ts'
+import type { Expression, Value } from '../../expressions/expression.ts'
+import { isList, toJson } from '../../expressions/json.ts'
+import { addWork, encodeText, joinList, kept, mapList, once } from '../../expressions/pausable.ts'
+import { isNanText, Payload, type PayloadJson, payloadOf } from '../../expressions/payload.ts'
+import { type OutputRecord, RecordError } from '../../expressions/record.ts'
+import { instantOf } from '../../expressions/time-value.ts'
 import { quoted } from './array-literal.ts'
 
 /** `zoned`: other types whose texts have times with a zone, such as `timetz`. `unknown`: in a preview without the table. */

@@ -1,6 +1,6 @@
 import { close, closeSync, openSync, write, writeSync } from 'node:fs'
 import type { Log } from '../../host.ts'
-import { readOnlyCause } from '../read-only.ts'
+import { readOnlyCause } from './read-only.ts'
 
 /** Most bytes that wait for the disk. */
 const maxBytes = 4 * 1024 * 1024

@@ -1,4 +1,4 @@
-import { parseJson } from '../attempt.ts'
+import { parseJson } from '../../util/attempt.ts'
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -8,7 +8,7 @@ import { NodeDisk } from './node-disk.ts'
 import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { restoreMarkName } from './restore-mark.ts'
-import { readOnlyCause } from '../read-only.ts'
+import { readOnlyCause } from './read-only.ts'
 
 /** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
 const dataFormat = 9

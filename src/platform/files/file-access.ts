@@ -1,5 +1,5 @@
 import { readFileSync, type Stats } from 'node:fs'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { isWindows } from './file-system.ts'
 
 /** User and groups of a process, for file permissions. */

@@ -11,7 +11,7 @@ import {
 } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { join, resolve } from 'node:path'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { listening } from '../net/sockets.ts'
 import { isMissing, isWindows, namesIn } from './file-system.ts'
 

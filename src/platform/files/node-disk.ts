@@ -18,9 +18,9 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk, DiskError, DiskFile } from '../../host.ts'
-import { attempt } from '../attempt.ts'
-import { countStoreFile, reserveDescriptor, reservedStoreFiles, withSpareDescriptor } from '../descriptors.ts'
-import { maxFiles } from '../process.ts'
+import { attempt } from '../../util/attempt.ts'
+import { countStoreFile, reserveDescriptor, reservedStoreFiles, withSpareDescriptor } from '../process/descriptors.ts'
+import { maxFiles } from '../process/process.ts'
 import { folderSyncFlags, ifPresent, isWindows, lacksFolderSync, rename } from './file-system.ts'
 import { Volume } from './volume.ts'
 

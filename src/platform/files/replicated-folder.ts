@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Disk } from '../../host.ts'
-import { parseJson } from '../attempt.ts'
+import { parseJson } from '../../util/attempt.ts'
 import { type DataFolder, writeIdentity } from './data-folder.ts'
 import { createFolder, ifPresent, rename, sync } from './file-system.ts'
 import { PositionFile } from './position-file.ts'

@@ -1,6 +1,6 @@
 import { readlinkSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { expandHome } from './home.ts'
 
 /** As in Linux. It ends a loop of links. */

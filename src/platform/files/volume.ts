@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { statfsSync } from 'node:fs'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 
 type BlockCounts = Readonly<Record<'bsize' | 'blocks' | 'bavail', number>> & { readonly frsize?: number }
 

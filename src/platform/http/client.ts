@@ -1,7 +1,7 @@
 import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { Bytes, PostAnswer, HttpSender, HttpService } from '../../host.ts'
-import { readWhole } from '../read-whole.ts'
+import { readWhole } from '../files/read-whole.ts'
 import { trustingContext } from '../tls/trust.ts'
 import { retryAfterMs } from './retry-after.ts'
 

@@ -1,7 +1,7 @@
 import { hash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, X509Certificate } from 'node:crypto'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { signAuthorities } from './authorities.ts'
 import { type CertificatePair, issue, makeAuthority } from './certificates.ts'
 import { certificateOwner, isNodeName } from './cluster-names.ts'

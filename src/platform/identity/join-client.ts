@@ -1,6 +1,6 @@
 import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from 'node:tls'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import { splitAddress } from '../net/sockets.ts'
 import { isIssuedBy, verifyAuthorities } from './authorities.ts'
 import { certificateOwner } from './cluster-names.ts'

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { parseJson } from '../attempt.ts'
+import { parseJson } from '../../util/attempt.ts'
 
 // Protocol with which a node gets or renews its certificate from a node that has the cluster directory:
 //

@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:f
 import { dirname } from 'node:path'
 import { isReadableByOthers } from '../files/file-access.ts'
 import { isMissing, isSystemError, sync, writeAtomically } from '../files/file-system.ts'
-import { readOnlyCause } from '../read-only.ts'
+import { readOnlyCause } from '../files/read-only.ts'
 
 /** An unusable file or folder with secrets. The message names it, and says what to do. */
 export class ClusterIdentityError extends Error {

@@ -1,8 +1,8 @@
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { createSecureContext } from 'node:tls'
-import { attempt } from '../attempt.ts'
-import { definedOnly } from '../defined-only.ts'
+import { attempt } from '../../util/attempt.ts'
+import { definedOnly } from '../../util/defined-only.ts'
 import { tlsErrorText } from './error-text.ts'
 
 /** The names of the certificate files in a folder, as OpenSSL finds them. Undefined: it is no readable folder. */

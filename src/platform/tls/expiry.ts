@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { dayMs } from '../../util/units.ts'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 import type { PemFile, TlsSettings } from './contexts.ts'
 
 /** The end of a certificate in use. Times are in Unix milliseconds. */

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import * as tls from 'node:tls'
-import { attempt } from '../attempt.ts'
+import { attempt } from '../../util/attempt.ts'
 
 // The authorities of connections that name none. Node.js alone trusts only the list that it was built with.
 //

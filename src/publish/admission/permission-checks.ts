@@ -4,7 +4,7 @@ import { isAboutEvents } from '../../message/event-topic.ts'
 import { isAboutCertificates } from '../../message/original-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import type { Permitted } from '../../sessions/rights.ts'
-import { notAllowed } from '../../authorization/authorization.ts'
+import { notAllowed } from '../../access/authorization/authorization.ts'
 import { type Address, isReserved, reservedTopic } from './address.ts'
 
 // Decides what a client may publish. The broker, `godwit acl test` and `godwit why` all call these functions.

@@ -1,11 +1,11 @@
 import type { ClientInfo } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/rules/permissions.ts'
 import type { Topic } from '../../message/topic.ts'
-import type { LeftBy, StoredPublisher } from '../../authorization/stored-publisher.ts'
+import type { LeftBy, StoredPublisher } from '../../access/authorization/stored-publisher.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Session } from '../../sessions/session.ts'
-import { type Peer, clientInfo, type PeerSession } from '../../clients/peer.ts'
+import { type Peer, clientInfo, type PeerSession } from '../../connections/peer.ts'
 import type { Permitted } from '../../sessions/rights.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 

@@ -1,7 +1,7 @@
 import type { Lsn, Store } from '../../store/port.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
-import type { NodeCalls } from '../node-calls.ts'
+import type { NodeCalls } from '../../cluster-port/node-calls.ts'
 
 /** How far the messages of one producer were accepted. */
 interface Mark {

@@ -3,7 +3,7 @@ import { Timer } from '../../sessions/wheel.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 import { KeyQueue } from '../../util/key-queue.ts'
-import { OwnerCounts } from '../owner-counts.ts'
+import { OwnerCounts } from '../../util/owner-counts.ts'
 
 export type RecentKeysContext = Pick<BrokerServices, 'store' | 'wheel' | 'clock'>
 

@@ -2,7 +2,7 @@ import type { Clock } from '../../host.ts'
 import type { Message } from '../../message/message.ts'
 import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
 import { Heap } from '../../util/heap.ts'
-import type { StoredPublisher, PublishVerdict } from '../../authorization/stored-publisher.ts'
+import type { StoredPublisher, PublishVerdict } from '../../access/authorization/stored-publisher.ts'
 import { shortKey } from '../../platform/fingerprint.ts'
 
 /** Messages that are published in one turn of the event loop. */

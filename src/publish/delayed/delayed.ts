@@ -11,7 +11,12 @@ import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './d
 import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
-import { dated, ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../authorization/stored-publisher.ts'
+import {
+  dated,
+  ownerOfPublisher,
+  parsePublisher,
+  type StoredPublisher,
+} from '../../access/authorization/stored-publisher.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
 const ownersPerTurn = 1000

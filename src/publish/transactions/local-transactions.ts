@@ -1,6 +1,6 @@
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { withTopic } from '../delayed/delayed.ts'
-import type { StateTransfer } from '../transfer/state-transfer.ts'
+import type { StateTransfer } from '../../cluster-port/transfer/state-transfer.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import type { Senders } from '../../destinations/output/senders.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -13,7 +13,7 @@ import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
 import { convertTransactions } from '../format-4.ts'
-import { OwnerCounts } from '../owner-counts.ts'
+import { OwnerCounts } from '../../util/owner-counts.ts'
 import { type RecentKey, RecentKeys } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import {
@@ -21,9 +21,9 @@ import {
   parsePublisher,
   type StoredPublisher,
   type PublishVerdict,
-} from '../../authorization/stored-publisher.ts'
-import type { NotedMessage } from '../transfer/movable.ts'
-import { MovableKeys } from '../transfer/movable-keys.ts'
+} from '../../access/authorization/stored-publisher.ts'
+import type { NotedMessage } from '../../cluster-port/transfer/movable.ts'
+import { MovableKeys } from '../deduplication/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
 import { hasRoom, type RoomParts, withCopies } from './room.ts'
 import { SharedCommits } from './shared-commits.ts'
@@ -37,7 +37,7 @@ import {
   type TransactionState,
 } from './transaction.ts'
 import { assert } from '../../message/reason.ts'
-import type { SparkplugBirths } from '../sparkplug/births.ts'
+import type { SparkplugBirths } from '../../sparkplug/births.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,

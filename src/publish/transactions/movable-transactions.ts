@@ -1,7 +1,7 @@
 import { fitQuotas } from '../../store/quotas.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { OwnerCounts } from '../owner-counts.ts'
+import { OwnerCounts } from '../../util/owner-counts.ts'
 import {
   type ArrivingItems,
   type MovableState,
@@ -9,7 +9,7 @@ import {
   readNoted,
   readToEnd,
   writeNoted,
-} from '../transfer/movable.ts'
+} from '../../cluster-port/transfer/movable.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
 

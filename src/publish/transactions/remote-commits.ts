@@ -1,6 +1,6 @@
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
-import type { NodeCallsContext } from '../node-calls.ts'
+import type { NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import type { TransactionRequest } from './requests.ts'
 import { keyOf, outcomeSeconds } from './transaction.ts'
 

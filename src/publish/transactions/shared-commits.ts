@@ -1,8 +1,8 @@
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { RecentKey, RecentKeys, RecentKeysContext } from '../deduplication/recent-keys.ts'
-import { NodeCalls, type NodeCallsContext } from '../node-calls.ts'
-import { readToEnd } from '../transfer/movable.ts'
+import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
+import { readToEnd } from '../../cluster-port/transfer/movable.ts'
 import { maxOutcomes } from './transaction.ts'
 
 /** Longest time for which a commit waits until the other nodes have stored it. */

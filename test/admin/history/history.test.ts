@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { AdminApi } from '../../../src/admin/api.ts'
+import { AdminApi } from '../../../src/admin/http/api.ts'
 import { historyRoutes } from '../../../src/admin/history/history.ts'
-import { localCalls } from '../../../src/admin/requests.ts'
+import { localCalls } from '../../../src/admin/http/requests.ts'
 import type { HistoryRange } from '../../../src/api/history.ts'
 import { api } from '../../../src/api/index.ts'
 

@@ -1,5 +1,6 @@
 import type { OutputDefinition } from '../../../src/outputs/definition.ts'
-import { type Batch, NothingToSend, RecordError, type SendResult, type Sink } from '../../../src/outputs/sink.ts'
+import { NothingToSend, RecordError } from '../../../src/expressions/record.ts'
+import type { Batch, SendResult, Sink } from '../../../src/outputs/sink.ts'
 
 /** A destination whose answers a test decides. It rejects the payload `bad`, and skips `nothing`. */
 export class ScriptedSink implements Sink {

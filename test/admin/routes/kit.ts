@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import type { Route, RouteHandling } from '../../../src/admin/route.ts'
+import type { Route, RouteHandling } from '../../../src/admin/http/route.ts'
 import { listOf, type PageRequest } from '../../../src/api/pages.ts'
 import type { RouteSpec } from '../../../src/api/route.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../../src/durability/durability.ts'
+import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import type { TestClient } from '../support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 

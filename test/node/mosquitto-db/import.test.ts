@@ -2,7 +2,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } fr
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startNode } from '../../../src/node.ts'
-import { numbers, startSite, watch } from '../../outputs/bridge/kit.ts'
+import { numbers, startSite, watch } from '../../bridges/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { startBroker, temporaryFolder, type TestBroker, type TestBrokerOptions } from '../../support/broker.ts'
 import { connectPacket, RawClient } from '../../support/raw.ts'

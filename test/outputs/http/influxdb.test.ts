@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { outputWarnings } from '../../../src/config/outputs.ts'
-import { NothingToSend } from '../../../src/outputs/sink.ts'
+import { NothingToSend } from '../../../src/expressions/record.ts'
 import { load } from '../../config/given.ts'
 import { batchOf, receiver, recordOf, send, sinkOf } from '../../support/http-outputs.ts'
 

@@ -1,7 +1,7 @@
 // @run slow
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import type { Peer } from '../../../src/clients/peer.ts'
+import type { Peer } from '../../../src/connections/peer.ts'
 import { Authority } from '../../support/authority.ts'
 import { startBroker } from '../../support/broker.ts'
 

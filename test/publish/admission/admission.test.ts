@@ -1,8 +1,8 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import type { PublishRequest } from '../../../src/access/hooks.ts'
-import { publishAll } from '../../../src/admin/publishing.ts'
-import { explainDelivery, explainPublish } from '../../../src/admin/why.ts'
+import { publishAll } from '../../../src/admin/messages/publishing.ts'
+import { explainDelivery, explainPublish } from '../../../src/admin/messages/why.ts'
 import { answerOf } from '../../../src/publish/admission/rule-test.ts'
 import { policiesOf } from '../../../src/config/permissions.ts'
 import { temporaryFolder } from '../../support/broker.ts'

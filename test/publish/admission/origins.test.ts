@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { publishAll } from '../../../src/admin/publishing.ts'
+import { publishAll } from '../../../src/admin/messages/publishing.ts'
 import { Message } from '../../../src/message/message.ts'
 import { type Origin, origins } from '../../../src/publish/admission/origins.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'

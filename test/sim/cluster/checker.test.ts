@@ -8,16 +8,8 @@ function check(sessionCount: number, copies: number): void {
   const session = { client, sinceSeq: 0, homes: new Set(), subscriptions: [] as object[], deliveries: [] as object[] }
   session.subscriptions.push({ session, filter: 't', maybeFrom: 0, certainTo: Infinity, overFrom: Infinity })
   const publication = {
-    id: 'm',
-    topic: 't',
-    qos: 2,
-    by: client,
-    session,
-    must: session.subscriptions,
-    nodes: new Set(),
-    sends: 1,
-    sentSeq: 1,
-    ackedSeq: 2,
+    ...{ id: 'm', topic: 't', qos: 2, by: client, session, must: session.subscriptions, nodes: new Set() },
+    ...{ sends: 1, sentSeq: 1, ackedSeq: 2 },
   }
   for (let count = 0; count < copies; count++) session.deliveries.push({ publication, topic: 't', qos: 2, seq: 3 })
   const simulation = (client.simulation = {

@@ -1,4 +1,4 @@
-import type { DurabilityRule } from '../../../src/durability/durability.ts'
+import type { DurabilityRule } from '../../../src/sessions/durability.ts'
 import { parseFilter } from '../../../src/message/topic.ts'
 import { SimulationRandom } from '../random.ts'
 import { Checker } from './checker.ts'

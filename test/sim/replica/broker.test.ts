@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { Collections } from '../../../src/collections/collections.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
-import { DurabilityRules } from '../../../src/durability/durability.ts'
+import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import { copiedFolders } from '../../../src/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'

@@ -1,7 +1,7 @@
 import { cpSync } from 'node:fs'
 import { Broker } from '../../../src/broker/broker.ts'
 import type { Grant } from '../../../src/routing/delivery.ts'
-import { defaultConnectionRates } from '../../../src/access/rates/connection-rates.ts'
+import { defaultConnectionRates } from '../../../src/limits/rates/connection-rates.ts'
 import { defaultLimits } from '../../../src/limits/limits.ts'
 import type { Config } from '../../../src/config/config.ts'
 import { alone } from '../../../src/cluster/alone.ts'

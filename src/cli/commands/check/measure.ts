@@ -1,4 +1,4 @@
-import { isUnreachable } from '../../../admin/control.ts'
+import { isUnreachable } from '../../../admin/cluster/control.ts'
 import { alarmsOf } from '../../../api/alarm-kinds.ts'
 import { api } from '../../../api/index.ts'
 import { dayMs } from '../../../util/units.ts'

@@ -3,7 +3,7 @@ import { type ParsedFile, parseFile } from '../../../config/file.ts'
 import type { Flags } from '../../../config/overrides.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { readText } from '../../../platform/files/read-file.ts'
-import { availableMemory } from '../../../platform/memory.ts'
+import { availableMemory } from '../../../platform/process/memory.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
 import { readTextFile, readTextPieces, readWith } from '../../support/read-file.ts'
 

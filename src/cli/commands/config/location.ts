@@ -3,13 +3,13 @@ import { type ParsedFile, parseFile } from '../../../config/file.ts'
 import { besideFile } from '../../../config/files.ts'
 import { hostPortText } from '../../../config/host-port.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'
-import { definedOnly } from '../../../platform/defined-only.ts'
+import { definedOnly } from '../../../util/defined-only.ts'
 import { readText } from '../../../platform/files/read-file.ts'
 import { isSameDirectory } from '../../../platform/files/same-path.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
 import { Exit, type Io } from '../../support/io.ts'
 import { readWith } from '../../support/read-file.ts'
-import { attempt } from '../../../platform/attempt.ts'
+import { attempt } from '../../../util/attempt.ts'
 
 /** How commands find a node, by the names of their options. */
 type NodeLocation = AdminFlags & { readonly data: string; readonly cluster?: string }

@@ -21,8 +21,8 @@ import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
 import { storedProblems } from './stored.ts'
-import { characterFault } from '../../../platform/typed-text.ts'
-import { yamlText } from '../../../platform/typed-yaml.ts'
+import { characterFault } from '../../../platform/text/typed-text.ts'
+import { yamlText } from '../../../platform/text/typed-yaml.ts'
 import { definitionSections } from '../../../api/configuration.ts'
 
 /** The files of a broker, and the definitions in them. */

@@ -1,5 +1,5 @@
 import { Preview, sampleRecord, streamFilters } from '../../../admin/outputs/preview.ts'
-import { AdminProblem } from '../../../admin/problem.ts'
+import { AdminProblem } from '../../../admin/http/problem.ts'
 import type { OutputPreview, OutputSample } from '../../../api/outputs.ts'
 import { nodeHost } from '../../../platform/host.ts'
 import { loadAsStart } from '../config/load.ts'

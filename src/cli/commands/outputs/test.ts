@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import { api } from '../../../api/index.ts'
 import type { OutputPreview, OutputSample } from '../../../api/outputs.ts'
-import { withSuggestion } from '../../../outputs/fields.ts'
+import { withSuggestion } from '../../../expressions/fields.ts'
 import { type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { parsePosition, positionRule } from '../../support/destinations/position.ts'
 import { integer, qos, topicName } from '../../support/flags.ts'

@@ -6,7 +6,7 @@ import { type FileUser, openUsers, parseUsers, type UsersText } from '../../../a
 import { usersFileOf } from '../../../config/auth.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { unknownTenants, type UserTenants } from '../../../config/user-tenants.ts'
-import { attempt } from '../../../platform/attempt.ts'
+import { attempt } from '../../../util/attempt.ts'
 import { changeOwned, OwnedFileError, readOwned } from '../../../platform/files/owned-file.ts'
 import { noTenants } from '../../../limits/tenants.ts'
 import { configOf } from '../../support/access/store.ts'

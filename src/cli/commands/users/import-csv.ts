@@ -6,7 +6,7 @@ import { hashGeneratedPassword, hashPassword, parseHash } from '../../../access/
 import { makeVerifier } from '../../../access/login/scram.ts'
 import type { StoredUser } from '../../../access/stored-access.ts'
 import { faultText } from '../../../config/files.ts'
-import { definedOnly } from '../../../platform/defined-only.ts'
+import { definedOnly } from '../../../util/defined-only.ts'
 import { sync } from '../../../platform/files/file-system.ts'
 import { random } from '../../../platform/host.ts'
 import { digests } from '../../../platform/passwords/digests.ts'

@@ -4,7 +4,7 @@ import { cborFormat, type PayloadFormat, protobufFormat, sparkplugFormat } from 
 import { EdgeNodes } from '../../../formats/sparkplug/edge-nodes.ts'
 import { isStateTopic, parseSparkplugTopic } from '../../../formats/sparkplug/topic.ts'
 import { topicMatches } from '../../../message/topic.ts'
-import { toJson } from '../../../outputs/json.ts'
+import { toJson } from '../../../expressions/json.ts'
 import { finish } from '../../../util/steps.ts'
 import { type Io, note, usageError } from '../io.ts'
 import { readFile } from '../read-file.ts'

@@ -1,5 +1,5 @@
 import { hostPortText, withoutBrackets, type HostPort } from '../../../config/host-port.ts'
-import { attempt } from '../../../platform/attempt.ts'
+import { attempt } from '../../../util/attempt.ts'
 
 /** A parsed broker URL. */
 export interface Endpoint extends Proxy {

@@ -1,4 +1,4 @@
-import { parseJson } from '../../../platform/attempt.ts'
+import { parseJson } from '../../../util/attempt.ts'
 import { compactJson } from './json-text.ts'
 import { userProperties, type ReceivedMessage } from './message.ts'
 import { conversions, joinConversions } from './strftime.ts'

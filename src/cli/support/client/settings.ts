@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
 import { withoutBrackets } from '../../../config/host-port.ts'
-import { definedOnly } from '../../../platform/defined-only.ts'
+import { definedOnly } from '../../../util/defined-only.ts'
 import { checkUsage, topicName } from '../flags.ts'
 import { CliError, Exit, silenced, usageError, type Io } from '../io.ts'
 import { readFile } from '../read-file.ts'

@@ -1,4 +1,4 @@
-import { parseJson } from '../../../platform/attempt.ts'
+import { parseJson } from '../../../util/attempt.ts'
 import { type Command, Option } from 'commander'
 import { z } from 'zod'
 import { api } from '../../../api/index.ts'

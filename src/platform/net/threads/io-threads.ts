@@ -1,5 +1,5 @@
 import type { Clock, Log } from '../../../host.ts'
-import { availableProcessors } from '../../control-groups.ts'
+import { availableProcessors } from '../../process/control-groups.ts'
 import { EpollEngine } from '../epoll/engine.ts'
 import { Flag, type SystemCalls } from '../epoll/system-calls.ts'
 import { type Direction, ringBytes, ToThread } from './channel.ts'

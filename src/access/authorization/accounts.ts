@@ -1,0 +1,187 @@
+import type { Identity } from '../identity.ts'
+import { isOfEarlierRelease } from '../../collections/collection-row.ts'
+import type { Collection, Collections } from '../../collections/collections.ts'
+
+// An account tells a user from an earlier one with the same name. Sessions and stored messages keep that of their log-in.
+//
+//   "s" + incarnation of the stored user
+//   "f" + incarnation of the name's last removal from a file, if there was one
+//   "x"                      a token, certificate or hook has vouched for the name, or nobody: the broker learns of no deletion
+//   undefined                no user name, or an earlier release has stored it
+
+const [stored, inFile, external] = ['s', 'f', 'x']
+
+/** How often each node has removed a name from its files. */
+type RemovalCounts = readonly (readonly [node: string, count: number])[]
+
+interface FileRemoval {
+  readonly removed: true
+  /** Nodes of an earlier release were members. They may have given sessions to a later user with the name. */
+  readonly duringUpgrade?: true
+  /** Earlier releases write none. */
+  readonly counts?: RemovalCounts
+}
+
+/** Knows which users were deleted, on any node. */
+export class Accounts {
+  /** The name of this node in its cluster. */
+  node = ''
+  /** Whether a file of this node has the user. Undefined: it has no files of users. */
+  isInFiles: (user: string) => boolean | undefined = () => undefined
+  /** False for a user whom only the files of other nodes have had. */
+  wasInFiles: (user: string) => boolean = () => true
+  /** Nothing is recorded yet of the users that the files have had. */
+  isFirstStart = false
+  /** It may end the account of an earlier user with the name. */
+  onFileLogIn: (user: string) => void = () => {}
+  /** Then a user who is missing in them cannot log in, but is not deleted. */
+  areFilesEmpty = false
+  /** Tokens, certificates or hooks can vouch for a name too. */
+  hasExternalUsers = false
+  /** A listener accepts names without a log-in. */
+  hasUnverifiedNames = false
+  readonly #users: Collection<object>
+  readonly #removals: Collection<FileRemoval>
+  readonly #collections: Collections
+  #removedHere: (user: string) => void = () => {}
+
+  constructor(collections: Collections) {
+    this.#collections = collections
+    this.#users = collections.of('stored-users')
+    this.#removals = collections.of('removed-users')
+  }
+
+  /** @param identity undefined: the configuration has not verified the name */
+  of(identity: Identity | undefined): string {
+    if (identity === undefined) return external
+    const { user, source, storedSecret } = identity
+    if (storedSecret !== undefined) return stored + (this.#users.incarnationOf(user) ?? '')
+    const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram'
+    if (!isOfFile) return external
+    this.onFileLogIn(user)
+    return this.ofFile(user)
+  }
+
+  ofFile(user: string): string {
+    return inFile + (this.#removals.incarnationOf(user) ?? '')
+  }
+
+  /** Changes with each deletion of a user with this name, wherever it was defined. Undefined: there was none. */
+  generationOf(user: string): string | undefined {
+    return this.generationsOf(user)[0]
+  }
+
+  /** `generationOf`, and then what it was for the same user on other sides of a partition. */
+  generationsOf(user: string): string[] {
+    const deleted = this.#users.lastDeleted(user)
+    const removals = this.#removals.concurrent(user).filter(({ id }) => this.#isCurrentInFile(user, inFile + id))
+    if (removals.length === 0) return deleted === undefined ? [] : [`${deleted}/-`]
+    return removals.map(({ id }) => `${deleted ?? '-'}/${id}`)
+  }
+
+  /** @param claimant the account of a client that wants to take over what `account` has left */
+  hasEnded(user: string | undefined, account: string | undefined, claimant = external): boolean {
+    if (user === undefined || account === external) return false
+    // It may belong to an external user of that name, so it ends only before a new user would inherit it.
+    if (account === undefined && this.hasExternalUsers && claimant === external) return false
+    if (account === undefined) return this.#hasEndedWithoutAccount(user)
+    account = this.#afterMove(user, account)
+    // Without files, their users have moved to the store.
+    if (account.startsWith(inFile) && this.isInFiles(user) === undefined && this.#users.wasDeleted(user)) return true
+    if (account === inFile) return this.#removals.has(user)
+    if (account.startsWith(stored)) return this.#users.hasEnded(user, account.slice(1))
+    return this.#removals.hasEnded(user, account.slice(1)) && !this.#isCurrentInFile(user, account)
+  }
+
+  /** Whether one of two accounts of a name has ended, or this node has yet to learn that both are of the same user. */
+  excludeEachOther(user: string | undefined, one: string | undefined, other: string | undefined): boolean {
+    if (one === undefined || other === undefined || one === other || one[0] !== other[0]) return false
+    return user === undefined || !this.#isCurrentInFile(user, one) || !this.#isCurrentInFile(user, other)
+  }
+
+  /** The user has logged in by a file, and the files of this node no longer have it. */
+  isMissing(user: string | undefined, account: string | undefined): user is string {
+    if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
+    return this.wasInFiles(user) && this.isOfFile(user, account)
+  }
+
+  /** Whether the account ends when the user is removed from the files. */
+  isOfFile(user: string, account: string | undefined): boolean {
+    return account === undefined ? !this.hasExternalUsers : this.#afterMove(user, account).startsWith(inFile)
+  }
+
+  /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */
+  isUnknown(user: string): boolean {
+    if (this.hasExternalUsers || this.hasUnverifiedNames) return false
+    return this.isInFiles(user) === false && !this.#users.has(user) && (this.isFirstStart || this.wasInFiles(user))
+  }
+
+  /** Ends the account of a user who was removed from the files. */
+  remove(user: string): void {
+    const counts = new Map<string, number>()
+    for (const { value } of this.#removals.concurrent(user))
+      for (const [node, count] of value.counts ?? []) counts.set(node, Math.max(count, counts.get(node) ?? 0))
+    counts.set(this.node, (counts.get(this.node) ?? 0) + 1)
+    this.#removals.set(user, {
+      removed: true,
+      counts: [...counts],
+      ...(this.earlierNodes().length > 0 && { duringUpgrade: true }),
+    })
+    this.#removedHere(user)
+  }
+
+  /** Deletes a stored user that a file hides. What it has left belongs to the user of the file. */
+  moveToFile(user: string): void {
+    this.#users.retire(user, user, this.ofFile(user))
+  }
+
+  /** The members of the cluster that may not tell a new user from a deleted one. */
+  earlierNodes(): readonly string[] {
+    return this.#collections.copier?.earlierNodes() ?? []
+  }
+
+  /** Called when an account may have ended. */
+  onEnd(listener: () => void): void {
+    this.#users.onChange((user) => this.#users.wasDeleted(user) && listener())
+    this.#removals.onChange(listener)
+  }
+
+  /** Called when a user is deleted now: a stored one on any node, or one of this node's files. There is one listener. */
+  onDeleted(listener: (user: string) => void): void {
+    this.#removedHere = listener
+    this.#users.onChange((user, _value, before) => {
+      if (before && this.#collections.isCurrent && !this.exists(user) && this.#users.wasDeleted(user)) listener(user)
+    })
+  }
+
+  /** Whether the store or a file of this node has a user with the name. */
+  exists(user: string): boolean {
+    return this.#users.has(user) || this.isInFiles(user) === true
+  }
+
+  /** Sides of a partition that have removed a name equally often have the same user now, each under its own account. */
+  #isCurrentInFile(user: string, account: string): boolean {
+    const removals = this.#removals.concurrent(user)
+    const at = removals.findIndex(({ id }) => inFile + id === account)
+    if (at <= 0) return at === 0
+    const [own, newest] = [removals[at]!.value.counts, removals[0]!.value.counts]
+    return own !== undefined && newest !== undefined && leadOf(own, newest) === leadOf(newest, own)
+  }
+
+  #afterMove(user: string, account: string): string {
+    return (account.startsWith(stored) ? this.#users.successorOf(user, account.slice(1)) : undefined) ?? account
+  }
+
+  /** An earlier release cannot be kept from reusing a name. What it has stored may then belong to the new user. */
+  #hasEndedWithoutAccount(user: string): boolean {
+    const [removal, isInFiles] = [this.#removals.get(user), this.isInFiles(user)]
+    if (removal && !(removal.duringUpgrade && (isInFiles || this.#users.has(user)))) return true
+    return !isInFiles && this.#users.wasDeleted(user) && !isOfEarlierRelease(this.#users.incarnationOf(user))
+  }
+}
+
+/** How often a node has at most removed the name before `one`, without `other` knowing of it. */
+function leadOf(one: RemovalCounts, other: RemovalCounts): number {
+  const known = new Map(other)
+  return Math.max(...one.map(([node, count]) => count - (known.get(node) ?? 0)))
+}

@@ -1,0 +1,172 @@
+import { ClientPermissions, type Holder, Permissions } from '../rules/permissions.ts'
+import type { Policy } from '../rules/rules.ts'
+import type { Log } from '../../host.ts'
+import { assert, MqttError, Reason } from '../../message/reason.ts'
+import type { StoredPublisher } from './stored-publisher.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import type { Rights } from '../../sessions/rights.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Peer, PeerSession } from '../../connections/peer.ts'
+import type { ClientIdentities } from './identities.ts'
+import { remedies } from '../../message/remedies.ts'
+
+/** Permissions of all users; a reload replaces it. */
+export interface PolicySet {
+  /** Empty: every client may do everything that its token does not limit. */
+  readonly policies: readonly Policy[]
+  /** Whose permissions a user has who is not connected; undefined: they may depend on the next log-in. */
+  named(user: string): Holder | undefined
+  /** Whether a file or the store has this user, with this tenant. Default: no. */
+  lists?(user: string, tenant: string | undefined): boolean
+  /** As `lists`, with any tenant. */
+  has?(user: string): boolean
+  /** What replaces this set for some listeners, by their `authName`. */
+  readonly byListener?: ReadonlyMap<string, PolicySet>
+  /** Each listener has its own set, so this one says nothing about a client that is not connected. */
+  readonly isUnused?: boolean
+}
+
+interface RulesInUse {
+  readonly policySet: PolicySet
+  readonly permissions: Permissions
+}
+
+export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
+
+/** Shared, because a client may be refused a million times. */
+export const notAllowed = {
+  publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
+  retain: denial('MQTT-3.3.5-2', 'no permission to publish to this topic and retain it', remedies.retain),
+  will: denial('MQTT-3.1.4-2', 'no permission to leave this will', remedies.will),
+  subscribe: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe),
+}
+
+function denial(clause: string, why: string, remedy: string): MqttError {
+  return new MqttError(Reason.notAuthorized, clause, why, { remedy })
+}
+
+/** Sessions whose permissions are renewed in one tick after a reload: about a millisecond. */
+const sessionsPerTick = 1000
+
+/**
+ * Computes what the client of each session may do.
+ *
+ *   log-in                ─▶ of(client)         by its identity, with the rules of its token
+ *   restart, other node   ─▶ #ofOffline         by user name: as the files say, else nothing until the next log-in
+ *   stored message        ─▶ ofStored           as the files say, else with the groups and rules of its log-in
+ *   reload                ─▶ renewed            on first use, and in the following ticks for all other sessions
+ *
+ * The rules are those of the listener that the client has used last. If this node has no such listener, the client may do nothing
+ * until its next log-in.
+ */
+export class SessionPermissions {
+  /** By the `authName` of listeners. */
+  readonly #rules = new Map<string | undefined, RulesInUse>()
+  readonly #identities: Pick<ClientIdentities, 'holderOf'>
+  /** Sessions that have not been renewed since the last reload. */
+  #outdated: Iterator<Session> | undefined = undefined
+
+  constructor(policySet: PolicySet, identities: Pick<ClientIdentities, 'holderOf'>) {
+    this.#use(undefined, policySet)
+    this.#identities = identities
+  }
+
+  get policySet(): PolicySet {
+    return this.#rules.get(undefined)!.policySet
+  }
+
+  /** Undefined: everything. */
+  of(client: Peer, session = client.session): Rights | undefined {
+    const rules = this.#rules.get(client.listener.authName)
+    assert(rules !== undefined, 'a reload keeps the rules of open listeners')
+    const holder = this.#identities.holderOf(client)
+    return rules.permissions.limiting(holder, client.clientId, session?.sharesId)
+  }
+
+  /** @param before the permissions of the session before the reload */
+  renewed(session: PeerSession, before: Rights | undefined): Rights | undefined {
+    if (session.connection) return this.of(session.connection, session)
+    return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
+  }
+
+  /** As `renewed`, but never throws: it runs while other clients are served. A failure leaves no permissions until the next log-in. */
+  renewedOrNone(session: PeerSession, before: Rights | undefined, log: Log): Rights | undefined {
+    try {
+      return this.renewed(session, before)
+    } catch (err) {
+      log.error({ client: clientIdOf(session.clientId), err }, 'the permissions of a client cannot be computed')
+      // Nothing more is sent to it, and its session stays unchanged until the stream reports its end.
+      session.connection?.destroy()
+      return untilLogIn
+    }
+  }
+
+  #ofOffline({ username, clientId: key, authName, sharesId }: PeerSession): Rights | undefined {
+    const rules = this.#rules.get(authName)
+    if (!rules || rules.policySet.isUnused) return untilLogIn
+    const clientId = clientIdOf(key)
+    if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)
+    const holder = rules.policySet.named(username)
+    return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)
+  }
+
+  /** Whether the files or the store have a user for the listener of a client. */
+  hasUser({ listener }: Peer, user: string): boolean {
+    return this.#rules.get(listener.authName)?.policySet.has?.(user) === true
+  }
+
+  lists(user: string, tenant: string | undefined, authName: string | undefined): boolean {
+    return this.#rules.get(authName)?.policySet.lists?.(user, tenant) === true
+  }
+
+  ofStored({
+    client,
+    username: user,
+    verifiedBy,
+    groups = [],
+    granted,
+    authName,
+  }: StoredPublisher): Rights | undefined {
+    const rules = this.#rules.get(authName)
+    if (!rules || rules.policySet.isUnused) return untilLogIn
+    const { policySet, permissions } = rules
+    const clientId = clientIdOf(client)
+    if (user === undefined || verifiedBy === undefined) return permissions.limiting(undefined, clientId)
+    if (verifiedBy === 'other')
+      return permissions.limiting({ user, groups, ...(granted !== undefined && { granted }) }, clientId)
+    if (!this.lists(user, tenantOf(client), authName)) return untilLogIn
+    return permissions.limiting(policySet.named(user), clientId)
+  }
+
+  reload(policySet: PolicySet, sessions: Iterable<Session>): void {
+    this.#use(undefined, policySet)
+    this.#outdated = sessions[Symbol.iterator]()
+  }
+
+  #use(authName: string | undefined, policySet: PolicySet): void {
+    const known = this.#rules.get(authName)?.permissions
+    known?.reload(policySet.policies)
+    this.#rules.set(authName, { policySet, permissions: known ?? new Permissions(policySet.policies) })
+    for (const [name, own] of policySet.byListener ?? []) this.#use(name, own)
+  }
+
+  /** Renews some sessions that have not been used since the reload: they would keep the old rules in memory. */
+  tick(): void {
+    for (let count = 0; count < sessionsPerTick && this.#outdated; count++) {
+      const next = this.#outdated.next()
+      if (next.done === true) this.#outdated = undefined
+      else void next.value.rights
+    }
+  }
+}
+
+/** For a user who is in no file. Nothing is published for it. Queued messages are checked again after the log-in. */
+const untilLogIn: Rights = {
+  may: () => false,
+  mayFilter: () => false,
+  mayConsume: () => false,
+  denies: () => false,
+  publishes: () => false,
+  receives: () => true,
+  receivesAll: () => true,
+}

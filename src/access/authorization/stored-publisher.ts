@@ -1,0 +1,59 @@
+import { type BanTarget, hostOf } from '../bans/bans.ts'
+import { MqttError, Reason } from '../../message/reason.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import { anonymous, ownerOf } from '../../store/quotas.ts'
+import { remedies } from '../../message/remedies.ts'
+
+/** Who has sent a delayed or half message. Stored with it as JSON, so that its permissions can be checked when it is published. */
+export interface StoredPublisher {
+  /** The session key. */
+  readonly client: string
+  readonly username: string | undefined
+  /** See `Accounts`. */
+  readonly account?: string | undefined
+  /** Empty for a will, as hooks get it. */
+  readonly remote: string
+  /** Of the connection that has left the will. */
+  readonly willRemote?: string | undefined
+  /** See `PastBans.leftMs`. Undefined: an earlier release has stored it. */
+  readonly leftMs?: number | undefined
+  readonly version: 3 | 4 | 5
+  /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
+  readonly verifiedBy?: 'file' | 'other' | undefined
+  /** Of its listener, if that has its own rules. */
+  readonly authName?: string | undefined
+  /** Those of a user who is in no file. */
+  readonly groups?: readonly string[] | undefined
+  /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */
+  readonly granted?: number | undefined
+}
+
+/** Who has left a will or a stored message. */
+export type LeftBy = Pick<StoredPublisher, 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'leftMs'>
+
+/** What a ban is compared with. */
+export function banFactsOf({ client, username = '', remote, willRemote = remote }: LeftBy): BanTarget {
+  return { client: clientIdOf(client), user: username, address: hostOf(willRemote), tenant: tenantOf(client) ?? '' }
+}
+
+export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted', {
+  remedy: remedies.userSettings,
+})
+
+/** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
+export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
+
+/** Undefined: an operator or an earlier release has stored the message. */
+export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
+  return text ? (JSON.parse(text) as StoredPublisher) : undefined
+}
+
+/** A node of an earlier release sends no time with a message, so its arrival counts. */
+export function dated(publisher: StoredPublisher, wallMs: number): StoredPublisher {
+  return publisher.leftMs === undefined ? { ...publisher, leftMs: wallMs } : publisher
+}
+
+/** Whose share of a quota the message uses. */
+export function ownerOfPublisher(publisher: StoredPublisher | undefined): string {
+  return publisher ? ownerOf(tenantOf(publisher.client), publisher.verifiedBy && publisher.username) : anonymous
+}

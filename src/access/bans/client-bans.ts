@@ -1,0 +1,256 @@
+import {
+  type Ban,
+  BanIndex,
+  banKey,
+  type BanTarget,
+  banTargetText,
+  hostOf,
+  isActiveBan,
+  maxBannedName,
+  networkOf,
+} from './bans.ts'
+import { ReconnectLoops } from './reconnect-loops.ts'
+import { inSlices, type Steps } from '../../util/steps.ts'
+import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
+import { LogThrottle } from '../../util/log-throttle.ts'
+import { Reason, type RefusalFacts } from '../../message/reason.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
+import type { Collection } from '../../collections/collections.ts'
+import type { BrokerServices } from '../../broker-services.ts'
+import { remedies } from '../../message/remedies.ts'
+
+type BanParts = Pick<
+  BrokerServices,
+  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger' | 'pastBans'
+>
+
+/** Clients cause these, so they have a limit of their own. */
+const maxAutomatic = 10_000
+const maxRefusals = 1000
+const cleanUpMs = 60_000
+
+/**
+ * Applies the bans of the cluster to the clients of this node.
+ *
+ *   CONNECT ─▶ refusesBeforeLogIn ─▶ log-in ─▶ refuses ─▶ connected ─▶ closed: counted for loops
+ *   new ban, from any node ─▶ index ─▶ connected clients are checked in slices
+ */
+export class ClientBans {
+  readonly index = new BanIndex()
+  readonly loops = new ReconnectLoops()
+  readonly stored: Collection<Ban>
+  /** Since the start. */
+  readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
+  /** Called before a banned client is disconnected. */
+  readonly #beforeDisconnect: (client: Peer) => void
+  /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
+  #withdrawing = new BanIndex()
+  readonly #parts: BanParts
+  readonly #log: LogThrottle
+  /** The latest refused clients by client id, for `why`. */
+  readonly #refusals = new Map<string, BanTarget>()
+  /** Bans that were not yet applied to connected clients. */
+  #added: Ban[] = []
+  #isSweeping = false
+  #cleanUpDueMs = 0
+
+  constructor(parts: BanParts, beforeDisconnect: (client: Peer) => void) {
+    this.#beforeDisconnect = beforeDisconnect
+    this.#parts = parts
+    this.#log = new LogThrottle(parts.clock)
+    this.stored = parts.collections.of<Ban>('bans')
+    for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
+    this.stored.onChange((key, ban, before) => {
+      this.index.set(key, ban)
+      // Earlier releases do not record their bans.
+      for (const one of [before, ban]) if (one) parts.pastBans.note(one)
+      if (!ban) return
+      if (!ban.automatic && isActiveBan(ban, parts.clock.wall()))
+        this.#withdrawing.set(key, { ...ban, expiresMs: undefined })
+      this.#sweepFor(ban)
+    })
+    parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepFor(ban))
+  }
+
+  get isEmpty(): boolean {
+    return this.index.byKey.size + this.#withdrawing.byKey.size === 0
+  }
+
+  get withdrawsNothing(): boolean {
+    return this.isEmpty && this.#parts.pastBans.isEmpty
+  }
+
+  /** Adds the ban of an operator. */
+  add(ban: Ban): void {
+    // First, so that the other nodes need not record it themselves.
+    this.#parts.pastBans.begin(ban)
+    this.stored.set(banKey(ban), ban)
+  }
+
+  /** All that the clients of the bans so far have left is withdrawn. */
+  withdrawn(): void {
+    this.#withdrawing = new BanIndex()
+  }
+
+  /** Bans that have not expired. */
+  get active(): number {
+    const wallMs = this.#parts.clock.wall()
+    let count = 0
+    for (const ban of this.index.byKey.values()) if (isActiveBan(ban, wallMs)) count++
+    return count
+  }
+
+  /** By what CONNECT claims, so that a banned client costs no password hash. @param tenant undefined: not known yet */
+  refusesBeforeLogIn(client: Peer, tenant?: string): boolean {
+    if (this.isEmpty) return false
+    const user = client.username || undefined
+    const id = client.listener.userNameAsClientId ? user : client.clientId
+    return this.#refuses(client, { client: id, user, address: hostOf(client.remote), tenant })
+  }
+
+  /** After the log-in, which gives the real user and tenant. */
+  refuses(client: Peer): boolean {
+    if (!this.isEmpty && this.#refuses(client, factsOf(client))) return true
+    this.#refusals.delete(client.clientId)
+    return false
+  }
+
+  /** The ban that withdraws what a client has left. One for a reconnect loop does not: nobody has asked for a loss. */
+  withdrawing(facts: BanTarget, leftMs: number | undefined): Ban | undefined {
+    const { clock, pastBans } = this.#parts
+    return (
+      this.index.find(facts, clock.wall(), (ban) => !ban.automatic) ??
+      this.#withdrawing.find(facts, 0) ??
+      pastBans.since(facts, leftMs)
+    )
+  }
+
+  /** The ban of a client that is not connected: by what is known, or by its last refused CONNECT. */
+  of(facts: BanTarget & { readonly client: string }): Ban | undefined {
+    const wallMs = this.#parts.clock.wall()
+    const refused = this.#refusals.get(facts.client)
+    const isSame = refused && (refused.tenant ?? facts.tenant) === (facts.tenant ?? refused.tenant)
+    return this.index.find(facts, wallMs) ?? (isSame ? this.index.find(refused, wallMs) : undefined)
+  }
+
+  /**
+   * An accepted connection has ended. Call it while its identity is known. Refused ones do not count: anybody can claim a
+   * name. For the same reason a client that has not logged in counts together with its address.
+   */
+  closed(client: Peer, error: Error | undefined): void {
+    const { clock, identities, hooks } = this.#parts
+    const { clientId, username = '', remote } = client
+    if (clientId.length > maxBannedName || username.length > maxBannedName) return
+    const isVerified = identities.get(client) !== undefined || (hooks.authenticate !== undefined && username !== '')
+    const facts = factsOf(client)
+    const target = isVerified ? { ...facts, address: undefined } : facts
+    // Anybody can take over the session of a client that has not logged in, and so make it connect again.
+    const isOwn = !(error instanceof ClosedByBroker) || (isVerified && error.reason === Reason.sessionTakenOver)
+    const isLoop = this.loops.ended(target, { remote, reason: error?.message ?? 'disconnected', isOwn }, clock.now())
+    if (isLoop) this.#banLoop(target)
+  }
+
+  /** Each node forgets expired bans itself: a deletion by a node whose clock is ahead would end the ban on all nodes. */
+  tick(nowMs: number): void {
+    if (nowMs < this.#cleanUpDueMs) return
+    this.#cleanUpDueMs = nowMs + cleanUpMs
+    const wallMs = this.#parts.clock.wall()
+    this.#parts.pastBans.trim()
+    let left = 5000
+    for (const [key, ban] of this.index.byKey) {
+      if (isActiveBan(ban, wallMs - cleanUpMs)) continue
+      this.stored.forget(key)
+      if (--left === 0) return void (this.#cleanUpDueMs = nowMs)
+    }
+  }
+
+  #refuses(client: Peer, facts: BanTarget): boolean {
+    const { clock, audit, ledger } = this.#parts
+    const ban = this.index.find(facts, clock.wall()) ?? this.#withdrawing.find(facts, 0)
+    if (!ban) return false
+    this.counts.refused++
+    ledger.refusal(Reason.banned)
+    audit.refused(client, 'connect', '', `banned: ${banTargetText(ban)}`)
+    this.#remember(client, facts)
+    client.close(Reason.banned, undefined, reportedBan('a banned client is refused', ban))
+    return true
+  }
+
+  #remember({ clientId: client }: Peer, facts: BanTarget): void {
+    if ((facts.user ?? '').length <= maxBannedName) this.#refusals.set(client, facts)
+    if (this.#refusals.size > maxRefusals) this.#refusals.delete(this.#refusals.keys().next().value!)
+  }
+
+  #banLoop(facts: BanTarget): void {
+    const { clock, store, host } = this.#parts
+    const { connections, seconds, banSeconds } = this.loops.settings
+    const createdMs = clock.wall()
+    if (banSeconds === undefined || store.full || this.index.automatic >= maxAutomatic) return
+    const target = { ...facts, address: facts.address && networkOf(facts.address) }
+    const hasNoAddress = facts.address !== undefined && !target.address
+    // It must not replace the ban of an operator.
+    if (hasNoAddress || this.index.find(facts, createdMs)) return
+    const reason = `reconnect loop: ${connections} connections within ${seconds} s`
+    const expiresMs = createdMs + banSeconds * 1000
+    // An expired ban that is replaced would leave a deletion behind for ever.
+    this.stored.forget(banKey(target))
+    this.stored.set(banKey(target), { ...target, reason, createdMs, expiresMs, automatic: true })
+    this.counts.automatic++
+    this.#log.log(banKey(target), (more) =>
+      host.log.warn(
+        { ban: banTargetText(target), banSeconds, ...more },
+        'a client that reconnects in a loop is banned',
+      ),
+    )
+  }
+
+  #sweepFor(ban: Ban): void {
+    const { clock } = this.#parts
+    this.#added.push(ban)
+    if (this.#isSweeping) return
+    this.#isSweeping = true
+    clock.endOfTurn(() => void inSlices(this.#sweep(), clock))
+  }
+
+  *#sweep(): Steps<void> {
+    const { watchdogs } = this.#parts
+    while (this.#added.length > 0) {
+      // Most bans name a client id. Then the other clients need no lookup.
+      const ids = new Set(this.#added.splice(0).map(({ client }) => client))
+      let steps = 0
+      for (const client of watchdogs.keys()) {
+        if (++steps % 64 === 0) yield
+        const isNamed = ids.has(undefined) || ids.has(client.clientId)
+        if (!client.session || client.state === 'closed' || !isNamed) continue
+        checkClient(client, () => this.#disconnectIfBanned(client))
+      }
+    }
+    this.#isSweeping = false
+  }
+
+  #disconnectIfBanned(client: Peer): void {
+    const facts = factsOf(client)
+    const { clock, pastBans } = this.#parts
+    // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
+    const ban =
+      this.index.find(facts, clock.wall()) ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
+    if (!ban) return
+    this.counts.disconnected++
+    this.#remember(client, facts)
+    this.#beforeDisconnect(client)
+    // 0x8A is not allowed in DISCONNECT.
+    const reason = client.state === 'connected' ? Reason.administrativeAction : Reason.banned
+    client.close(reason, 'banned', reportedBan('a banned client is disconnected', ban))
+  }
+}
+
+/** The reason of a ban is for operators, so the client is not told. */
+function reportedBan(what: string, ban: Ban): RefusalFacts {
+  const why = ban.reason ? ` (${ban.reason})` : ''
+  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned }
+}
+
+function factsOf(client: Peer): BanTarget {
+  const { clientId, username = '', topicPrefix } = client
+  return { client: clientId, user: username, address: hostOf(client.remote), tenant: topicPrefix?.tenant ?? '' }
+}

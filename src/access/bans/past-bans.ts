@@ -1,0 +1,77 @@
+import { type Ban, BanIndex, banKey, type BanTarget } from './bans.ts'
+import type { Clock } from '../../host.ts'
+import type { Recovered } from '../../store/port.ts'
+import type { Collection, Collections } from '../../collections/collections.ts'
+import { banFactsOf, type LeftBy } from '../authorization/stored-publisher.ts'
+
+const maxPastBans = 100_000
+
+/**
+ * When each target was last banned by an operator. That outlasts the ban, so that a node that has missed it still withdraws what was
+ * left before. The start of a ban counts and not its end, because nodes can disagree about the end.
+ */
+export class PastBans {
+  readonly stored: Collection<Ban>
+  readonly #index = new BanIndex()
+  readonly #clock: Clock
+  #latestMs = 0
+  /** What an earlier release has stored has no time, but is older than the last stop. */
+  #undatedMs = Infinity
+
+  constructor(collections: Collections, clock: Clock) {
+    this.#clock = clock
+    this.stored = collections.of('past-bans')
+    for (const [key, ban] of this.stored.entries()) this.#changed(key, ban)
+    this.stored.onChange((key, ban) => this.#changed(key, ban))
+  }
+
+  restore({ stoppedMs = Infinity }: Recovered): void {
+    this.#undatedMs = stoppedMs + this.#clock.wall() - this.#clock.now()
+  }
+
+  get isEmpty(): boolean {
+    return this.stored.size === 0
+  }
+
+  /** Records a ban that begins now. It counts as later than the last one, also if a clock is behind. */
+  begin(ban: Ban): void {
+    this.note({ ...ban, createdMs: Math.max(ban.createdMs, this.#lastMs(ban) + 1) })
+  }
+
+  /** Records a ban, unless that has happened already. */
+  note(ban: Ban): void {
+    const { client, user, address, tenant, createdMs } = ban
+    if (ban.automatic || createdMs <= this.#lastMs(ban)) return
+    this.stored.set(banKey(ban), { client, user, address, tenant, reason: '', createdMs })
+  }
+
+  /** The time for what a client leaves now: Unix time, but after each known ban of the client, whatever the clocks say. */
+  leftMs(by: LeftBy): number {
+    let leftMs = Math.floor(this.#clock.wall())
+    if (leftMs > this.#latestMs) return leftMs
+    for (let ban; (ban = this.since(banFactsOf(by), leftMs));) leftMs = ban.createdMs + 1
+    return leftMs
+  }
+
+  /** A ban that has begun at or after `leftMs`. */
+  since(facts: BanTarget, leftMs = this.#undatedMs): Ban | undefined {
+    return leftMs > this.#latestMs ? undefined : this.#index.find(facts, 0, ({ createdMs }) => createdMs >= leftMs)
+  }
+
+  /** Forgets the oldest bans above the limit. Each node does that itself. */
+  trim(): void {
+    const { byKey } = this.#index
+    if (byKey.size <= maxPastBans) return
+    const keptMs = Float64Array.from(byKey.values(), ({ createdMs }) => createdMs).sort()[byKey.size - maxPastBans]!
+    for (const [key, { createdMs }] of byKey) if (createdMs < keptMs) this.stored.forget(key)
+  }
+
+  #lastMs(target: BanTarget): number {
+    return this.#index.byKey.get(banKey(target))?.createdMs ?? -Infinity
+  }
+
+  #changed(key: string, ban: Ban | undefined): void {
+    this.#index.set(key, ban)
+    this.#latestMs = Math.max(this.#latestMs, ban?.createdMs ?? 0)
+  }
+}

@@ -1,0 +1,187 @@
+import type { Page, PageRequest } from '../../api/pages.ts'
+import type { Bytes } from '../../host.ts'
+import type { HttpRequest } from '../../platform/http/server.ts'
+import { parseBody } from '../http/body.ts'
+import { mergePages, parsePage } from '../pages.ts'
+import { AdminProblem, knownProblem } from '../http/problem.ts'
+import type { Route } from '../http/route.ts'
+
+/** The other nodes of the cluster. */
+export interface OtherNodes {
+  readonly self: string
+  /** All nodes that should be running, without this one. */
+  names(): readonly string[]
+  /** Sends a request to a node. Rejects when it does not answer. */
+  ask(node: string, request: Bytes, slow: boolean): Promise<Bytes>
+  /** Sets the function that answers such requests. */
+  serve(answer: (request: Bytes, from: string) => Promise<Bytes>): void
+}
+
+export const noOtherNodes: OtherNodes = {
+  self: 'alone',
+  names: () => [],
+  ask: () => Promise.reject(new Error('there are no other nodes')),
+  serve() {},
+}
+
+/** A request as one node sends it to another. */
+export type ForwardedRequest = Omit<HttpRequest, 'header'>
+
+type PeerRequest = ForwardedRequest & { readonly body: string; readonly takesShortPages?: true }
+
+/** What a node answers to another one: `value`, or a problem. */
+interface PeerAnswer {
+  readonly value?: unknown
+  readonly problem?: { readonly status: number; readonly code: string; readonly detail: string }
+}
+
+type Input = Parameters<Route['handle']>[0]
+
+/** Answers a request by this node, by another one, or by all of them; see `Nodes` in `route.ts`. */
+export class AcrossNodes {
+  readonly #nodes: OtherNodes
+
+  constructor(nodes: OtherNodes, answer: (request: ForwardedRequest, body: Bytes) => Promise<unknown>) {
+    this.#nodes = nodes
+    nodes.serve(async (bytes) => {
+      const { body, takesShortPages, ...request } = JSON.parse(Buffer.from(bytes).toString()) as PeerRequest
+      const run = () => answer(request, Buffer.from(body)).then(takesShortPages ? undefined : refuseShortPage)
+      return Buffer.from(JSON.stringify(await peerAnswer(run)))
+    })
+  }
+
+  /** @param node named by the request; undefined: the route decides */
+  async run(
+    route: Route,
+    input: Input,
+    node: string | undefined,
+    request: ForwardedRequest,
+    body: Bytes,
+  ): Promise<unknown> {
+    const delegated = node === undefined && route.delegate?.(input)
+    if (delegated) return delegated
+    const { nodes = 'this', slow = false } = route
+    const { self } = this.#nodes
+    const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
+    const ask = (other: string): Promise<unknown> =>
+      this.#ask(other, request, forwarded(route, body), slow).catch((error: unknown) => {
+        // This node has checked the request by the same rules, unless the releases differ.
+        if (route.ofOlderNode === undefined || knownProblem(error)?.status !== 400) throw error
+        const get = (target: string) => this.#ask(other, { ...request, method: 'GET', target }, new Uint8Array(), false)
+        return route.ofOlderNode(input, { name: other, get })
+      })
+    const known = [self, ...this.#nodes.names()]
+    const hosts = node === undefined ? route.hosts?.(input) : route.hosts && [node]
+    const asked = hosts ?? (node === undefined ? known : [node])
+    const unknown = asked.find((name) => !known.includes(name))
+    if (unknown !== undefined)
+      throw new AdminProblem(404, 'no-such-node', `no node is named ${JSON.stringify(unknown)}`)
+    const answerOf = (name: string): Promise<unknown> => (name === self ? local() : ask(name))
+    if (hosts)
+      return inOrder(asked, answerOf, route.merge).then((answer) => route.complete?.(answer as never, input) ?? answer)
+    if (nodes === 'this') return answerOf(node ?? self)
+    if (nodes === 'first') return firstOf(asked, answerOf)
+    return this.#combine(route, input, await Promise.all(asked.map((name) => resultOf(name, answerOf(name)))))
+  }
+
+  #combine(route: Route, input: Input, answers: readonly NodeResult[]): object {
+    const { self } = this.#nodes
+    const unreachable = answers.filter((answer) => !('value' in answer)).map(({ node }) => node)
+    const missing = unreachable.length > 0 && { unreachable }
+    const answered = answers.filter((answer) => 'value' in answer)
+    const values = answered.map(({ value }) => value as never)
+    if (route.combine) return { ...route.combine(values, input), ...missing }
+    if (route.nodes === 'all')
+      return { nodes: answered.map(({ node, value }) => ({ node, ...(value as object) })), ...missing }
+    const pages = answered.map(({ node, value }) => (node === self ? (value as Page<unknown>) : parsePage(value)))
+    const { limit, natural } = input.query as unknown as PageRequest
+    return { ...mergePages(pages, limit, natural, route.mergeItems), ...missing }
+  }
+
+  async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
+    const text = JSON.stringify({ ...request, body: Buffer.from(body).toString(), takesShortPages: true })
+    let answer: PeerAnswer
+    try {
+      answer = JSON.parse(Buffer.from(await this.#nodes.ask(node, Buffer.from(text), slow)).toString()) as PeerAnswer
+    } catch {
+      throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
+    }
+    const { problem, value } = answer
+    if (problem?.code === 'not-found' || problem?.code === 'method')
+      throw new AdminProblem(504, 'no-answer', `node ${node} has an older release, which does not know this request`)
+    if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
+    return value
+  }
+}
+
+/** Stops at the first node that refuses the request or does not answer. */
+async function inOrder(
+  nodes: readonly string[],
+  answerOf: (node: string) => Promise<unknown>,
+  merge: Route['merge'],
+): Promise<unknown> {
+  const answers: unknown[] = []
+  for (const node of nodes) answers.push(await answerOf(node))
+  return merge ? answers.reduce((a, b) => merge(a as never, b as never)) : answers.at(-1)
+}
+
+/** This node first, then all others at once. */
+async function firstOf(nodes: readonly string[], answerOf: (node: string) => Promise<unknown>): Promise<unknown> {
+  let missing: AdminProblem | undefined
+  const unanswered: AdminProblem[] = []
+  const unlessMissing = async (node: string): Promise<unknown> => {
+    try {
+      return await answerOf(node)
+    } catch (error) {
+      const problem = knownProblem(error)
+      if (problem?.code === 'no-answer') unanswered.push(problem)
+      else if (problem?.status === 404) missing = problem
+      else throw error
+      return undefined
+    }
+  }
+  const [self, ...others] = nodes
+  const here = self === undefined ? undefined : await unlessMissing(self)
+  const found = here ?? (await Promise.all(others.map(unlessMissing))).find((answer) => answer !== undefined)
+  if (found !== undefined) return found
+  if (unanswered.length === 0) throw missing!
+  // A node without an answer may have it.
+  const elsewhere = missing === undefined ? '' : `${missing.message} on the other nodes, and `
+  throw new AdminProblem(504, 'no-answer', elsewhere + unanswered.map(({ message }) => message).join(', '))
+}
+
+interface NodeResult {
+  readonly node: string
+  readonly value?: unknown
+}
+
+/** A node that does not answer is left out; any other problem is an error of the request. */
+async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeResult> {
+  try {
+    return { node, value: await answer }
+  } catch (error) {
+    if (knownProblem(error)?.code !== 'no-answer') throw error
+    return { node }
+  }
+}
+
+/** An older release would take a page that has ended at its size for the last one. */
+function refuseShortPage(value: unknown): unknown {
+  const page = value as Partial<Page<unknown>> | undefined
+  if (page?.searchedTo === undefined || page.isPartial) return value
+  throw new AdminProblem(413, 'too-large', 'the page is too large: use a smaller limit, or ask an upgraded node')
+}
+
+async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
+  try {
+    return { value: await answer() }
+  } catch (error) {
+    const problem = knownProblem(error)
+    if (problem) return { problem: { status: problem.status, code: problem.code, detail: problem.message } }
+    return { problem: { status: 500, code: 'failed', detail: 'this is a bug in godwit; see its log' } }
+  }
+}
+
+function forwarded({ forwardedBody }: Route, body: Bytes): Bytes {
+  return forwardedBody ? Buffer.from(JSON.stringify(forwardedBody(parseBody(body) as never))) : body
+}

@@ -1,0 +1,315 @@
+import findMyWay from 'find-my-way'
+import { z } from 'zod'
+import type { AdminEvent } from '../../access/audit.ts'
+import { type ApiCall, httpRequestOf } from '../../api/index.ts'
+import { includes, type Scope } from '../../api/scopes.ts'
+import type { Bytes, Log } from '../../host.ts'
+import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../../platform/http/server.ts'
+import { AcrossNodes, type ForwardedRequest, type OtherNodes } from '../cluster/across-nodes.ts'
+import { RequestAudit } from './audit.ts'
+import { parseBody } from './body.ts'
+import { checkOrigin, cookieOf } from '../dashboard/log-ins.ts'
+import type { Dashboard } from '../dashboard/dashboard.ts'
+import { isPublicHost } from '../dashboard/public-url.ts'
+import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
+import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
+import type { Caller, Exchange, Route } from './route.ts'
+
+export const defaultBodyBytes = 65_536
+
+export interface AdminToken {
+  readonly secret: string
+  readonly scope: Scope
+}
+
+export interface ApiOptions {
+  readonly routes: readonly Route[]
+  readonly tokens: readonly AdminToken[]
+  readonly sameSecret: (a: string, b: string) => boolean
+  /** The configured host. */
+  readonly host: string
+  readonly log: Log
+  /** Called for each change, and for each request that is refused for its token or origin. */
+  readonly audited: (event: AdminEvent) => void
+  readonly nodes: OtherNodes
+  readonly dashboard?: Pick<Dashboard, 'files' | 'logIns' | 'publicUrl'> | undefined
+}
+
+interface FoundRoute {
+  readonly route: Route
+  readonly parameters: Readonly<Record<string, string | undefined>>
+  readonly query: URLSearchParams
+}
+
+/**
+ * The admin API: JSON over HTTP, authenticated by tokens or cookies. `routes/` declares its paths.
+ *
+ *   request ─▶ Host allowed? ─▶ route ─▶ token has its scope? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
+ */
+export class AdminApi {
+  readonly #options: ApiOptions
+  readonly #router = findMyWay({ maxParamLength: 8192 })
+  readonly #across: AcrossNodes
+  #unauthorizedRequests = 0
+
+  constructor(options: ApiOptions) {
+    this.#options = options
+    for (const route of options.routes) this.#router.on(route.method, route.path, () => {}, route)
+    this.#across = new AcrossNodes(options.nodes, (head, body) => this.#answerPeer(head, body))
+  }
+
+  /** A file of the dashboard, which needs no token. Undefined: the request is for `open`. */
+  file(head: HttpRequest): HttpAnswer | undefined {
+    const { dashboard, log } = this.#options
+    try {
+      return this.#isAllowedHost(head.header('host')) ? dashboard?.files.answer(head) : undefined
+    } catch (err) {
+      log.error({ err }, 'the files of the dashboard cannot be read')
+      return errorAnswer(500, 'failed', 'the files of the dashboard cannot be read; see the log')
+    }
+  }
+
+  /** Checks the head of a request, so that only permitted clients can send a large body. */
+  open(head: HttpRequest): OpenHttpRequest<AdminResponse> {
+    const audit = new RequestAudit(this.#options.audited, head)
+    try {
+      this.#checkHost(head)
+      const found = this.#findFor(head, audit)
+      const caller = this.#authorize(head, scopeOf(found), audit)
+      const { bodyBytes = defaultBodyBytes } = found.route
+      const failed = (error: unknown): AdminResponse => this.#failure(head, error)
+      return { bodyBytes, answer: (body) => this.#handle(head, found, body, caller, audit).catch(failed) }
+    } catch (error) {
+      // The dashboard asks without a token whether it is logged in.
+      const isProbe = knownProblem(error)?.status === 401 && head.method === 'GET' && !head.header('authorization')
+      if (!isProbe) audit.failed(error)
+      return { bodyBytes: defaultBodyBytes, answer: () => Promise.resolve(this.#failure(head, error)) }
+    }
+  }
+
+  #failure({ method, target }: HttpRequest, error: unknown): AdminResponse {
+    if (error instanceof AdminProblem)
+      return errorAnswer(error.status, error.code, error.message, error.headers, error.fields)
+    this.#options.log.error({ err: error, method, target }, 'an admin request failed')
+    return errorAnswer(500, 'failed', 'this is a bug in godwit; see its log')
+  }
+
+  #checkHost({ method, target, header }: HttpRequest): void {
+    // Prevents DNS rebinding, where a web page sends requests under its own host name.
+    if (this.#isAllowedHost(header('host'))) return
+    // Prometheus finds nodes by names that are not configured here. A web page does not have the token.
+    const found = this.#router.find(method as findMyWay.HTTPMethod, target)?.store as Route | undefined
+    if (found?.scope !== 'metrics')
+      throw new AdminProblem(
+        403,
+        'host',
+        'the Host header is neither an address of this listener nor localhost; behind a proxy, set admin.publicUrl',
+      )
+  }
+
+  #isAllowedHost(header: string | undefined): boolean {
+    const { host, dashboard } = this.#options
+    return isOwnHost(header, host) || isPublicHost(header, dashboard?.publicUrl)
+  }
+
+  #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Caller {
+    if (needed === 'public') return { scope: needed }
+    const authorization = head.header('authorization')
+    const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
+    if (caller === undefined) throw this.#unauthorized()
+    audit.scope = caller.scope
+    if (includes(caller.scope, needed)) return caller
+    throw new AdminProblem(403, 'scope', `this token has the scope ${caller.scope}, and this request needs ${needed}`)
+  }
+
+  #byToken(authorization: string): Caller | undefined {
+    const [scheme, given = ''] = authorization.split(' ')
+    const scope = this.#scopeOfToken(given)
+    return scheme?.toLowerCase() === 'bearer' && scope !== undefined ? { scope } : undefined
+  }
+
+  #scopeOfToken(given: string): Scope | undefined {
+    const { tokens, sameSecret } = this.#options
+    // Compares with every token, so that the time does not tell which one is similar.
+    return tokens.filter(({ secret }) => sameSecret(given, secret)).at(0)?.scope
+  }
+
+  #byCookie(head: HttpRequest): Caller | undefined {
+    const given = cookieOf(head)
+    const cookie = given === undefined ? undefined : this.#options.dashboard?.logIns.cookies.find(given)
+    if (cookie === undefined) return undefined
+    checkOrigin(head, head.method !== 'GET', this.#options.dashboard?.publicUrl)
+    return { scope: cookie.scope, cookie }
+  }
+
+  #unauthorized(detail = 'the token is missing or wrong; it is in admin-token in the data directory'): AdminProblem {
+    const { log } = this.#options
+    this.#unauthorizedRequests++
+    // Logs the 1st, 2nd, 4th, 8th … request, so that clients cannot fill the log.
+    if ((this.#unauthorizedRequests & (this.#unauthorizedRequests - 1)) === 0)
+      log.warn({ times: this.#unauthorizedRequests }, 'an admin request without a valid token was refused')
+    return new AdminProblem(401, 'unauthorized', detail, { 'www-authenticate': 'Bearer' })
+  }
+
+  /** Reports an unknown path or method only to callers with a token. */
+  #findFor(head: HttpRequest, audit: RequestAudit): FoundRoute {
+    try {
+      return this.#find(head, audit)
+    } catch (error) {
+      this.#authorize(head, 'metrics', audit)
+      throw error
+    }
+  }
+
+  #find({ method, target }: Pick<HttpRequest, 'method' | 'target'>, audit: RequestAudit): FoundRoute {
+    const cut = target.indexOf('?')
+    const path = cut < 0 ? target : target.slice(0, cut)
+    // The router would also accept a whole URL.
+    if (!path.startsWith('/')) throw noSuchPath
+    const found = this.#router.find(method as findMyWay.HTTPMethod, path)
+    if (found) {
+      const route = found.store as Route
+      const query = new URLSearchParams(cut < 0 ? '' : target.slice(cut))
+      audit.found(route, found.params, query)
+      return { route, parameters: found.params, query }
+    }
+    const allowed = methods.filter((other) => this.#router.find(other, path) !== null)
+    if (allowed.length === 0) throw noSuchPath
+    const allow = allowed.join(', ')
+    throw new AdminProblem(405, 'method', `this path accepts ${allow}`, { allow })
+  }
+
+  async #handle(
+    head: HttpRequest,
+    found: FoundRoute,
+    body: Bytes,
+    caller: Caller,
+    audit: RequestAudit,
+  ): Promise<AdminResponse> {
+    const { route } = found
+    const exchange: Exchange = {
+      head,
+      caller,
+      headers: {},
+      scopeOfToken: (token) => this.#scopeOfToken(token),
+      unauthorized: (detail) => this.#unauthorized(detail),
+      audited: (change) => audit.describe(change),
+    }
+    const value = await audit.run(async () => {
+      // Prevents requests by forms of web pages, which cannot send JSON.
+      if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
+        throw new AdminProblem(415, 'content-type', 'the body must be application/json')
+      if (!route.direct) return this.#run(head, found, body, audit)
+      return route.handle({ ...inputOf(found, body), call: this.#callsFor(head), exchange })
+    })
+    const hides = !includes(caller.scope, 'operate') && route.withoutPayloads
+    const answer = routeAnswer(route, hides ? hides(value as never) : value)
+    return route.direct
+      ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
+      : answer
+  }
+
+  /**
+   * Answers a request of the program that runs the broker, which needs neither HTTP nor a token.
+   * @throws AdminProblem
+   */
+  async call(method: Route['method'], target: string, body?: object): Promise<unknown> {
+    const head = { method, target, remote: 'host program' }
+    const audit = new RequestAudit(this.#options.audited, head)
+    return audit.run(() => this.#run(head, this.#find(head, audit), bytesOf(body), audit))
+  }
+
+  /** The requests of a handler. Its own request is in the audit log, and it may make thousands, so they are left out. */
+  #callsFor({ remote }: ForwardedRequest): ApiCall {
+    return (route, input) => {
+      const { target, body } = httpRequestOf(route, input)
+      const head = { method: route.method, target, remote }
+      const audit = new RequestAudit(() => {}, head)
+      return this.#run(head, this.#find(head, audit), bytesOf(body), audit) as never
+    }
+  }
+
+  async #run(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
+    const { method, target, remote } = head
+    const { route, query } = found
+    if (route.direct) throw noSuchPath
+    const node = query.get('node') ?? undefined
+    query.delete('node')
+    const request = { ...inputOf(found, body, audit), call: this.#callsFor(head) }
+    return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote }, body)
+  }
+
+  /** Answers a request that another node has checked. */
+  async #answerPeer(head: ForwardedRequest, body: Bytes): Promise<unknown> {
+    const { method, target } = head
+    const audit = new RequestAudit(this.#options.audited, head)
+    const found = this.#find(head, audit)
+    if (found.route.direct) throw noSuchPath
+    try {
+      const call = this.#callsFor(head)
+      return await audit.run(() => found.route.handle({ ...inputOf(found, body, audit), call }))
+    } catch (error) {
+      if (!knownProblem(error)) this.#options.log.error({ err: error, method, target }, 'an admin request failed')
+      throw error
+    }
+  }
+}
+
+const flag = z.stringbool()
+
+function scopeOf({ route: { scope, payloadScope }, query }: FoundRoute): Scope {
+  const hasPayloads = query.getAll('payload').some((value) => flag.safeParse(value).data !== false)
+  return payloadScope !== undefined && hasPayloads ? payloadScope : scope
+}
+
+const noSuchPath = new AdminProblem(404, 'not-found', 'this path does not exist')
+const methods = ['GET', 'POST', 'PUT', 'DELETE'] as const
+
+function bytesOf(body: object | undefined): Bytes {
+  return Buffer.from(body === undefined ? '' : JSON.stringify(body))
+}
+
+function pathOf(target: string, query: URLSearchParams): string {
+  const path = target.split('?', 1)[0]!
+  return query.size === 0 ? path : `${path}?${query.toString()}`
+}
+
+/**
+ * Checks the parts of a request by the schemas of its route.
+ * @param audit left out if the body may contain secrets
+ * @throws AdminProblem
+ */
+function inputOf(
+  { route, parameters, query }: FoundRoute,
+  body: Bytes,
+  audit?: RequestAudit,
+): Omit<Parameters<Route['handle']>[0], 'call'> {
+  // Unknown parameters are errors, because ignoring them would hide misspelt ones.
+  for (const name of query.keys()) {
+    if (!Object.hasOwn(route.query?.shape ?? {}, name))
+      throw malformed(`this path has no parameter ${JSON.stringify(name)}`)
+    if (new Set(query.getAll(name)).size > 1) throw malformed(`${name}: it is given twice, with different values`)
+  }
+  const sent = route.method === 'GET' ? {} : parseBody(body)
+  const input = {
+    path: checked(route.parameters, parameters),
+    query: checked(route.query, Object.fromEntries(query)),
+    body: checked(route.body, sent),
+  } as Parameters<Route['handle']>[0]
+  audit?.checked(input, sent)
+  return input
+}
+
+function checked(schema: z.ZodType | undefined, value: unknown): unknown {
+  return schema === undefined ? {} : checkedBy(schema, value)
+}
+
+const loopbackNames = new Set(['localhost', 'localhost.'])
+
+/** Whether a Host header excludes DNS rebinding: an IP address, localhost or the configured host. */
+function isOwnHost(header: string | undefined, host: string): boolean {
+  const name = /^(\[[0-9a-f:.]+\]|[^:]+)(:[0-9]{1,5})?$/i.exec(header ?? '')?.[1]?.toLowerCase()
+  if (name === undefined) return false
+  const isAddress = name.startsWith('[') || /^[0-9]{1,3}(\.[0-9]{1,3}){3}$/.test(name)
+  return isAddress || loopbackNames.has(name) || name === host.toLowerCase()
+}

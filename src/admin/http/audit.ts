@@ -1,0 +1,141 @@
+import type { AdminEvent, AuditOutcome } from '../../access/audit.ts'
+import type { Scope } from '../../api/scopes.ts'
+import type { ForwardedRequest } from '../cluster/across-nodes.ts'
+import { knownProblem } from './problem.ts'
+import type { Route } from './route.ts'
+
+type Fields = Readonly<Record<string, unknown>>
+
+/** A request of 1,000 messages must not fill the buffer of the audit log. */
+const maxListed = 100
+
+/** Collects what is known about one request, and writes its lines to the audit log. */
+export class RequestAudit {
+  readonly #write: (event: AdminEvent) => void
+  readonly #remote: string
+  #action: string
+  #route: Route | undefined
+  #target: Fields = {}
+  /** Of the token or cookie. */
+  scope: Scope | undefined
+
+  /** @param request its query is left out: a parameter that the route does not have may be a token */
+  constructor(write: (event: AdminEvent) => void, request: ForwardedRequest) {
+    this.#write = write
+    this.#remote = request.remote
+    this.#action = `${request.method === 'POST' ? '' : `${request.method} `}${request.target.split('?', 1)[0]!}`
+  }
+
+  /** The route is known. */
+  found(route: Route, parameters: Fields, query: URLSearchParams): void {
+    const known = [...query].filter(([name]) => name === 'node' || Object.hasOwn(route.query?.shape ?? {}, name))
+    this.#route = route
+    this.#target = { ...parameters, ...Object.fromEntries(known) }
+    if (known.length > 0) this.#action += `?${new URLSearchParams(known).toString()}`
+  }
+
+  /** The request is valid, and begins. @param sent the body before defaults were added */
+  checked({ path, query, body }: Record<'path' | 'query' | 'body', object>, sent: unknown): void {
+    if (!this.#isChange) return
+    this.#target = { ...this.#target, ...path, ...query, ...withoutContent(body), ...namesIn(body) }
+    const text = this.#route!.body === undefined ? '{}' : JSON.stringify(withoutContent(sent as object))
+    if (text !== '{}') this.#action += ` ${text}`
+    // The process may end before a slow change does.
+    if (this.#route!.slow) this.#write({ event: 'administration-started', ...this.#common() })
+  }
+
+  /** Replaces method and path. */
+  describe(action: string): void {
+    this.#action = action
+  }
+
+  /** Runs the request, and records its outcome. */
+  async run<Answer>(handle: () => Answer | Promise<Answer>): Promise<Answer> {
+    try {
+      const answer = await handle()
+      if (this.#isChange) this.#done(Object(answer) as Fields)
+      return answer
+    } catch (error) {
+      this.failed(error)
+      throw error
+    }
+  }
+
+  failed(error: unknown): void {
+    const { status = 500, code = 'failed', message: why = 'see the log' } = knownProblem(error) ?? {}
+    const line = { ...this.#common(), status, error: code, why }
+    if (status === 401) this.#write({ event: 'log-in-denied', ...line })
+    // Anybody can send requests to a public route, so they are combined like other refusals.
+    else if (status === 403 || (this.#isChange && this.#route!.scope === 'public'))
+      this.#write({ event: 'refused', ...line })
+    else if (this.#isChange)
+      this.#write({ event: 'administration', ...line, outcome: status === 504 ? 'unknown' : 'failed' })
+  }
+
+  #done(answer: Fields): void {
+    const outcome = this.#target['dryRun'] === true ? 'dry-run' : outcomeOf(answer)
+    this.#write({ event: 'administration', ...this.#common(), status: 200, outcome, result: countsOf(answer) })
+  }
+
+  /** Some requests that only read are a POST, as their parameters are too long for a URL. */
+  get #isChange(): boolean {
+    const route = this.#route
+    return route !== undefined && route.method !== 'GET' && (route.scope !== 'read' || route.direct === true)
+  }
+
+  #common() {
+    return { party: { remote: this.#remote }, action: this.#action, target: this.#target, scope: this.scope }
+  }
+}
+
+/** Leaves out the content of messages, passwords and their hashes, and shortens long lists. */
+function withoutContent(body: object): Fields {
+  const { payload: _, properties: __, password, ...fields } = body as Fields
+  const entries = Object.entries(fields).flatMap(([name, value]): [string, unknown][] => {
+    if (!Array.isArray(value)) return [[name, value]]
+    if (name === 'messages' || name === 'lines') return [[name, value.length]]
+    return Object.entries(listed(name, name === 'users' ? value.map(userChangeOf) : value))
+  })
+  return { ...Object.fromEntries(entries), ...(password !== undefined && { newPassword: true }) }
+}
+
+function userChangeOf({ name, user }: Fields): Fields {
+  const { tenant, groups } = Object(user) as Fields
+  return user === undefined ? { name, removed: true } : { name, tenant, groups }
+}
+
+function namesIn({ messages }: { readonly messages?: unknown }): Fields {
+  if (!Array.isArray(messages)) return {}
+  return { ...distinct(messages, 'topic', 'topics'), ...distinct(messages, 'tenant', 'tenants') }
+}
+
+/** The values of a field of messages, which are not checked yet. */
+function distinct(messages: readonly unknown[], field: string, name: string): Fields {
+  const texts = messages.map((one) => (one as Fields | null)?.[field]).filter((text) => typeof text === 'string')
+  return texts.length === 0 ? {} : listed(name, [...new Set(texts)])
+}
+
+function listed(name: string, all: readonly unknown[]): Fields {
+  return {
+    [name]: all.slice(0, maxListed),
+    ...(all.length > maxListed && { [`${name}NotListed`]: all.length - maxListed }),
+  }
+}
+
+/** An answer with the status 200 can report that a part of the change was not made. */
+function outcomeOf({ accepted, refused, stopped, unreachable, problem, remaining }: Fields): AuditOutcome {
+  const isIncomplete =
+    (Array.isArray(refused) && refused.length > 0) || [stopped, unreachable, problem, remaining].some(Boolean)
+  if (!isIncomplete) return 'done'
+  return accepted === 0 ? 'failed' : 'partial'
+}
+
+/** The numbers of an answer, and the lengths of its lists. Its texts may be payloads or codes. */
+function countsOf(answer: Fields): Fields {
+  const entries = Object.entries(answer).flatMap(([name, value]): [string, unknown][] => {
+    if (name === 'nodes' && Array.isArray(value)) return [[name, value.map(countsOf)]]
+    if (Array.isArray(value)) return [[name, value.length]]
+    return typeof value === 'number' || typeof value === 'boolean' || name === 'node' ? [[name, value]] : []
+  })
+  return Object.fromEntries(entries)
+}

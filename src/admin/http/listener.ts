@@ -1,0 +1,88 @@
+import type { Scope } from '../../api/scopes.ts'
+import type { Log } from '../../host.ts'
+import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../../platform/files/admin-files.ts'
+import { type OpenHttp, openHttp, sameSecret } from '../../platform/http/server.ts'
+import { AdminApi, type ApiOptions } from './api.ts'
+import { localTarget } from '../dashboard/public-url.ts'
+import { errorAnswer } from './responses.ts'
+
+export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
+  readonly port: number
+  /** The port is configured. Otherwise a free one is used when it is taken. */
+  readonly chosen: boolean
+  /** Undefined: `admin-token` in the data directory. */
+  readonly tokenFile: string | undefined
+  readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
+  /** Undefined without a data directory; then `tokenFile` is required. */
+  readonly data: string | undefined
+}
+
+export interface OpenAdmin {
+  readonly url: string
+  readonly api: AdminApi
+  /** Stops listening, and completes requests in progress. */
+  close(): Promise<void>
+}
+
+/**
+ * Opens the admin listener, and writes its URL to the data directory.
+ * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
+ */
+export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
+  const { host, data, routes, nodes, audited, dashboard, log } = options
+  const tokens = [
+    { secret: openToken(options.tokenFile ?? tokenFileOf(data!)), scope: 'admin' as const },
+    ...(options.tokens ?? []).map(({ file, scope }) => ({ secret: openToken(file), scope })),
+  ]
+  const api = new AdminApi({ routes, nodes, tokens, sameSecret, host, audited, dashboard, log })
+  const listen = (port: number): Promise<OpenHttp> =>
+    openHttp({
+      host,
+      port,
+      requestSeconds: 10,
+      connections: 64,
+      log,
+      open(given) {
+        const publicUrl = dashboard?.publicUrl
+        const request = { ...given, target: localTarget(given.target, publicUrl) }
+        // The addresses in the page are relative, so its own must end with a slash.
+        const lacksSlash = publicUrl && `${given.target}/` === publicUrl.pathname
+        const file = lacksSlash
+          ? { status: 307, headers: { location: publicUrl.pathname }, body: '' }
+          : api.file(request)
+        return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.open(request)
+      },
+      malformed: (status, reason) => errorAnswer(status, 'malformed', reason),
+    })
+  const server = await listen(options.port).catch((error: unknown) => {
+    if (options.chosen || (error as { code?: string }).code !== 'EADDRINUSE') throw error
+    return listen(0)
+  })
+  const url = `http://${host.includes(':') ? `[${host}]` : host}:${server.port}`
+  const isFound = data !== undefined && writeUrl(data, url, log)
+  return {
+    url,
+    api,
+    close() {
+      if (isFound) removeAdminUrl(data)
+      return server.close(graceMs)
+    },
+  }
+}
+
+/** An error here, such as a full disk, is only logged: commands cannot find the node by its data directory then. */
+function writeUrl(data: string, url: string, log: Log): boolean {
+  try {
+    writeAdminUrl(data, url)
+    return true
+  } catch (err) {
+    log.warn(
+      { err, url },
+      'the address of the admin listener could not be written to the data directory: godwit commands need --admin and --token-file',
+    )
+    return false
+  }
+}
+
+/** Time for requests in progress when the node stops. */
+const graceMs = 1000

@@ -1,0 +1,109 @@
+import { z } from 'zod'
+import { openApiContract } from '../../api/health.ts'
+import { pageSchema } from '../../api/pages.ts'
+import { problemSchema } from '../../api/problem.ts'
+import { bind, type Route } from './route.ts'
+
+const node = {
+  name: 'node',
+  in: 'query',
+  description: 'Name of the node that answers. Default: see the description.',
+  schema: { type: 'string' },
+}
+
+const nodesTexts: Record<NonNullable<Route['nodes']>, string> = {
+  this: 'Answered by the node that gets the request.',
+  first: 'Answered by the node that has the item.',
+  pages: 'Combines the items of all nodes.',
+  all: 'Combines the answers of all nodes.',
+}
+
+/** The route that describes all routes, itself included. */
+export function openApiRoutes(routes: readonly Route[], version: string): readonly Route[] {
+  // Building it delays clients, and the route needs no token.
+  let document: ReturnType<typeof openApi> | undefined
+  const own: Route[] = bind(openApiContract, { read: () => (document ??= openApi([...routes, ...own], version)) })
+  return own
+}
+
+/** Creates the OpenAPI 3.1 document from the schemas that check the requests. */
+export function openApi(routes: readonly Route[], version: string) {
+  const paths: Record<string, Record<string, object>> = {}
+  for (const one of routes) {
+    const path = one.path.replace(/:([a-zA-Z]+)/g, '{$1}')
+    paths[path] = { ...paths[path], [one.method.toLowerCase()]: operation(one) }
+  }
+  return {
+    openapi: '3.1.0',
+    info: { title: 'godwit admin API', version, license: { name: 'MIT', identifier: 'MIT' } },
+    components: { securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
+    paths,
+  }
+}
+
+function operation(route: Route) {
+  const { summary, scope, payloadScope, nodes = 'this', parameters, query, body, answer, type, path, method } = route
+  const withPayload = payloadScope === undefined ? '' : `; with \`payload=true\`: ${payloadScope}`
+  const json = type ?? 'application/json'
+  return {
+    operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
+    summary,
+    description: `Scope: ${scope}${withPayload}. ${nodesTexts[nodes]}`,
+    ...(scope === 'public' ? {} : { security: [{ token: [scope] }] }),
+    parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
+    ...(body && {
+      requestBody: {
+        required: !body.safeParse({}).success,
+        content: { 'application/json': { schema: jsonSchema(body, 'input') } },
+      },
+    }),
+    responses: {
+      200: {
+        description: 'Success',
+        content: {
+          [json]: {
+            schema: route.unversioned
+              ? jsonSchema(answer, 'output')
+              : answerSchema(answer, route.combined ? 'this' : nodes),
+          },
+        },
+      },
+      default: {
+        description: 'Refused',
+        content: { 'application/problem+json': { schema: jsonSchema(problemSchema, 'output') } },
+      },
+    },
+  }
+}
+
+function answerSchema(answer: z.ZodType, nodes: NonNullable<Route['nodes']>): object {
+  const version = { schemaVersion: { type: 'integer', description: 'Grows when a field is removed or changes.' } }
+  if (nodes === 'pages') return withProperties(jsonSchema(pageSchema(answer), 'output'), version)
+  if (nodes !== 'all') return withProperties(jsonSchema(answer, 'output'), version)
+  const unreachable = z.array(z.string()).optional().describe('Nodes that did not answer.')
+  const each = withProperties(jsonSchema(answer, 'output'), { node: { type: 'string' } })
+  return withProperties(jsonSchema(z.object({ unreachable }), 'output'), {
+    ...version,
+    nodes: { type: 'array', items: each },
+  })
+}
+
+/** Adds required properties to the schema of an object; other schemas stay as they are. */
+function withProperties(schema: Record<string, unknown>, added: Readonly<Record<string, object>>) {
+  if (schema['type'] !== 'object') return schema
+  const required = [...((schema['required'] ?? []) as string[]), ...Object.keys(added)]
+  return { ...schema, properties: { ...added, ...(schema['properties'] as object) }, required }
+}
+
+function parametersOf(place: 'path' | 'query', schema: z.ZodObject | undefined): object[] {
+  return Object.entries(schema?.shape ?? {}).map(([name, field]) => {
+    const { description, ...schema } = jsonSchema(field as z.ZodType, 'input')
+    const required = place === 'path' || !(field as z.ZodType).safeParse(undefined).success
+    return { name, in: place, required, ...(description !== undefined && { description }), schema }
+  })
+}
+
+function jsonSchema(schema: z.ZodType, io: 'input' | 'output'): Record<string, unknown> {
+  const { $schema: _, ...rest } = z.toJSONSchema(schema, { io, unrepresentable: 'any' }) as Record<string, unknown>
+  return rest
+}

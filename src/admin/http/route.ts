@@ -1,0 +1,97 @@
+import type { z } from 'zod'
+import type { ApiCall } from '../../api/index.ts'
+import type { Page } from '../../api/pages.ts'
+import type { RouteAddress } from '../../api/paths.ts'
+import type { DeepReadonly, RouteSpec } from '../../api/route.ts'
+import type { Scope } from '../../api/scopes.ts'
+import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
+import type { Credential } from '../dashboard/log-ins.ts'
+
+/** Who has sent a request. */
+export interface Caller {
+  readonly scope: Scope
+  /** Absent for a request with a token. */
+  readonly cookie?: Credential
+}
+
+/** The HTTP side of a request. */
+export interface Exchange {
+  readonly head: HttpRequest
+  readonly caller: Caller
+  /** The route may add headers to the answer, and continue it with events. */
+  readonly headers: Record<string, string>
+  events?: HttpAnswer['events']
+  scopeOfToken(token: string): Scope | undefined
+  /** Counts a refusal, and returns its error. */
+  unauthorized(detail?: string): Error
+  /** Names the change in the audit log, in place of method and path. */
+  audited(change: string): void
+}
+
+type Checked<Spec, Part extends string> = Spec extends Record<Part, infer Schema> ? z.output<Schema> : unknown
+
+/** A request with values that the schemas of its route have checked. */
+interface RouteRequest<Spec> {
+  readonly path: Checked<Spec, 'parameters'>
+  readonly query: Checked<Spec, 'query'>
+  readonly body: Checked<Spec, 'body'>
+  /** For a handler that needs other routes, which other nodes may have to answer. */
+  readonly call: ApiCall
+  /** Only for `direct` routes. */
+  readonly exchange?: Exchange
+}
+
+/** What one node answers. */
+type NodeAnswer<Spec extends RouteSpec> = Spec extends { nodes: 'pages' }
+  ? Page<DeepReadonly<z.input<Spec['answer']>>>
+  : DeepReadonly<z.input<Spec['answer']>>
+
+/** A node that has refused a parameter, which its release does not know. */
+export interface OlderNode {
+  readonly name: string
+  /** Its own answer to a GET request. */
+  get(target: string): Promise<unknown>
+}
+
+interface Handling<Request, Answer> {
+  /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
+  readonly hosts?: (request: Request) => readonly string[] | undefined
+  /** Combines the answers of `hosts`. Default: the last one counts. */
+  readonly merge?: (a: never, b: never) => Answer
+  /** With `pages`: combines the parts of an item that several nodes have. Only one of them counts it in `total`. */
+  readonly mergeItems?: (a: never, b: never) => object
+  /** Answers a request that names no node by means of other requests. Undefined: not this request. */
+  readonly delegate?: (request: Request) => Promise<Answer> | undefined
+  /** Continues after `hosts` have answered, on the node that got the request. */
+  readonly complete?: (answer: never, request: Request) => Promise<Answer>
+  /** For a `combined` route: makes one answer from those of the nodes. */
+  readonly combine?: (answers: readonly never[], request: Request) => object
+  /** Rewrites the checked body for other nodes, whose release may know fewer spellings. */
+  readonly forwardedBody?: (sent: never) => object
+  /** Makes the answer of an `OlderNode` from requests that it knows. */
+  readonly ofOlderNode?: (request: Request, node: OlderNode) => Promise<Answer>
+  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
+  readonly withoutPayloads?: (answer: never) => object
+  /** @throws AdminProblem */
+  readonly handle: (request: Request) => Answer | Promise<Answer>
+}
+
+export type RouteHandling<Spec extends RouteSpec> = Handling<RouteRequest<Spec>, NodeAnswer<Spec>>
+
+/** A route with its handler, without its types. */
+export type Route = RouteAddress & RouteSpec & Handling<RouteRequest<never>, unknown>
+
+export type Handlers<Contract extends Record<string, RouteSpec>> = {
+  readonly [Name in keyof Contract]: RouteHandling<Contract[Name]> | RouteHandling<Contract[Name]>['handle']
+}
+
+/** Gives each route of a contract its handler. */
+export function bind<Contract extends Record<string, RouteAddress & RouteSpec>>(
+  contract: Contract,
+  handlers: NoInfer<Handlers<Contract>>,
+): Route[] {
+  return Object.entries(contract).map(([name, route]) => {
+    const handler: unknown = handlers[name]
+    return { ...route, ...(typeof handler === 'function' ? { handle: handler } : (handler as object)) } as Route
+  })
+}

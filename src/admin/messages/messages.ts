@@ -1,0 +1,137 @@
+import { isUtf8 } from 'node:buffer'
+import type { MessageContent, ShownContent } from '../../api/messages.ts'
+import { isReserved } from '../../publish/admission/address.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
+import { Message } from '../../message/message.ts'
+import { decodeMessageProperties, encodeMessageProperties } from '../../message/message-properties.ts'
+import { MqttError } from '../../message/reason.ts'
+import { isTenantTopic } from '../../message/tenant-name.ts'
+import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import type { Topic } from '../../message/topic.ts'
+import { timeText } from '../../platform/host.ts'
+import type { Limits } from '../../limits/limits.ts'
+import { AdminProblem, malformed, parseField } from '../http/problem.ts'
+
+/** The payload and the properties, which only tokens with the scope `operate` may see. */
+export function contentOf(message: Message): ShownContent {
+  const payload = Buffer.from(message.payload())
+  const isText = isUtf8(payload)
+  return {
+    payload: payload.toString(isText ? 'utf8' : 'base64'),
+    encoding: isText ? 'utf8' : 'base64',
+    ...(message.properties && { properties: shownProperties(message.properties) }),
+  }
+}
+
+export function shownProperties(encoded: Uint8Array): ShownContent['properties'] {
+  const { correlationData, userProperties, ...rest } = decodeMessageProperties(encoded) ?? {}
+  return {
+    ...rest,
+    ...(correlationData && { correlationData: Buffer.from(correlationData).toString('base64') }),
+    ...(userProperties && { userProperties: userProperties.map(([name, value]) => [name, value]) }),
+  }
+}
+
+/**
+ * @param topic as clients of the tenant see it
+ * @param origin `replay`: the topic is that under which a recipient gets the message, which may be a dead letter
+ * @throws AdminProblem for a topic that no client could publish to
+ */
+export function requestTopic(
+  broker: Broker,
+  topic: string,
+  tenant: string | undefined,
+  origin: 'admin' | 'replay' = 'replay',
+): Topic {
+  const { admission } = broker
+  const named = namedTopic(broker, topic, tenant)
+  if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
+  const address = admission.address(origin, named)
+  if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
+  if (isReserved(address.topic, false, tenant !== undefined) || (origin === 'admin' && admission.eventDenial(address)))
+    throw malformed(`topic: ${JSON.stringify(topic)} belongs to the broker`)
+  const missing = origin === 'admin' ? admission.missingDestination(address) : undefined
+  if (missing) throw malformed(`topic: ${missing.message}`)
+  return named
+}
+
+/** @returns undefined when the message has expired already @throws AdminProblem */
+export function requestMessage(
+  broker: Broker,
+  topic: Topic,
+  retain: boolean,
+  content: MessageContent,
+): Message | undefined {
+  const { clock, limits } = broker.parts
+  const { qos, properties = {}, expiresAt } = content
+  const { messageExpiryInterval = Infinity } = properties
+  const payload = payloadOf(content)
+  const block = propertiesOf(content, limits)
+  const bytes = topic.wire.length + payload.length + (block?.length ?? 0)
+  if (bytes > limits.packetBytes)
+    throw new AdminProblem(
+      400,
+      'too-large',
+      `payload: the message has ${bytes} bytes, and the limit is ${limits.packetBytes} (limits.packetBytes)`,
+    )
+  const leftMs = expiresAt === undefined ? messageExpiryInterval * 1000 : Date.parse(expiresAt) - clock.wall()
+  if (leftMs <= 0) return undefined
+  const expiresAtMs = clock.now() + leftMs
+  return new Message(topic, qos, retain, payload, 0, payload.length, block, expiresAtMs).keep()
+}
+
+/** A message that is added to a queue, a stream or an output without being published. @throws AdminProblem */
+export function addedMessage(
+  broker: Broker,
+  topic: string,
+  tenant: string | undefined,
+  content: MessageContent,
+): Message {
+  if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
+  const message = requestMessage(broker, namedTopic(broker, topic, tenant), false, content)
+  if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
+  message.persistent = broker.parts.store.hasDisk
+  return message
+}
+
+/** The expiry of a message for answers. */
+export function expiryField(broker: Broker, expiresAtMs: number | undefined): { expiresAt?: string } {
+  if (expiresAtMs === undefined || expiresAtMs === Infinity) return {}
+  const { clock } = broker.parts
+  return { expiresAt: timeText(Math.round(expiresAtMs - clock.now() + clock.wall())) }
+}
+
+function namedTopic(broker: Broker, topic: string, tenant: string | undefined): Topic {
+  const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
+  return parseField('topic', () => {
+    // With the prefix of a tenant, an empty topic would look valid.
+    const checked = broker.parts.topics.named(topic)
+    return prefix === undefined ? checked : broker.parts.topics.named(prefix.topic(checked.name))
+  })
+}
+
+/** `/=+$/` takes quadratic time for many `=` that are not at the end. */
+function withoutPadding(base64: string): string {
+  let end = base64.length
+  while (base64[end - 1] === '=') end--
+  return base64.slice(0, end)
+}
+
+/** The encoded properties, without the expiry. @throws AdminProblem */
+export function propertiesOf({ properties = {} }: MessageContent, limits: Limits): Uint8Array | undefined {
+  const { correlationData, messageExpiryInterval: _, ...rest } = properties
+  // One too many is enough for the error, so the others are not encoded.
+  rest.userProperties &&= rest.userProperties.slice(0, limits.userProperties + 1)
+  const correlation = correlationData === undefined ? {} : { correlationData: Buffer.from(correlationData, 'base64') }
+  return parseField('properties', () => encodeMessageProperties({ ...rest, ...correlation }, limits))
+}
+
+/** @throws AdminProblem */
+export function payloadOf({ payload, encoding }: MessageContent): Buffer {
+  const bytes = Buffer.from(payload, encoding)
+  // Node ignores characters that are not base64.
+  if (encoding === 'base64' && withoutPadding(bytes.toString('base64')) !== withoutPadding(payload))
+    throw malformed('payload: it is not valid base64')
+  return bytes
+}

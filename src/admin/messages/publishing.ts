@@ -1,0 +1,114 @@
+import { Slices } from '../../util/steps.ts'
+import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../../api/messages.ts'
+import type { Broker } from '../../broker/broker.ts'
+import type { Message } from '../../message/message.ts'
+import { Reason, MqttError } from '../../message/reason.ts'
+import { type Lsn, type Store, takesDeletions, whyFull } from '../../store/port.ts'
+import { requestMessage, requestTopic } from './messages.ts'
+import { AdminProblem, checkedBy, malformed } from '../http/problem.ts'
+import { untilStored } from '../full-disk.ts'
+
+/** Publishes in order, without the permissions and rates of clients. Resolves when they are on disk. */
+export function publishAll(broker: Broker, messages: readonly unknown[], options: AcceptOptions): Promise<Accepted> {
+  return acceptAll(broker, messages, options, {
+    read: (one) => readMessage(broker, one),
+    accept: (message) => publishMessage(broker, message),
+  })
+}
+
+/**
+ * Publishes a message.
+ * @returns for `untilDurable`
+ * @throws AdminProblem when the disk or a queue is full, or a limit of retained messages is reached
+ */
+export function publishMessage(broker: Broker, message: Message): Lsn {
+  const { store, retained } = broker.parts
+  if (store.full) throw storeFull(store)
+  const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
+  if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
+  const result = broker.publishing.submit('admin', message)
+  if (!(result instanceof MqttError)) return result
+  if (result.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', result.message)
+  throw malformed(`topic: ${result.message}`)
+}
+
+/** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
+export function clearRetained(broker: Broker, name: string): Lsn {
+  const { store, topics } = broker.parts
+  if (!takesDeletions(store)) throw storeFull(store)
+  return broker.clearRetained(topics.named(name))
+}
+
+function readMessage(broker: Broker, value: unknown): Message | undefined {
+  const { topic, tenant, retain, ...content } = checkedBy(publication, value)
+  return requestMessage(broker, requestTopic(broker, topic, tenant, 'admin'), retain, content)
+}
+
+export function storeFull(store: Store): AdminProblem {
+  return new AdminProblem(503, store.replica?.refuses ? 'replica-unreachable' : 'disk-full', whyFull(store))
+}
+
+/** What happens to the messages of a request. Both functions throw an AdminProblem to refuse a message. */
+interface Acceptance<T> {
+  /** Undefined: the message has expired. */
+  readonly read: (value: unknown) => T | undefined
+  /** @returns the lsn that must be durable; 0: none */
+  readonly accept: (message: T) => Lsn
+}
+
+/**
+ * Reads all messages of a request, and then accepts them in their order. Serves other clients in between, and resolves
+ * when the messages are on disk.
+ */
+export async function acceptAll<T>(
+  broker: Broker,
+  values: readonly unknown[],
+  { dryRun, skipInvalid }: AcceptOptions,
+  { read, accept }: Acceptance<T>,
+): Promise<Accepted> {
+  const slices = new Slices(broker.parts.clock)
+  const refused: RefusedMessage[] = []
+  const valid: { readonly index: number; readonly message: T }[] = []
+  let expired = 0
+  for (const [index, value] of values.entries()) {
+    try {
+      const message = read(value)
+      if (message === undefined) expired++
+      else valid.push({ index, message })
+    } catch (error) {
+      refused.push({ index, reason: reasonOf(error) })
+    }
+    if (slices.isOver()) await slices.next()
+  }
+  if (dryRun || (refused.length > 0 && !skipInvalid)) return { accepted: 0, expired, refused }
+  let accepted = 0
+  let stopped: RefusedMessage | undefined
+  let last: Lsn = 0
+  for (const { index, message } of valid) {
+    try {
+      last = Math.max(last, accept(message))
+      accepted++
+    } catch (error) {
+      stopped = { index, reason: reasonOf(error) }
+      break
+    }
+    if (slices.isOver()) await slices.next()
+  }
+  await untilDurable(broker.parts, last)
+  return { accepted, expired, refused, ...(stopped && { stopped }) }
+}
+
+/** `whenDurable` of the store or the `AckGate` as a promise. @param lsn 0: nothing was written */
+export function untilDurable(
+  parts: Broker['parts'],
+  lsn: Lsn,
+  log: Pick<Store, 'whenDurable'> = parts.store,
+): Promise<void> {
+  return untilStored(parts, (done) => log.whenDurable(lsn, done))
+}
+
+/** The text of a problem; any other error is a bug, and thrown again. */
+function reasonOf(error: unknown): string {
+  if (error instanceof AdminProblem) return error.message
+  throw error
+}

@@ -1,0 +1,469 @@
+import { explain } from '../../access/rules/explain.ts'
+import { ClientPermissions } from '../../access/rules/permissions.ts'
+import { banTargetText } from '../../access/bans/bans.ts'
+import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
+import { timeText } from '../../platform/host.ts'
+import { addressed } from '../../publish/admission/admission.ts'
+import type { Address } from '../../publish/admission/address.ts'
+import { publishActions, publishDenial } from '../../publish/admission/permission-checks.ts'
+import { explainPublishing } from '../../publish/admission/rule-test.ts'
+import type { Broker } from '../../broker/broker.ts'
+import type { Limits } from '../../limits/limits.ts'
+import { originalOf } from '../../message/dead-letter-topic.ts'
+import { Message } from '../../message/message.ts'
+import { MqttError } from '../../message/reason.ts'
+import { parseFilter, type QoS, topicMatches } from '../../message/topic.ts'
+import { parseDestinationFilter } from '../../destinations/address.ts'
+import type { Delivery } from '../../routing/delivery.ts'
+import type { SharedGroup } from '../../routing/shared.ts'
+import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { limitsOfQueue, type QueueLimit } from '../../sessions/queue-limits.ts'
+import type { Session } from '../../sessions/session.ts'
+import { Entry } from '../../store/port.ts'
+import { anonymous, ownerText } from '../../store/quotas.ts'
+import { counted } from '../alarms/alarm.ts'
+import { missing, parseField } from '../http/problem.ts'
+import { subscriptionOptions } from '../sessions/sessions.ts'
+import { consumerCheck } from '../destinations/why.ts'
+import { hasOriginal } from '../../message/original-topic.ts'
+
+/** A message that might be published. */
+export interface PossibleMessage {
+  /** As clients write it, without the prefix of their tenant. */
+  readonly topic: string
+  readonly qos: QoS
+  readonly retain: boolean
+  /** Bytes of the payload. */
+  readonly size: number
+  /** Client id of the publisher; undefined: somebody who may publish it. */
+  readonly from?: string | undefined
+}
+
+/**
+ * Explains whether a message would reach a client. The checks are those of `PublishPort` and `Session.deliver`, in the
+ * same order; nothing is changed.
+ *
+ *   publisher's node:   explainPublish    permission ─▶ room ─▶ retain ─▶ durability
+ *   subscriber's node:  explainDelivery   session ─▶ subscriptions, shared ─▶ receive ─▶ size ─▶ window ─▶ queue
+ *
+ * @throws AdminProblem 404 when the client has no session on this node
+ */
+export function explainDelivery(
+  broker: Broker,
+  clientId: string,
+  tenant: string | undefined,
+  possible: PossibleMessage,
+) {
+  const session = findSession(broker, clientId, tenant)
+  const banned = banChecks(broker, clientId, tenant, session)
+  if (session === undefined && banned.length > 0) return { checks: banned, recent: [] }
+  if (session === undefined) throw missing('session', clientId)
+  const publisher =
+    possible.from === undefined ? undefined : findSession(broker, possible.from, tenantOf(session.clientId))
+  const sent = messageOf(broker, session, publisher, possible)
+  // The client gets a delayed or half message under its final topic.
+  const address = broker.admission.address('publish', sent.topic)
+  const message = address instanceof MqttError ? sent : addressed(sent, address)
+  const checks = [...banned, ...deliveryChecks(broker, session, message, possible.from === clientId)]
+  return { checks, recent: recentMessages(broker, session, message.topic.shown) }
+}
+
+/** @throws AdminProblem 404 when the publisher has no session on this node */
+export function explainPublish(
+  broker: Broker,
+  tenant: string | undefined,
+  possible: PossibleMessage & { from: string },
+) {
+  const session = findSession(broker, possible.from, tenant)
+  if (session === undefined) throw missing('session', possible.from)
+  return { checks: [...publishChecks(broker, session, messageOf(broker, session, session, possible))] }
+}
+
+// ── the publisher ────────────────────────────────────────────────────────────────────────────────────────────────
+
+function* publishChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
+  const { hooks, limits, retained, store } = broker.parts
+  const { topic, qos, retain, payloadLength } = message
+  const { connection, tenant } = publisher
+  const who = clientIdOf(publisher.clientId)
+  yield connection === undefined
+    ? { check: 'publisher', result: 'no', found: `the publisher ${who} is offline` }
+    : { check: 'publisher', result: 'ok', found: `${who} is connected from ${connection.remote}` }
+  const bytes = topic.wire.length + payloadLength + (qos > 0 ? 4 : 2)
+  if (bytes + 5 > limits.packetBytes) yield tooLarge('packet', limits.packetBytes)
+  if (payloadLength > limits.payloadBytes) yield tooLarge('payload', limits.payloadBytes)
+  const address = broker.admission.address('publish', topic)
+  if (address instanceof MqttError) return yield { check: 'publish', result: 'no', found: address.message }
+  const reserved = broker.admission.eventDenial(address)
+  if (reserved) return yield { check: 'publish', result: 'no', found: reserved.message }
+  yield publishPermission(publisher, address, retain)
+  const missing = broker.admission.missingDestination(address)
+  if (missing)
+    yield { check: 'publish', result: 'no', found: missing.message, change: 'create it, or correct the topic' }
+  if (hooks.authorizePublish)
+    yield {
+      check: 'publish',
+      result: 'note',
+      found: 'the host program decides about each message, which cannot be predicted',
+    }
+  if (address.kind === 'delayed') yield* delayChecks(broker, publisher, message)
+  else if (address.kind === 'plain') yield* roomChecks(broker, publisher, message)
+  if (address.kind !== 'plain') return
+  const refusal = retain && payloadLength > 0 ? retained.refusal(message, tenant?.limits.retained) : undefined
+  if (refusal)
+    yield {
+      check: 'retain',
+      result: 'note',
+      found: `it would be delivered but not retained: ${refusal.limit} is reached`,
+    }
+  const durability = broker.publishing.router.durabilityOf(topic, connection?.durability)
+  if (qos > 0 && store.hasDisk)
+    yield { check: 'durability', result: 'ok', found: `${durability}: ${acknowledged[durability]}` }
+}
+
+function tooLarge(part: 'packet' | 'payload', limit: number): Check {
+  return {
+    check: 'size',
+    result: 'no',
+    found: `its ${part} exceeds ${limit} bytes`,
+    change: `raise limits.${part}Bytes`,
+  }
+}
+
+const acknowledged = {
+  replicated: 'the publisher gets its acknowledgement when queued copies are on disk and in the replica',
+  fsync: 'the publisher gets its acknowledgement when queued copies are on disk',
+  os: 'the publisher gets its acknowledgement when queued copies are written, before a sync',
+  memory: 'the publisher gets its acknowledgement at once, and queued copies are lost in a crash',
+}
+
+/** A message that cannot be stored for one of its recipients is refused for all. */
+function* roomChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
+  const { tree } = broker.parts
+  const { router } = broker.publishing
+  const durability = router.durabilityOf(message.topic, publisher.connection?.durability)
+  const why = router.refusal(message, publisher, durability, false)?.message
+  if (why === undefined) return
+  const { deliveries, groups } = tree.match(message.topic)
+  const recipients = [...deliveries, ...groups.flatMap((group) => group.peek(message.topic) ?? [])]
+  const isPersistent = isStorable(broker, message)
+  const full = recipients.find(({ subscriber, qos }) =>
+    subscriber.rejectsOverflow(Math.min(qos, message.qos), isPersistent),
+  )
+  const limit = full?.subscriber.outbox?.limitReached
+  if (full === undefined || limit === undefined) return yield { check: 'room', result: 'no', found: why }
+  const found = `${why}: that of ${clientIdOf(full.subscriber.clientId)}`
+  const change = `raise limits.${limit} (${queueLimit(broker, limit)}), or purge the queue`
+  yield { check: 'room', result: 'no', found, change }
+}
+
+/** As `Message.persistent` will be. */
+function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
+  const connection = (publisher as Session | undefined)?.connection
+  return broker.parts.store.hasDisk && broker.publishing.router.durabilityOf(topic, connection?.durability) !== 'memory'
+}
+
+/** The value of a limit that a queue has reached. */
+function queueLimit({ parts: { limits, sessions } }: Broker, limit: QueueLimit): number {
+  if (limit === 'queueBytesTotal') return sessions.queueQuotas.totalBytes
+  return limit === 'queueDiskPercent' ? (sessions.queueQuotas.diskPercent ?? 100) : limitsOfQueue(limits, false)[limit]
+}
+
+function* delayChecks({ parts }: Broker, { owner }: Session, message: Message): Generator<Check, void, void> {
+  const why = parts.delayed.refusalFor(message, owner)
+  if (why !== undefined) yield { check: 'room', result: 'no', found: why }
+}
+
+const beforeLogIn = 'its permissions are not known before its next log-in'
+
+function publishPermission(session: Session, address: Address, retain: boolean): Check {
+  const { rights, tenant } = session
+  const permitted = { rights, hasTenant: tenant !== undefined }
+  const actions = publishActions(retain, false)
+  const denial = publishDenial(permitted, address, actions)
+  const check = 'publish'
+  if (rights === undefined)
+    return { check, result: denial ? 'no' : 'ok', found: denial?.message ?? 'there are no rules for it' }
+  if (!(rights instanceof ClientPermissions)) return { check, result: denial ? 'no' : 'ok', found: beforeLogIn }
+  const { decisions } = explainPublishing({ ...permitted, ...rights.basis }, address, actions)
+  const { action, why } = decisions.find(({ allowed }) => !allowed) ?? decisions[0]!
+  return denial ? notPermitted(session, action, address.topic.shown, why) : { check, result: 'ok', found: why }
+}
+
+function receivePermission(session: Session, { topic }: Message): Check {
+  const { rights } = session
+  const check = 'receive'
+  if (rights === undefined) return { check, result: 'ok', found: 'there are no rules for it' }
+  if (!(rights instanceof ClientPermissions)) return { check, result: 'ok', found: beforeLogIn }
+  const { policies, subject } = rights.basis
+  const { allowed, why } = explain(policies, subject, 'receive', topic.shown)
+  if (rights.receives(topic)) return { check, result: 'ok', found: why }
+  if (!allowed || !hasOriginal(topic.shown)) return notPermitted(session, 'receive', topic.shown, why)
+  const original = originalOf(topic.shown)
+  return notPermitted(
+    session,
+    'receive',
+    original,
+    `on the original topic, ${explain(policies, subject, 'receive', original).why}`,
+  )
+}
+
+function notPermitted({ clientId }: Session, action: string, topic: string, why: string): Check {
+  const change = `allow ${action} on ${topic} for ${clientIdOf(clientId)}`
+  return {
+    check: action === 'receive' ? 'receive' : 'publish',
+    result: 'no',
+    found: `${action} is not permitted: ${why}`,
+    change,
+  }
+}
+
+// ── the subscriber ───────────────────────────────────────────────────────────────────────────────────────────────
+
+function* deliveryChecks(
+  broker: Broker,
+  session: Session,
+  message: Message,
+  isOwn: boolean,
+): Generator<Check, void, void> {
+  const { topic } = message
+  yield sessionCheck(broker, session)
+  const filters = [...session.subscriptions].filter(([text]) => {
+    const parsed = parseFilter(text)
+    return topicMatches(parsed.filter, topic.name) && parseDestinationFilter(parsed) === undefined
+  })
+  if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
+  const found = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
+  yield { check: 'subscriptions', result: 'ok', found }
+  const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter) ?? [])
+  if (session.excludes(message)) {
+    const wanted = conditions.map(([name, value]) => `${name}=${value}`).join(', ')
+    yield {
+      check: 'subscriptions',
+      result: 'note',
+      found: `a property filter passes only messages with the user properties ${wanted}`,
+    }
+  }
+  const match = broker.tree.match(topic)
+  const plain = match.deliveries.find(({ subscriber }) => subscriber === session)
+  const delivery = isOwn ? plain?.own : plain
+  const groups = match.groups.filter((group) => group.has(session))
+  const picked = groups.map((group) => ({ group, next: group.peek(topic) }))
+  const own = picked.find(({ next }) => next?.subscriber === session)?.next
+  if (plain !== undefined && delivery === undefined && own === undefined)
+    yield { check: 'subscriptions', result: 'no', found: 'it is its own message, and the subscription has No Local' }
+  yield receivePermission(session, message)
+  const isElsewhere = delivery === undefined && own === undefined
+  for (const { group, next } of picked) {
+    const isOnly = delivery === undefined && next?.subscriber === session
+    const depends = isOnly && broker.parts.cluster.forwarding.sharesWith(group.name)
+    yield { ...sharedCheck(group, next, session, isElsewhere), ...(depends && conditionOf(group)) }
+  }
+  const used = delivery ?? own
+  if (used) yield* transferChecks(broker, session, message, used)
+}
+
+/** No filter matches, but the client may get the message through a queue or stream. */
+function unsubscribedChecks(broker: Broker, session: Session, message: Message): Check[] {
+  const { topic } = message
+  const { subscriptions } = session
+  const consumed = [...subscriptions.keys()].flatMap(
+    (filter) => consumerCheck(broker.destinations, filter, topic.name) ?? [],
+  )
+  if (consumed.length > 0)
+    return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]
+  const count = subscriptions.size
+  const found = count === 0 ? 'it has no subscriptions' : `none of its ${count} subscriptions matches ${topic.shown}`
+  return [{ check: 'subscriptions', result: 'no', found, change: 'subscribe to a filter that matches' }]
+}
+
+function banChecks(
+  { bans }: Broker,
+  client: string,
+  tenant: string | undefined,
+  session: Session | undefined,
+): Check[] {
+  const known = session ? { user: session.username ?? '', tenant: tenantOf(session.clientId) ?? '' } : { tenant }
+  const ban = session?.connection ? undefined : bans.of({ client, ...known })
+  if (ban === undefined) return []
+  const until = ban.expiresMs === undefined ? '' : ` until ${timeText(ban.expiresMs)}`
+  const found = `it cannot connect, because of the ban of ${banTargetText(ban)}${until}${ban.reason && ` (${ban.reason})`}`
+  return [{ check: 'session', result: session ? 'waits' : 'no', found, change: 'remove it with "godwit bans rm"' }]
+}
+
+function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: Session): Check {
+  const count = counted(subscriptions.size, 'subscription')
+  if (connection) return { check: 'session', result: 'ok', found: `online from ${connection.remote}, ${count}` }
+  const seconds = Math.round((endDueMs - broker.parts.now()) / 1000)
+  const end = Number.isFinite(seconds) ? `its session and queue end in ${seconds} s` : 'its session does not end'
+  return { check: 'session', result: 'note', found: `offline, ${count}; ${end}` }
+}
+
+function subscriptionText(session: Session, subscribed: string, packed: number): string {
+  const {
+    filter,
+    qos,
+    noLocal,
+    retainAsPublished,
+    subscriptionId: id,
+  } = subscriptionOptions(session, subscribed, packed)
+  const options = [`QoS ${qos}`, noLocal && 'No Local', retainAsPublished && 'Retain As Published', id && `id ${id}`]
+  return `${filter} (${options.filter(Boolean).join(', ')})`
+}
+
+/** Each node prefers its own members of a shared group for messages that are published there. */
+function conditionOf({ group }: SharedGroup<LocalSubscriber>): Pick<Check, 'condition'> {
+  return { condition: `if it is published on the same node: group ${group} has members on other nodes, too` }
+}
+
+/** @param isOnly the client gets the message only through a shared subscription */
+function sharedCheck(
+  group: SharedGroup<LocalSubscriber>,
+  next: Delivery<LocalSubscriber> | undefined,
+  session: Session,
+  isOnly: boolean,
+): Check {
+  const name = `group ${group.group}`
+  if (next === undefined)
+    return { check: 'shared', result: isOnly ? 'no' : 'note', found: `${name} has no member that may receive it` }
+  if (next.subscriber === session)
+    return { check: 'shared', result: 'ok', found: `${name}: it is the next of ${group.members} members` }
+  const other = next.subscriber
+  const reason =
+    other.online && !session.online
+      ? 'which is online'
+      : other.room > session.room
+        ? session.room < 0
+          ? 'whose queue is shorter'
+          : `which has room for ${other.room} messages; this one has room for ${session.room}`
+        : 'because members take turns'
+  const found = `the next message of ${name} goes to ${clientIdOf(other.clientId)}, ${reason}`
+  return { check: 'shared', result: isOnly ? 'no' : 'note', found }
+}
+
+/** As in `Session.deliverUnfiltered` and `Outbox`. */
+function sizeChecks({ connection }: Session, message: Message, qos: QoS, subscriptionIds?: readonly number[]): Check[] {
+  if (connection === undefined || connection.sender.fits(message, qos, subscriptionIds)) return []
+  const found = `its packet is larger than the maximum packet size of the client (${connection.sender.maximumPacketBytes})`
+  return [{ check: 'size', result: 'no', found, change: 'the client must announce a larger one in CONNECT' }]
+}
+
+function* transferChecks(
+  broker: Broker,
+  session: Session,
+  message: Message,
+  { qos: granted, subscriptionIds }: Delivery<LocalSubscriber>,
+): Generator<Check, void, void> {
+  const { connection } = session
+  const qos = Math.min(message.qos, granted) as QoS
+  yield* sizeChecks(session, message, qos, subscriptionIds)
+  const isHeld = broker.sessions.backpressure.accepts(session, message.publisher as Session | undefined)
+  const { limits } = broker.parts
+  if (qos > 0) return yield* queueChecks(broker, session, qos, isStorable(broker, message), isHeld)
+  const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'
+  if (connection === undefined)
+    yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
+  else if (connection.sender.congested) {
+    const isSent = isHeld || connection.sender.hasBacklogRoom(message, limits.unsentBytes)
+    yield { check: 'queue', result: isSent ? 'ok' : 'no', found: unsentText(limits, session), change }
+  }
+}
+
+function unsentText({ unsentBytes }: Limits, { connection }: Session): string {
+  return `${connection?.output.waitingBytes ?? 0} bytes wait for its connection (limits.unsentBytes: ${unsentBytes})`
+}
+
+/** For QoS 1 and 2. @param isHeld the publisher would be paused instead of losing the message */
+function* queueChecks(
+  broker: Broker,
+  session: Session,
+  qos: QoS,
+  isPersistent: boolean,
+  isHeld: boolean,
+): Generator<Check, void, void> {
+  const { limits } = broker.parts
+  const { connection, outbox } = session
+  const isCongested = connection?.sender.congested === true
+  if (outbox !== undefined && outbox.window > 0 && connection !== undefined) {
+    const isFull = outbox.unacked >= outbox.window
+    const found = `${outbox.unacked} of ${outbox.window} messages are in flight`
+    const change = isFull ? 'it must acknowledge them first' : undefined
+    yield { check: 'window', result: isFull ? 'waits' : 'ok', found, change }
+  }
+  if (isCongested) yield { check: 'window', result: 'waits', found: unsentText(limits, session) }
+  const waiting = outbox?.waiting ?? 0
+  const isBehind =
+    connection === undefined || waiting > 0 || isCongested || (outbox?.unacked ?? 0) >= (outbox?.window ?? Infinity)
+  const { queueMessages } = limitsOfQueue(limits, isPersistent && session.persistent)
+  const found = `${waiting} of ${queueMessages} messages are in its queue`
+  if (!isBehind) return yield { check: 'queue', result: 'ok', found }
+  if (outbox?.isFullFor(qos, isPersistent) !== true || isHeld) {
+    const place = connection === undefined ? 'it is offline' : 'it is behind'
+    return yield { check: 'queue', result: 'waits', found: `${place}; position ${waiting + 1}: ${found}` }
+  }
+  const limit = outbox.limitReached
+  const isShare = (limit === 'queueBytesTotal' || limit === 'queueDiskPercent') && session.owner !== anonymous
+  const share = isShare ? `, and the share of ${ownerText(session.owner)} is used up` : ''
+  const full = `its queue is full: limits.${limit} is ${queueLimit(broker, limit)}${share}`
+  const change = `raise limits.${limit}, or purge the queue`
+  yield limits.overflow === 'drop-oldest'
+    ? { check: 'queue', result: 'waits', found: `${full}, and the oldest message is dropped for it`, change }
+    : { check: 'queue', result: 'no', found: full, change }
+}
+
+// ── earlier messages ─────────────────────────────────────────────────────────────────────────────────────────────
+
+/** Entries of the queue that are searched. */
+const maxSearched = 1000
+const maxRecent = 20
+
+function recentMessages(broker: Broker, session: Session, topic: string): RecentMessageRecord[] {
+  const { events, store } = broker.parts
+  const recent: RecentMessageRecord[] = []
+  const found = events.read({ client: clientIdOf(session.clientId), limit: 1000 }).events
+  for (const { type, packet, topic: eventTopic, reason = '', wallMs, count } of found) {
+    const isUndelivered = type === 'dropped' || type === 'dead-letter'
+    if (eventTopic !== topic || (!isUndelivered && packet !== 'PUBLISH')) continue
+    const times = count === 1 ? '' : ` (${count} times)`
+    recent.push({ state: isUndelivered ? type : 'refused', text: `${reason}${times}`, at: timeText(wallMs) })
+  }
+  const { outbox, number } = session
+  if (outbox === undefined) return recent.slice(-maxRecent)
+  const queued: RecentMessageRecord[] = []
+  for (let seq = outbox.head, place = 0; seq < Math.min(outbox.next, outbox.head + maxSearched); seq++) {
+    const state = outbox.entryOf(seq) & Entry.stateBits
+    if (state === Entry.gone) continue
+    place++
+    const lsn = outbox.lsnOf(seq)
+    // Messages that are only on disk are not read.
+    const message = outbox.messageAt(seq)?.message ?? (lsn === 0 ? undefined : store.read(lsn, number, seq)?.message)
+    if (message?.topic.shown !== topic || queued.length >= maxRecent) continue
+    const isQueued = state === Entry.waiting
+    const text = `position ${place}, ${message.payloadLength} bytes${isQueued ? '' : ', waits for an acknowledgement'}`
+    queued.push({ state: isQueued ? 'queued' : 'in-flight', text })
+  }
+  return [...recent.slice(-maxRecent), ...queued]
+}
+
+// ── sessions and messages by name ────────────────────────────────────────────────────────────────────────────────
+
+function findSession({ sessions }: Broker, clientId: string, tenant: string | undefined): Session | undefined {
+  const plain = tenant === undefined ? sessions.get(clientId) : undefined
+  if (plain !== undefined) return plain
+  for (const session of sessions.values())
+    if (clientIdOf(session.clientId) === clientId && (tenant === undefined || tenantOf(session.clientId) === tenant))
+      return session
+  return undefined
+}
+
+/** @throws AdminProblem 400 when the tenant cannot have the topic */
+function messageOf(
+  { parts }: Broker,
+  { tenant }: Session,
+  publisher: Session | undefined,
+  { topic, qos, retain, size }: PossibleMessage,
+): Message {
+  const name = parseField('topic', () => parts.topics.named(tenant?.topicPrefix.topic(topic) ?? topic))
+  return new Message(name, qos, retain, new Uint8Array(size), 0, size, undefined, Infinity, publisher)
+}

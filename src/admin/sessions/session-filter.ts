@@ -1,0 +1,44 @@
+import { AddressRange } from '../../access/address-range.ts'
+import type { SessionFilter } from '../../api/sessions.ts'
+import { malformed } from '../http/problem.ts'
+import { type BlockExpression, expression, type ListedSession } from './session-block.ts'
+import { columns } from './session-columns.ts'
+import { TextPattern } from '../text-pattern.ts'
+
+/**
+ * The conditions of a filter. They run for all sessions, so they allocate nothing.
+ * @throws AdminProblem when `address` is invalid
+ */
+export function sessionConditions(filter: SessionFilter, nowMs: number): BlockExpression<boolean>[] {
+  const { id, client, user, address, tenant, state, offlineSeconds, subscriptionsAbove, queuedAbove } = filter
+  const isOnline = state === 'online'
+  return [
+    state !== undefined && expression(columns.online, (online) => online === isOnline),
+    offlineSeconds !== undefined && expression(columns.online, (online) => !online),
+    offlineSeconds !== undefined && expression(columns.sinceSeconds, (since) => since <= nowMs / 1000 - offlineSeconds),
+    subscriptionsAbove !== undefined && expression(columns.subscriptions, (count) => count > subscriptionsAbove),
+    tenant !== undefined && expression(columns.tenant, (name) => name === tenant),
+    id !== undefined && expression(columns.client, (text) => text === id),
+    client !== undefined && expression(columns.client, patternTest(client)),
+    user !== undefined && expression(columns.user, patternTest(user)),
+    address !== undefined && expression(columns.address, addressTest(address)),
+    queuedAbove !== undefined && expression(columns.outbox, (outbox) => (outbox?.waiting ?? 0) > queuedAbove),
+  ].filter((condition) => condition !== false)
+}
+
+/** `sessionConditions` for single sessions. */
+export function sessionTest(filter: SessionFilter, nowMs: number): (session: ListedSession) => boolean {
+  const conditions = sessionConditions(filter, nowMs)
+  return (session) => conditions.every(({ column, evaluate }) => evaluate(column.of(session)))
+}
+
+function patternTest(given: string): (text: string | undefined) => boolean {
+  const pattern = new TextPattern(given)
+  return (text) => text !== undefined && pattern.matches(text)
+}
+
+function addressTest(given: string): (remote: string | undefined) => boolean {
+  const range = AddressRange.parse(given)
+  if (!range) throw malformed('address: it is an address or a network, such as 10.0.0.0/8')
+  return (remote) => remote !== undefined && range.has(remote)
+}

@@ -1,0 +1,310 @@
+import { inSlices, Slices } from '../../util/steps.ts'
+import type { Page, PageRequest } from '../../api/pages.ts'
+import type {
+  DisconnectOptions,
+  SelectedSessions,
+  SessionDetails,
+  SessionFilter,
+  SessionName,
+  SessionOrder,
+  SessionSummary,
+  SubscriptionOptions,
+} from '../../api/sessions.ts'
+import type { Broker } from '../../broker/broker.ts'
+import { TransientSession } from '../../broker/connect/transient-session.ts'
+import { hiddenPrefixLength } from '../../message/tenant-name.ts'
+import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
+import { Reason } from '../../message/reason.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { timeText } from '../../platform/host.ts'
+import { unpackGrant } from '../../routing/delivery.ts'
+import { clientIdOf, sessionKey } from '../../sessions/client-key.ts'
+import { limitsOfQueue } from '../../sessions/queue-limits.ts'
+import type { Session } from '../../sessions/session.ts'
+import type { Lsn } from '../../store/port.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { untilDurable } from '../messages/publishing.ts'
+import type { ListedSession } from './session-block.ts'
+import { columns } from './session-columns.ts'
+import { sessionConditions, sessionTest } from './session-filter.ts'
+import { positionOf, SessionIndex, type SessionQuery } from './session-index.ts'
+import { joinPages, pageSteps, showPage } from '../pages.ts'
+import { refuseStalled } from '../full-disk.ts'
+import { remedies } from '../../message/remedies.ts'
+
+/** Lists and changes the sessions of this node. */
+export class SessionAdmin {
+  readonly index: SessionIndex
+  readonly #broker: Broker
+  readonly #node: string
+  #naturalIndex: SessionIndex | undefined
+
+  constructor(broker: Broker, node: string, index = new SessionIndex(broker.parts)) {
+    this.index = index
+    this.#broker = broker
+    this.#node = node
+  }
+
+  async list(
+    request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
+  ): Promise<Page<SessionSummary>> {
+    const { sort, descending, limit, cursor } = request
+    // Keys are compared with those of other nodes, so they have the wall clock's time.
+    const offset = sort === 'since' ? this.#wallSeconds(0) : 0
+    const where = sessionConditions(request, this.#broker.parts.clock.now())
+    const after = cursor && ([Number(cursor[0]) - offset, cursor[1]] as const)
+    const index = request.natural
+      ? (this.#naturalIndex ??= new SessionIndex(this.#broker.parts, undefined, true))
+      : this.index
+    const page = await index.page({ where, sortBy: sortBy[sort], descending, limit, after })
+    const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
+    const { peers, parts } = this.#broker
+    const order = {
+      value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds + offset : 0),
+      // Many connections can have one client id.
+      id: ({ clientId, connection }: TransientSession) =>
+        `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
+      where: sessionTest(request, parts.clock.now()),
+      descending,
+    }
+    const others = await inSlices(
+      pageSteps(peers.transient, request, order, (session) => session),
+      parts.clock,
+    )
+    return showPage(joinPages<ListedSession>([{ ...page, keys }, others], request), (session) => this.#summary(session))
+  }
+
+  /** @throws AdminProblem when there is none */
+  details(name: SessionName): SessionDetails {
+    const [transient] = this.#transientNamed(name)
+    if (transient) return this.#transientDetails(transient)
+    const session = this.find(name)
+    const { limits, throttle, store } = this.#broker.parts
+    const { connection, will, expirySeconds, clientId, window } = session
+    const { inflightMessages, subscriptionsPerSession } = limits
+    const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
+    const { messages, bytes } = throttle.rates.client
+    const transport = connection?.transport.protocol ?? 'tcp'
+    return {
+      ...this.#summary(session),
+      expirySeconds: expirySeconds === Infinity ? null : expirySeconds,
+      ...(connection && {
+        connection: {
+          protocol: protocols[connection.version],
+          transport,
+          tls: transport === 'tls' || transport === 'wss',
+          keepAliveSeconds: connection.keepAliveSeconds,
+          cleanStart: connection.cleanStart,
+        },
+      }),
+      ...(will && {
+        will: {
+          topic: will.topic.slice(hiddenPrefixLength(will.topic)),
+          qos: will.qos,
+          retain: will.retain,
+          delaySeconds: will.delaySeconds,
+        },
+      }),
+      filters: Array.from(session.subscriptions, ([filter, grant]) => subscriptionOptions(session, filter, grant)),
+      limits: {
+        queueMessages,
+        queueBytes,
+        inflight: window || inflightMessages,
+        subscriptions: subscriptionsPerSession,
+        messagesPerSecond: messages?.perSecond,
+        bytesPerSecond: bytes?.perSecond,
+      },
+      disconnects: this.#broker.disconnects
+        .of(clientId)
+        .map(({ atMs, remote, reason }) => ({ at: this.#time(Math.floor(atMs / 1000)), address: remote, reason })),
+    }
+  }
+
+  #transientDetails(session: TransientSession): SessionDetails {
+    const { messages, bytes } = this.#broker.parts.throttle.rates.client
+    const rates = { messagesPerSecond: messages?.perSecond, bytesPerSecond: bytes?.perSecond }
+    const limits = { queueMessages: 0, queueBytes: 0, inflight: 0, subscriptions: 0, ...rates }
+    return { ...this.#summary(session), expirySeconds: 0, filters: [], limits, disconnects: [] }
+  }
+
+  /** The connections of other protocols with a name that no MQTT session has. */
+  #transientNamed(name: SessionName): TransientSession[] {
+    if (this.#lookUp(name)) return []
+    return [...this.#broker.peers.transient].filter(
+      ({ clientId, tenant, username }) =>
+        clientIdOf(clientId) === name.id && tenant?.name === name.tenant && (name.user ?? username) === username,
+    )
+  }
+
+  /** @throws AdminProblem when there is none, or its client is offline */
+  disconnect(name: SessionName, options: DisconnectOptions): SessionSummary {
+    const [session = this.find(name), ...others] = this.#transientNamed(name)
+    if (!session.online) throw new AdminProblem(409, 'offline', 'the client is not connected')
+    const summary = this.#summary(session)
+    for (const each of [session, ...others]) disconnect(each, options)
+    return summary
+  }
+
+  /**
+   * Ends a session with its subscriptions and queue. Resolves when that is on disk.
+   * @param will publish its will, if there is one
+   * @throws AdminProblem when there is none
+   */
+  async remove(name: SessionName, will: boolean): Promise<SessionSummary> {
+    if (this.#transientNamed(name).length > 0) return this.disconnect(name, {})
+    const session = this.find(name)
+    const summary = this.#summary(session)
+    await untilDurable(this.#broker.parts, this.#end(session, will), this.#broker.parts.gate)
+    return summary
+  }
+
+  disconnectAll(filter: SessionFilter, options: DisconnectOptions, dryRun: boolean): Promise<SelectedSessions> {
+    if (filter.state === 'offline') return Promise.resolve({ sessions: 0, online: 0, messages: 0 })
+    const connected = { ...filter, state: 'online' as const }
+    return this.#each(connected, (session) => dryRun || disconnect(session, options))
+  }
+
+  async removeAll(filter: SessionFilter, will: boolean, dryRun: boolean): Promise<SelectedSessions> {
+    let last: Lsn = 0
+    const removed = await this.#each(filter, (session) => {
+      if (dryRun) return
+      if (session instanceof TransientSession) disconnect(session, {})
+      else last = Math.max(last, this.#end(session, will))
+    })
+    await untilDurable(this.#broker.parts, last, this.#broker.parts.gate)
+    return removed
+  }
+
+  /** Calls `act` for all sessions that the filter selects. Serves other clients in between. */
+  async #each(filter: SessionFilter, act: (session: ListedSession) => void): Promise<SelectedSessions> {
+    const { sessions, clock } = this.#broker.parts
+    const test = sessionTest(filter, clock.now())
+    const counts = { sessions: 0, online: 0, messages: 0 }
+    const slices = new Slices(clock)
+    // New sessions are added at the end. Without a limit, a client that reconnects at once would be visited again and again.
+    let left = sessions.size
+    for (const session of sessions.values()) {
+      if (left-- === 0) break
+      if (test(session)) {
+        counts.sessions++
+        counts.messages += session.pending
+        if (session.online) counts.online++
+        act(session)
+      }
+      if (slices.isOver()) await slices.next()
+    }
+    for (const session of [...this.#broker.peers.transient].filter(test)) {
+      counts.sessions++
+      counts.online++
+      act(session)
+      if (slices.isOver()) await slices.next()
+    }
+    return counts
+  }
+
+  #end(session: Session, will: boolean): Lsn {
+    const { sessions, store } = this.#broker.parts
+    if (session.persistent) refuseStalled(store)
+    if (!will) session.will = undefined
+    if (session.online) disconnect(session, { reason: 'the session was removed' })
+    // One that is not persistent has ended with its connection.
+    return sessions.get(session.clientId) === session ? sessions.end(session) : 0
+  }
+
+  /** @throws AdminProblem when there is none */
+  find(name: SessionName): Session {
+    const session = this.#lookUp(name)
+    if (session) return session
+    throw new AdminProblem(404, 'no-such-session', this.#whyMissing(name.id))
+  }
+
+  #lookUp({ id, tenant, user }: SessionName): Session | undefined {
+    const { sessions } = this.#broker.parts
+    const keys = [sessionKey(tenant, undefined, id), ...(user === undefined ? [] : [sessionKey(tenant, user, id)])]
+    for (const key of keys) {
+      const session = sessions.get(key)
+      if (session && (user === undefined || session.username === user)) return session
+    }
+    return undefined
+  }
+
+  #whyMissing(id: string): string {
+    const named = `there is no session ${JSON.stringify(id.length > maxNamed ? `${id.slice(0, maxNamed)}…` : id)}`
+    const isSame = sessionTest({ id }, 0)
+    for (const session of this.#broker.sessions.values()) {
+      if (!isSame(session)) continue
+      const owner = Object.entries({ tenant: session.tenant?.name, user: session.username })
+        .flatMap(([kind, name]) => (name === undefined ? [] : [`${kind} ${JSON.stringify(name)}`]))
+        .join(' and ')
+      return `${named} of this owner; one belongs to ${owner || 'no user'}`
+    }
+    const { directory } = this.#broker.destinations
+    const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
+    return isQueue ? `${named}, but a named queue: see godwit queues` : named
+  }
+
+  #wallSeconds(seconds: number): number {
+    const { clock } = this.#broker.parts
+    return seconds + Math.round((clock.wall() - clock.now()) / 1000)
+  }
+
+  #time(seconds: number): string {
+    return timeText(this.#wallSeconds(seconds) * 1000)
+  }
+
+  #summary(session: ListedSession): SessionSummary {
+    const { clientId, online, username, tenant, connection, subscriptions, outbox, sinceSeconds } = session
+    return {
+      client: clientIdOf(clientId),
+      node: this.#node,
+      state: online ? 'online' : 'offline',
+      since: this.#time(sinceSeconds),
+      user: username,
+      tenant: tenant?.name,
+      address: connection?.remote,
+      subscriptions: subscriptions.size,
+      queued: outbox?.waiting ?? 0,
+      inflight: outbox?.unacked ?? 0,
+      bytes: outbox?.bytes ?? 0,
+    }
+  }
+}
+
+const protocols = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
+
+const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
+  client: undefined,
+  since: (block) => block.values(columns.sinceSeconds),
+  subscriptions: (block) => block.values(columns.subscriptions),
+  queued: (block) => block.values(columns.outbox).map((outbox) => outbox?.waiting ?? 0),
+  inflight: (block) => block.values(columns.outbox).map((outbox) => outbox?.unacked ?? 0),
+  bytes: (block) => block.values(columns.outbox).map((outbox) => outbox?.bytes ?? 0),
+}
+
+function disconnect(
+  { connection }: ListedSession,
+  { reasonCode = Reason.administrativeAction, reason }: DisconnectOptions,
+): void {
+  connection?.close(reasonCode, reason, { remedy: remedies.kicked })
+}
+
+/** The options of a subscription of a session, without the tenant's prefix. */
+export function subscriptionOptions(session: Session, subscribed: string, packed: number): SubscriptionOptions {
+  const { subscriptionId, ...options } = unpackGrant(packed)
+  const conditions = session.propertyFilters?.conditions.get(subscribed)?.map(([name, value]) => ({ name, value }))
+  return {
+    filter: shownFilter(subscribed),
+    ...options,
+    ...(subscriptionId > 0 && { subscriptionId }),
+    ...(conditions && { conditions }),
+  }
+}
+
+/** The filter as the client has written it. */
+export function shownFilter(subscribed: string): string {
+  const { filter, group } = parseFilter(subscribed)
+  return group === undefined ? clientFilter(filter) : `$share/${group}/${clientFilter(filter)}`
+}
+
+/** Characters of a client id in an error. */
+const maxNamed = 100

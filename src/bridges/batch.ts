@@ -1,0 +1,207 @@
+import { changeBridgeId, topicChange } from '../routing/bridge-id.ts'
+import { copyInto, varintLength, writeVarint } from '../message/bytes.ts'
+import { producerOffsetProperty } from '../message/producer-offset.ts'
+import type { Message } from '../message/message.ts'
+import { isOutdated, isUnretained } from '../message/sender-note.ts'
+import { maxTopicBytes, type QoS, type Topic } from '../message/topic.ts'
+import { type OutputRecord, RecordError } from '../expressions/record.ts'
+import type { Batch, Position, SendResult } from '../outputs/sink.ts'
+import type { BridgeLink } from './link.ts'
+import { circling, type LoopMark } from './loop-mark.ts'
+import { type BridgeRule, mappedTopic, ruleFor } from './settings.ts'
+
+/** A message for the remote broker. */
+export interface OutgoingMessage {
+  /** The topic as text, once it was needed: each probe compares those of all waiting messages. */
+  topicText?: string
+  readonly batch: BridgeBatch
+  readonly offset: number
+  readonly atMs: number
+  readonly topic: Uint8Array
+  /** With the prefix of the tenant. */
+  readonly localTopic: string
+  readonly qos: QoS
+  retain: boolean
+  /** This broker had no room to retain it. */
+  readonly isUnretained: boolean
+  readonly expiresAtMs: number
+  /** Its properties are `batch.bytes[start, payloadStart)`, and its payload follows. */
+  readonly start: number
+  readonly payloadStart: number
+  readonly end: number
+  /** Undefined: it is not settled. True: it is delivered or has expired. A text: why it is a dead letter. */
+  outcome: true | string | undefined
+}
+
+/** How a message is sent on one connection. */
+export interface PublishForm {
+  readonly first: number
+  readonly packetId: number
+  /** -1: none. */
+  readonly expirySeconds: number
+  /** The value of `producer-offset`, in ASCII. */
+  readonly producerOffset: string | undefined
+}
+
+interface RemoteTopic {
+  readonly bytes: Uint8Array
+  readonly qos: QoS
+  /** For `changeBridgeId`. */
+  readonly change: number
+}
+
+const maxBatchBytes = 256 * 1024
+const offsetName = Buffer.from([0x26, 0, producerOffsetProperty.length, ...Buffer.from(producerOffsetProperty)])
+
+/** What the batches of a bridge share. */
+export class BatchContext {
+  /** Messages before this offset are sent again after a rewind, so the remote broker must not drop them by their id. */
+  rewoundEnd = (): number => 0
+  /** A PUBLISH was given to the link. */
+  onWritten = (_message: OutgoingMessage): void => {}
+  /** A retained message was read from the buffer. False: it must not be sent. */
+  onRetained = (_message: Message): boolean => true
+  readonly #rules: readonly BridgeRule[]
+  readonly #topics = new Map<string, RemoteTopic | undefined>()
+
+  constructor(
+    rules: readonly BridgeRule[],
+    readonly mark: LoopMark,
+    readonly send: (batch: BridgeBatch, end: Position) => void,
+  ) {
+    this.#rules = rules
+  }
+
+  /** Undefined: no rule sends this topic. @throws RecordError */
+  remoteTopic({ name, wire }: Topic): RemoteTopic | undefined {
+    const known = this.#topics.get(name)
+    if (known !== undefined) return known
+    const rule = ruleFor(this.#rules, name)
+    if (rule === undefined) return undefined
+    const bytes = Buffer.from(mappedTopic(rule, name) ?? '')
+    if (bytes.length === 0 || bytes.length > maxTopicBytes)
+      throw new RecordError('with the prefixes of the bridge, the topic is empty, too long or begins with $')
+    if (this.#topics.size >= 10_000) this.#topics.clear()
+    const topic = { bytes, qos: rule.qos, change: topicChange(wire, bytes) }
+    if (bytes.length <= 256) this.#topics.set(name, topic)
+    return topic
+  }
+}
+
+/** Copies of messages. They are encoded when they are sent, because that depends on the connection. */
+export class BridgeBatch implements Batch {
+  readonly messages: OutgoingMessage[] = []
+  bytes = Buffer.allocUnsafe(1024)
+  /** Messages without an outcome. */
+  unsettled = 0
+  done: (result: SendResult) => void = () => {}
+  readonly context: BatchContext
+  readonly #rewoundEnd: number
+  #used = 0
+
+  constructor(context: BatchContext) {
+    this.context = context
+    this.#rewoundEnd = context.rewoundEnd()
+  }
+
+  get isFull(): boolean {
+    return this.#used >= maxBatchBytes
+  }
+
+  add(record: OutputRecord): void {
+    // The remote broker recognises a repetition by offset and time, so the time of a replay must not go back.
+    const { message, offset, storedMs: atMs = record.atMs } = record
+    const { mark } = this.context
+    if (mark.isOn(message)) return
+    if (mark.isCircling(message)) throw new RecordError(circling)
+    const topic = this.context.remoteTopic(message.topic)
+    if (topic === undefined)
+      throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
+    const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
+    const retain = message.retain && !isOutdated(message.sender)
+    if (retain && !this.context.onRetained(message)) return
+    const start = this.#used
+    const markStart = start + (properties?.length ?? 0)
+    const end = markStart + mark.bytes + to - from
+    if (end > this.bytes.length) {
+      const larger = Buffer.allocUnsafe(Math.max(end, this.bytes.length * 4))
+      this.bytes.copy(larger, 0, 0, start)
+      this.bytes = larger
+    }
+    if (properties) copyInto(this.bytes, start, properties, 0, properties.length)
+    const change = topic.change ^ (offset < this.#rewoundEnd ? 1 : 0)
+    if (properties && change !== 0) changeBridgeId(this.bytes.subarray(start, markStart), change)
+    const payloadStart = mark.write(this.bytes, markStart, message)
+    copyInto(this.bytes, payloadStart, source, from, to)
+    this.#used = end
+    // QoS 0 is raised, so that the remote broker confirms the message.
+    const qos = Math.min(topic.qos, Math.max(1, message.qos)) as QoS
+    this.unsettled++
+    this.messages.push({
+      batch: this,
+      offset,
+      atMs,
+      topic: topic.bytes,
+      localTopic: message.topic.name,
+      qos,
+      retain,
+      isUnretained: retain && isUnretained(message.sender),
+      expiresAtMs,
+      start,
+      payloadStart,
+      end,
+      outcome: undefined,
+    })
+  }
+
+  expired({ message }: OutputRecord): void {
+    if (message.retain) this.context.onRetained(message)
+  }
+
+  send(end: Position, done: (result: SendResult) => void): void {
+    this.done = done
+    this.context.send(this, end)
+  }
+
+  preview(): string[] {
+    return this.messages.map(
+      ({ topic, qos, retain, payloadStart, end }) =>
+        `PUBLISH ${Buffer.from(topic).toString()} (QoS ${qos}${retain ? ', retained' : ''}) ${this.bytes.toString('utf8', payloadStart, end)}`,
+    )
+  }
+}
+
+/** Sends a PUBLISH, unless it has more than `maxBytes`. @returns its size */
+export function writePublish(link: BridgeLink, message: OutgoingMessage, form: PublishForm, maxBytes: number): number {
+  const { topic, start, payloadStart, end, batch } = message
+  const { first, packetId, expirySeconds, producerOffset } = form
+  const hasProperties = link.version === 5
+  const added = (expirySeconds < 0 ? 0 : 5) + (producerOffset ? offsetName.length + 2 + producerOffset.length : 0)
+  const propertyBytes = added + payloadStart - start
+  const header = 2 + topic.length + (packetId === 0 ? 0 : 2)
+  const length = header + (hasProperties ? varintLength(propertyBytes) + propertyBytes : 0) + end - payloadStart
+  const size = 1 + varintLength(length) + length
+  if (size > maxBytes) return size
+  let at = link.reserve(size)
+  const { page } = link
+  page[at] = first
+  at = page.writeUInt16BE(topic.length, writeVarint(page, at + 1, length))
+  copyInto(page, at, topic, 0, topic.length)
+  at += topic.length
+  if (packetId !== 0) at = page.writeUInt16BE(packetId, at)
+  if (hasProperties) {
+    at = writeVarint(page, at, propertyBytes)
+    if (expirySeconds >= 0) {
+      page[at] = 0x02
+      at = page.writeUInt32BE(expirySeconds, at + 1)
+    }
+    if (producerOffset) {
+      copyInto(page, at, offsetName, 0, offsetName.length)
+      at = page.writeUInt16BE(producerOffset.length, at + offsetName.length)
+      at += page.write(producerOffset, at, 'latin1')
+    }
+  }
+  copyInto(page, at, batch.bytes, hasProperties ? start : payloadStart, end)
+  batch.context.onWritten(message)
+  return size
+}

@@ -1,0 +1,251 @@
+import type { Broker } from '../broker/broker.ts'
+import type { Host } from '../host.ts'
+import { Message } from '../message/message.ts'
+import { senderNote } from '../message/sender-note.ts'
+import { fingerprint } from '../platform/fingerprint.ts'
+import type { SinkContext } from '../outputs/definition.ts'
+import type { Batch, OpenResult, Sink } from '../outputs/sink.ts'
+import { BatchContext, BridgeBatch } from './batch.ts'
+import { type AcceptedLink, BridgeConnector } from './connector.ts'
+import { BridgeConnection } from './connection.ts'
+import { Echoes } from './echoes.ts'
+import { ExportedTopics } from './exported-topics.ts'
+import { maxMessageId } from './link.ts'
+import { LoopMark } from './loop-mark.ts'
+import { batchWindow, BridgeOutgoing } from './outgoing.ts'
+import { RetainedCopy } from './retained-copy.ts'
+import { RetainedMemory } from './retained-memory.ts'
+import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
+import { BridgeKey, type Rewind } from './state.ts'
+import { noteStateTopic } from './state-topics.ts'
+import { MqttError } from '../message/reason.ts'
+
+const tickMs = 50
+const toItself = 'the bridge is connected to its own broker; check the host and port of its URL'
+
+/**
+ * A connection to another broker. To its output it is a sink; the messages of `in` arrive on the same connection.
+ *
+ *   buffer ─▶ BridgeBatch ─▶ BridgeOutgoing ─▶ InFlightMessages ─▶ BridgeLink ⇄ remote broker
+ *   PublishPort ◀─────────────────────────────── BridgeIncoming ◀──────┘
+ */
+export class Bridge implements Sink {
+  readonly window = batchWindow
+  readonly #settings: BridgeSettings
+  readonly #context: SinkContext
+  readonly #host: Host
+  readonly #clientId: string
+  readonly #mark: LoopMark
+  readonly #batches: BatchContext
+  readonly #connector: BridgeConnector
+  readonly #outgoing: BridgeOutgoing
+  #retained: RetainedCopy | undefined = undefined
+  #exported: ExportedTopics | undefined = undefined
+  #memory: RetainedMemory | undefined = undefined
+  #echoes: Echoes | undefined = undefined
+  #connection: BridgeConnection | undefined = undefined
+  /** Of the last connection. */
+  #hasCaughtUp = false
+  #localPort: number | undefined = undefined
+  #isToItself = false
+  #stopTicks: (() => void) | undefined = undefined
+  #state: '0' | '1' | undefined = undefined
+
+  constructor(settings: BridgeSettings, context: SinkContext, dial: DialUrl) {
+    const id = idOf(settings.name, context)
+    this.#settings = settings
+    this.#context = context
+    this.#host = context.host
+    this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
+    this.#mark = new LoopMark(id, this.#clientId)
+    const safeDial = whileSafe(dial, context, (port) => (this.#localPort = port))
+    this.#connector = new BridgeConnector(settings, this.#clientId, safeDial, context.host.clock)
+    this.#outgoing = new BridgeOutgoing(settings, context)
+    // Brokers from one disk image have the same stream. The remote broker keeps a mark for each, by their client ids.
+    const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
+    this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => {
+      const { done } = batch
+      batch.done = (result) => {
+        if (result.type === 'confirmed') {
+          this.#exported!.settled(batch.messages)
+          this.#echoes!.settled(batch.messages)
+        }
+        done(result)
+      }
+      this.#connection?.watch(batch)
+      this.#outgoing.add(batch, { ...end, stream: end.stream + clone })
+    })
+    this.#batches.onWritten = (message) => this.#connection?.written(message)
+    this.#batches.onRetained = (message) => this.#exported?.read(message) ?? true
+    this.#batches.rewoundEnd = () => rewoundEnd(context)
+  }
+
+  get warning(): string | undefined {
+    const { incoming, subscriptions } = this.#connection ?? {}
+    const { warning, flight } = this.#outgoing
+    const warnings = [
+      this.#isToItself && toItself,
+      warning,
+      flight?.warning,
+      subscriptions?.warning,
+      incoming?.warning,
+      this.#memory?.delivered.warning,
+    ]
+    return [...new Set(warnings)].filter(Boolean).join('; ') || undefined
+  }
+
+  get #broker(): Broker {
+    return this.#context.broker!
+  }
+
+  open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
+    const { clock } = this.#host
+    const outgoing = this.#outgoing
+    this.#retained ??= new RetainedCopy(this.#settings, this.#mark, this.#context)
+    this.#retained.step()
+    this.#exported ??= new ExportedTopics(this.#settings, this.#mark, this.#context)
+    this.#publishState('0')
+    this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
+    this.#connector.connect(
+      {
+        incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
+        acknowledged: (first, packetId, reason) => outgoing.acknowledged(first, packetId, reason),
+        pinged: (count) => {
+          this.#connection!.lull.pinged(count)
+          outgoing.flight!.pinged(count)
+        },
+        subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
+        ended: (end) => void (outgoing.ended(end) || lost(end.why)),
+      },
+      (result) => {
+        if (result.type !== 'accepted') return done(result)
+        this.#attach(result)
+        done({ type: 'open' })
+      },
+    )
+  }
+
+  batch(): Batch {
+    return new BridgeBatch(this.#batches)
+  }
+
+  close(): void {
+    const connection = this.#connection
+    this.#connection = undefined
+    this.#stopTicks?.()
+    this.#stopTicks = undefined
+    this.#connector.cancel()
+    this.#outgoing.detach()
+    this.#exported?.disconnected()
+    if (connection === undefined) return
+    connection.link.ignoreInput()
+    // Without DISCONNECT, the remote broker publishes the will, which is the state.
+    connection.incoming.close(() => connection.link.leave(this.#settings.remoteStateTopic === undefined))
+    this.#publishState('0')
+  }
+
+  #attach(accepted: AcceptedLink): void {
+    const { link, url, connack } = accepted
+    const settings = this.#settings
+    const { log } = this.#host
+    const { state, progress } = this.#context.buffer!
+    const hasConnected = state.get(BridgeKey.subscribed) !== undefined
+    const keepsSession = !settings.cleanStart && settings.sessionExpirySeconds > 0
+    if (hasConnected && !connack.sessionPresent && keepsSession && settings.in.length > 0)
+      log.warn({ url }, 'the remote broker has no session of the bridge; messages that waited there are lost')
+    const seconds = connack.properties?.sessionExpiryInterval ?? Infinity
+    if (seconds < settings.sessionExpirySeconds && keepsSession && settings.in.length > 0)
+      log.warn({ url, seconds }, 'the remote broker has lowered the session expiry; a longer outage loses messages')
+    // The remote broker may have a bridge to this one with the same client id.
+    const client = this.#broker.parts.sessions.get(this.#clientId)?.connection
+    this.#isToItself = client?.remote.endsWith(`:${this.#localPort}`) === true
+    if (this.#isToItself) log.warn({ url }, toItself)
+    this.#retained!.connected(accepted)
+    this.#exported!.connected(accepted)
+    this.#outgoing.attach(accepted)
+    this.#hasCaughtUp = false
+    this.#memory ??= new RetainedMemory(state)
+    this.#echoes ??= new Echoes(state, progress.offset)
+    const shared = { mark: this.#mark, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
+    const { copies } = this.#exported!
+    this.#connection = new BridgeConnection(accepted, { settings, context: this.#context, copies, ...shared })
+    this.#exported!.isCompared = () => this.#connection?.isCompared === true
+    log.info({ url, clientId: this.#clientId, protocol: link.version === 5 ? '5' : '3.1.1' }, 'the bridge is connected')
+    const topic = settings.remoteStateTopic?.(this.#clientId)
+    const { maximumQoS, retainAvailable = true } = connack.properties ?? {}
+    const form = { qos: maximumQoS === 0 ? 0 : 1, retain: settings.retain && retainAvailable, dup: false } as const
+    if (topic !== undefined) link.send({ cmd: 'publish', topic, payload: '1', messageId: maxMessageId + 1, ...form })
+    this.#connection.tick(this.#host.clock.now())
+  }
+
+  #tick(): void {
+    const nowMs = this.#host.clock.now()
+    const { timeoutMs } = this.#outgoing
+    this.#retained!.step()
+    this.#exported!.step()
+    this.#connector.tick(nowMs)
+    const connection = this.#connection
+    if (connection === undefined) return
+    const { link, subscriptions } = connection
+    const { progress, end } = this.#context.buffer!
+    if (!this.#hasCaughtUp && progress.offset >= end) {
+      this.#hasCaughtUp = true
+      this.#retained!.caughtUp()
+    }
+    if (subscriptions.isAnswered) this.#publishState('1')
+    connection.tick(nowMs)
+    this.#connector.checkPrimary(nowMs, () => link.fail('the first address is reachable again'))
+    this.#outgoing.tick(nowMs)
+    link.tick(nowMs, timeoutMs)
+  }
+
+  #publishState(state: '0' | '1'): void {
+    const topic = this.#settings.localStateTopic
+    if (topic === undefined || state === this.#state) return
+    noteStateTopic(this.#context.buffer!.state, topic)
+    const message = new Message(this.#broker.parts.topics.named(topic), 1, true, Buffer.from(state))
+    // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
+    const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)
+    if (state === '0' || isSentDirectly) message.sender = senderNote(this.#settings.name, '', '')
+    if (!(this.#broker.publishing.submit('bridge', message) instanceof MqttError)) this.#state = state
+  }
+}
+
+/**
+ * The stored id, or else one from the id of the cluster, which all nodes know also when their disks are empty. A single broker and
+ * earlier releases take it from the random identity of the buffer.
+ */
+function idOf(name: string, { broker, buffer }: SinkContext): string {
+  const stored = buffer?.state.get<string>(BridgeKey.id)
+  if (stored !== undefined) return stored
+  const origin = (buffer?.isOnlyOfThisRelease === true && broker!.parts.cluster.id) || buffer?.progress.stream
+  const id = Buffer.from(fingerprint(`${name}/${origin}`), 'base64url').toString('hex', 0, 6)
+  buffer?.state.set(BridgeKey.id, id)
+  return id
+}
+
+/** The end of the buffer when it was last rewound. */
+function rewoundEnd({ buffer }: SinkContext): number {
+  if (buffer === undefined) return 0
+  const { stream, generation } = buffer.progress
+  const known = buffer.state.get<Rewind>(BridgeKey.rewind)
+  if (known?.stream === stream && known.generation === generation) return known.end
+  const end = known?.stream === stream ? buffer.end : 0
+  buffer.state.set(BridgeKey.rewind, { stream, generation, end })
+  return end
+}
+
+/** A CONNECT takes the remote session from whoever has it, and the process may have been paused since the attempt began. */
+function whileSafe(dial: DialUrl, { buffer }: SinkContext, onPort: (localPort?: number) => void): DialUrl {
+  return (url, opened, failed) =>
+    dial(
+      url,
+      (stream, localPort) => {
+        onPort(localPort)
+        if (buffer!.mayRun()) return opened(stream)
+        failed(new Error('another node may have taken over the bridge'))
+        return { data() {}, closed() {} }
+      },
+      failed,
+    )
+}

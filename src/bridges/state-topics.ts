@@ -1,0 +1,69 @@
+import type { Broker } from '../broker/broker.ts'
+import { Message } from '../message/message.ts'
+import { MqttError } from '../message/reason.ts'
+import { senderNote } from '../message/sender-note.ts'
+import type { LoadedOutput } from '../outputs/definition.ts'
+import type { OutputState, OutputStates } from '../outputs/states.ts'
+import { BridgeKey } from './state.ts'
+
+/** Call it before a bridge retains its state at a topic. */
+export function noteStateTopic(state: OutputState, topic: string): void {
+  const topics = state.get<string[]>(BridgeKey.stateTopics) ?? []
+  if (!topics.includes(topic)) state.set(BridgeKey.stateTopics, [...topics, topic])
+}
+
+/**
+ * Deletes the retained state that a bridge has left, after its removal or a change of the topic. Each node does that for a removed one,
+ * because topics below `$SYS` are not copied.
+ */
+export class StateTopics {
+  readonly #broker: Broker
+  readonly #states: OutputStates
+  /** The outputs that may have `BridgeKey.stateTopics`. */
+  readonly #names: Set<string>
+  #configured: ReadonlyMap<string, LoadedOutput> = new Map()
+  #used = new Set<string | undefined>()
+
+  constructor(broker: Broker, states: OutputStates) {
+    this.#broker = broker
+    this.#states = states
+    this.#names = new Set(states.names())
+  }
+
+  configure(outputs: readonly LoadedOutput[]): void {
+    this.#configured = new Map(outputs.map((output) => [output.name, output]))
+    this.#used = new Set(outputs.map(({ bridge }) => bridge?.localStateTopic))
+    for (const { name, kind } of outputs) if (kind === 'bridge') this.#names.add(name)
+  }
+
+  /** @param running the outputs that run on this node */
+  tick(running: ReadonlyMap<string, { readonly state: OutputState }>): void {
+    const { outputNodes } = this.#broker.destinations
+    for (const name of this.#names) {
+      const topics = this.#states.get<string[]>(name, BridgeKey.stateTopics) ?? []
+      const { kind, bridge } = this.#configured.get(name) ?? {}
+      const state = running.get(name)?.state
+      if (outputNodes.nodesOf(name).length === 0) {
+        if (!topics.every((topic) => this.#delete(name, topic))) continue
+        this.#states.forgetKey(name, BridgeKey.stateTopics)
+        this.#names.delete(name)
+      }
+      // A blocked bridge has no settings, and its `0` is true.
+      else if (state !== undefined && (kind !== 'bridge' || bridge !== undefined)) {
+        const left = topics.filter((topic) => topic === bridge?.localStateTopic || !this.#delete(name, topic))
+        if (left.length < topics.length) state.set(BridgeKey.stateTopics, left.length > 0 ? left : undefined)
+      }
+    }
+  }
+
+  /** False: a recipient has no room, so it must be tried again. */
+  #delete(name: string, topic: string): boolean {
+    const { parts, publishing } = this.#broker
+    const payload = parts.retained.get(topic)?.payload()
+    if (this.#used.has(topic) || payload === undefined || !/^[01]$/.test(Buffer.from(payload).toString())) return true
+    const message = new Message(parts.topics.named(topic), 1, true, Buffer.alloc(0))
+    // The buffer of a removed bridge must not get it as an unsent message.
+    message.sender = senderNote(name, '', '')
+    return !(publishing.submit('bridge', message) instanceof MqttError)
+  }
+}

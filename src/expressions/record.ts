@@ -1,0 +1,40 @@
+import type { Message } from '../message/message.ts'
+import type { DecodedPayload } from './decoded-payload.ts'
+import type { Value } from './expression.ts'
+import type { FieldObserver } from './fields.ts'
+
+/** A stored message. It and its payload are valid during the call that gets it. */
+export interface OutputRecord {
+  /** `retain` is as it was published. */
+  readonly message: Message
+  readonly offset: number
+  /** Each has its own offsets. Default: 0. */
+  readonly partition?: number
+  /** Arrival time, in Unix milliseconds. */
+  readonly atMs: number
+  /** Client id and user name of the publisher; empty if there is none. */
+  readonly client: string
+  readonly user: string
+  /** Of a replayed dead letter: the offset that its message had first. */
+  readonly firstOffset?: number | undefined
+  /** When it has entered the buffer. For a replayed dead letter, that is later than `atMs`. */
+  readonly storedMs?: number | undefined
+  /** The output has got it from an earlier source. */
+  readonly isDone?: boolean | undefined
+  /** Undefined: its topic has no entry in `formats`. */
+  readonly decoded?: DecodedPayload | undefined
+  /** The element of `each` that is being converted. */
+  readonly element?: { key: bigint | string; item: Value; index: number; shared: Map<unknown, unknown> } | undefined
+  /** Learns which fields the expressions read. */
+  fields?: FieldObserver | undefined
+  /** The same in each attempt, and never that of another message. Has only letters, digits, `-` and `_`. */
+  id(): string
+}
+
+/** This message can never be sent. It becomes a dead letter. */
+export class RecordError extends Error {
+  override readonly name = 'RecordError'
+}
+
+/** There is nothing to send for this message. It is counted as skipped. */
+export class NothingToSend extends RecordError {}

@@ -1,0 +1,23 @@
+import { FineDate } from '../formats/decoded.ts'
+import { type Instant, isInYearRange, parseTime } from '../platform/text/parse-time.ts'
+import type { TimeZone } from '../platform/text/time-zone.ts'
+import { RecordError } from './record.ts'
+
+/**
+ * The time that a value of a message names.
+ * @param zone of a text that has none; undefined: UTC
+ * @param arrivalMs decides in the hour that is repeated when the clocks go back
+ * @throws RecordError
+ */
+export function instantOf(value: unknown, zone: TimeZone | undefined, arrivalMs: number): Instant {
+  const isReadable = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
+  const nanos = value instanceof FineDate ? value.nanos : 0
+  const instant =
+    value instanceof Date ? { ms: value.getTime(), nanos } : isReadable && parseTime(value, zone, arrivalMs)
+  if (!instant) {
+    const shown = typeof value === 'string' ? JSON.stringify(value.slice(0, 40)) : 'the value'
+    throw new RecordError(`${shown} is no time: it needs a number of Unix seconds, or a text like 2030-01-31 12:00:00`)
+  }
+  if (!isInYearRange(instant.ms)) throw new RecordError('a time must be in the years 1 to 9999')
+  return instant
+}

@@ -1,0 +1,170 @@
+import type { Bytes, Clock, HttpSender, Log, Random } from '../../host.ts'
+import { backOff } from '../../util/back-off.ts'
+
+/** A finished span. Times are monotonic milliseconds. */
+export interface Span {
+  readonly traceId: string
+  readonly spanId: string
+  readonly parentId: string | undefined
+  readonly state: string | undefined
+  readonly name: string
+  readonly kind: SpanKind
+  readonly startMs: number
+  readonly endMs: number
+  readonly attributes: Attributes
+  /** Why it failed. */
+  readonly error: string | undefined
+}
+
+export type Attributes = Readonly<Record<string, string | number>>
+
+/** Numbers of OTLP. */
+export const SpanKind = { internal: 1, server: 2, producer: 4 } as const
+export type SpanKind = (typeof SpanKind)[keyof typeof SpanKind]
+
+export interface ExporterOptions {
+  readonly collector: HttpSender
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+  /** Describes this node. */
+  readonly resource: Attributes
+}
+
+const periodMs = 1000
+const batchSpans = 512
+const maxBackOffMs = 30_000
+/** The statuses after which OTLP/HTTP allows a retry. */
+const retryable = new Set([429, 502, 503, 504])
+/** More spans are dropped, so that a slow collector costs a limited amount of memory. */
+export const maxWaitingSpans = 8192
+
+/** Sends spans to a collector, as JSON by OTLP/HTTP. */
+export class SpanExporter {
+  readonly #options: ExporterOptions
+  readonly #stopTimer: () => void
+  #waiting: Span[] = []
+  #sending: Promise<void> | undefined
+  #dropped = 0
+  /** Requests in a row that have failed. */
+  #failures = 0
+  #retryAtMs = -Infinity
+  #isRejectingSome = false
+
+  constructor(options: ExporterOptions) {
+    this.#options = options
+    this.#stopTimer = options.clock.every(periodMs, () => {
+      if (options.clock.now() >= this.#retryAtMs) void this.flush()
+    })
+  }
+
+  add(span: Span): void {
+    if (this.#waiting.length < maxWaitingSpans) this.#waiting.push(span)
+    else this.#dropped++
+  }
+
+  /** Sends the waiting spans, until a request fails. Never rejects. */
+  flush(): Promise<void> {
+    return (this.#sending ??= this.#send().finally(() => (this.#sending = undefined)))
+  }
+
+  async close(): Promise<void> {
+    this.#stopTimer()
+    await this.#sending
+    await this.flush()
+    this.#dropped += this.#waiting.splice(0).length
+    this.#reportDropped()
+  }
+
+  async #send(): Promise<void> {
+    const { collector, clock, random, log } = this.#options
+    while (this.#waiting.length > 0) {
+      const batch = this.#waiting.slice(0, batchSpans)
+      const answer = await collector
+        .send(Buffer.from(this.#encode(batch)), { 'content-type': 'application/json' })
+        .catch((error: Error) => error.message)
+      const isAnswered = typeof answer !== 'string'
+      if (isAnswered && answer.status >= 200 && answer.status < 300) {
+        this.#waiting.splice(0, batch.length)
+        this.#accepted(answer.body)
+        continue
+      }
+      const reason = isAnswered ? `it answered ${answer.status}` : answer
+      if (this.#failures++ === 0) log.warn({ reason }, 'the collector of tracing does not accept spans')
+      if (isAnswered && !retryable.has(answer.status)) {
+        // What comes next would fail, too.
+        this.#dropped += this.#waiting.splice(0).length
+        return
+      }
+      const backOffMs = backOff(periodMs, maxBackOffMs, this.#failures - 1)
+      const askedMs = isAnswered ? answer.retryAfterMs : undefined
+      this.#retryAtMs = clock.now() + (askedMs ?? backOffMs - random.below(backOffMs / 2))
+      return
+    }
+  }
+
+  #accepted(body: Bytes): void {
+    this.#failures = 0
+    // These spans must not be sent again. Only the first of a series of such answers is logged.
+    const { rejected, reason } = partialSuccessOf(body)
+    if (rejected > 0 && !this.#isRejectingSome)
+      this.#options.log.warn({ rejected, reason }, 'the collector of tracing has rejected some spans')
+    this.#isRejectingSome = rejected > 0
+    this.#reportDropped()
+  }
+
+  #reportDropped(): void {
+    const dropped = this.#dropped
+    this.#dropped = 0
+    if (dropped > 0)
+      this.#options.log.warn({ dropped }, 'spans were dropped because the collector of tracing did not accept them')
+  }
+
+  #encode(spans: readonly Span[]): string {
+    const { clock, resource } = this.#options
+    const offsetMs = clock.wall() - clock.now()
+    const nanoseconds = (atMs: number) => BigInt(Math.round((atMs + offsetMs) * 1000)) * 1000n
+    return JSON.stringify({
+      resourceSpans: [
+        {
+          resource: { attributes: attributesOf(resource) },
+          scopeSpans: [
+            {
+              scope: { name: 'godwit' },
+              spans: spans.map((span) => ({
+                traceId: span.traceId,
+                spanId: span.spanId,
+                parentSpanId: span.parentId,
+                traceState: span.state,
+                name: span.name,
+                kind: span.kind,
+                startTimeUnixNano: String(nanoseconds(span.startMs)),
+                endTimeUnixNano: String(nanoseconds(span.endMs)),
+                attributes: attributesOf(span.attributes),
+                ...(span.error !== undefined && { status: { code: 2, message: span.error } }),
+              })),
+            },
+          ],
+        },
+      ],
+    })
+  }
+}
+
+function partialSuccessOf(body: Bytes): { rejected: number; reason?: string | undefined } {
+  try {
+    const { partialSuccess } = JSON.parse(Buffer.from(body).toString()) as {
+      partialSuccess?: { rejectedSpans?: number | string; errorMessage?: string }
+    }
+    return { rejected: Number(partialSuccess?.rejectedSpans ?? 0), reason: partialSuccess?.errorMessage?.slice(0, 200) }
+  } catch {
+    return { rejected: 0 }
+  }
+}
+
+function attributesOf(attributes: Attributes): object[] {
+  return Object.entries(attributes).map(([key, value]) => ({
+    key,
+    value: typeof value === 'number' ? { intValue: String(value) } : { stringValue: value },
+  }))
+}

@@ -1,0 +1,340 @@
+import { bufferAddress, partitionIndex } from '../../destinations/address.ts'
+import type { StreamStart } from '../../destinations/consumer.ts'
+import { hashOf } from '../../util/hash.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
+import type { MessageLog } from '../../destinations/log/message-log.ts'
+import { BufferStream } from '../../destinations/output/buffer-stream.ts'
+import type { PositionHolder } from '../../destinations/output/positions.ts'
+import { offsetOf } from '../../destinations/stream/start.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
+import type { OutputRow } from '../../destinations/tables.ts'
+import { Message } from '../../message/message.ts'
+import {
+  birthNoteOf,
+  copyNote,
+  withBirthNote,
+  firstArrivalOf,
+  parseSenderNote,
+  replayNote,
+  type Sender,
+  streamNoteOf,
+  wasRetained,
+} from '../../message/sender-note.ts'
+import type { OutputStats } from '../control.ts'
+import { outputOfInstance } from '../instances.ts'
+import { LetterOffsets } from '../reader/letter-offsets.ts'
+import { nextWanted, periodStart } from '../reader/resume.ts'
+import type { SharedDestination } from '../shared-destination.ts'
+import type { OutputRecord } from '../../expressions/record.ts'
+import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
+import type { OutputState } from '../states.ts'
+import { RetainedOrigins, withoutRetain } from '../superseded.ts'
+import type { LogEntry } from '../../destinations/log/tail.ts'
+import { decodedPayload } from '../../expressions/decoded-payload.ts'
+
+/** About what a dead letter adds to a message, besides the topic and the reason. */
+const letterBytes = 512
+
+export interface BufferFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
+  /** With the confirmed messages that are kept. */
+  readonly storedBytes: number
+  /** Messages that a limit has kept out, or has removed before they were confirmed, or before the destination has lost them. */
+  readonly dropped: number
+}
+
+/** What a buffer needs to know of the other sources of its output. */
+export interface OtherSources {
+  /** Whether one of them gives this message of a stream. */
+  give(record: OutputRecord): boolean
+  /** The sum of `OutputLosses.countGap`. */
+  gaps(): number
+  /** Why the output cannot change to its configured source. */
+  obstacle(): string | undefined
+}
+
+const noOtherSources: OtherSources = { give: () => false, gaps: () => 0, obstacle: () => undefined }
+
+/** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
+export class OutputBuffer implements OutputSource, PositionHolder {
+  /** Of the instance. */
+  readonly name: string
+  readonly output: string
+  readonly partition: number
+  readonly hosted: HostedDestination
+  /** Called when `read` may have more. Do not read during the call, but schedule it. */
+  onReadable = (): void => {}
+  /** Whether batches wait for an answer. Before a move, they get some seconds for it. */
+  isBusy = (): boolean => false
+  /** Whether the output has other instances. */
+  isPartitioned = (): boolean => false
+  /** Set before each sink is created. */
+  shared: SharedDestination | undefined = undefined
+  mayRun = (): boolean => false
+  following: OutputSource['following'] = () => undefined
+  interrupt = (): void => {}
+  /** Whether a replayed message is read without its retain flag. */
+  losesRetain = (_message: Message): boolean => false
+  /** Here, because a reload replaces the sink. */
+  readonly retainedOrigins = new RetainedOrigins()
+  /** From this offset on, nothing is read: the output has changed to another source there. */
+  limit = Infinity
+  /** Set when the output starts. */
+  state!: OutputState
+  losses: OutputLosses | undefined = undefined
+  readonly others: OtherSources
+  /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
+  isOnlyOfThisRelease = false
+  readonly #stream: BufferStream | MessageStream
+  readonly #log: MessageLog
+  readonly #idPrefix: string
+
+  constructor(name: string, hosted: HostedDestination, others = noOtherSources) {
+    this.others = others
+    this.name = name
+    this.output = outputOfInstance(name)
+    this.partition = partitionIndex(hosted.destination.address)
+    this.hosted = hosted
+    this.#stream = hosted.destination as BufferStream | MessageStream
+    this.#log = this.#stream.log
+    this.#idPrefix = hashOf(`${name} ${hosted.state.id}`).toString(36)
+  }
+
+  /** A limit may move the offset forward at any time. */
+  get progress(): OutputProgress {
+    const { generation, offset, atMs, sent, rejected, periods, isSending } = this.#row
+    return { stream: this.hosted.state.id!, generation, offset, atMs, sent, rejected, periods, isSending }
+  }
+
+  get isPaused(): boolean {
+    return this.#row.isPaused
+  }
+
+  set isPaused(isPaused: boolean) {
+    this.#update({ isPaused })
+  }
+
+  /** The owners whose messages it refuses, because they have used up their share. */
+  get fullOwners(): string[] {
+    return this.#stream instanceof BufferStream ? this.#stream.shares.fullOwners : []
+  }
+
+  /** Only durable messages are read, so an offset never names two messages. */
+  get end(): number {
+    return Math.min(this.#log.durable, this.limit)
+  }
+
+  get storedEnd(): number {
+    return Math.min(this.#log.end, this.limit)
+  }
+
+  /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */
+  read(from: number, blocks: boolean): OutputRecord | undefined {
+    const log = this.#log
+    if (this.hosted.isLeaving && !blocks) return undefined
+    const row = this.#row
+    const { end } = this
+    // A look at earlier messages is no part of a refill.
+    const seek = (offset: number): number => (from < row.offset ? log.seek(offset) : this.#seek(row, offset))
+    for (let offset = seek(from); offset < end; offset = seek(offset + 1)) {
+      const entry = log.read(offset, blocks)
+      if (entry !== undefined) {
+        const record = this.#record(entry)
+        if (record.firstOffset !== undefined && record.message.retain && this.losesRetain(record.message))
+          record.message = withoutRetain(record.message)
+        record.isDone = this.#isDone(record, row)
+        return record
+      }
+      if (!blocks) break
+    }
+    return undefined
+  }
+
+  save(progress: OutputProgress): void {
+    const { generation, atMs, sent, rejected, periods, isSending, rewind = this.#row.rewind } = progress
+    // Messages that are gone must not be counted as dropped again.
+    const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
+    this.#update({ generation, offset, atMs, sent, rejected, periods, rewind, isSending })
+    if (this.#stream instanceof BufferStream) this.#stream.trim()
+  }
+
+  reject(rejections: readonly Rejection[], progress: OutputProgress): void {
+    const stream = this.#stream
+    const { deadLetters, queues } = stream.context
+    queues.store.atomically(() => {
+      for (const { offset, why } of rejections) {
+        const message = this.#letterAt(offset)
+        if (message === undefined) continue
+        stream.lose('output-rejected', message)
+        deadLetters.add('output-rejected', bufferAddress(this.output), message, 1, why)
+      }
+      const offsets = rejections.map(({ offset }) => offset)
+      if (periodStart(progress) !== undefined)
+        this.#letters?.add(offsets, this.#log.seek(0), this.losses?.formerStreams ?? [])
+      this.save(progress)
+    })
+  }
+
+  displacesLetters(rejections: readonly Rejection[]): boolean {
+    const letters = rejections.flatMap(({ offset, why }) => {
+      const message = this.#letterAt(offset)
+      return message ? [[message, message.bytes + message.topic.bytes.length + why.length + letterBytes] as const] : []
+    })
+    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.output), letters)
+  }
+
+  whenDurable(then: () => void): void {
+    this.#stream.whenRecorded(then)
+  }
+
+  offsetOf(start: StreamStart): number {
+    return Math.min(offsetOf(this.#stream, start), this.end)
+  }
+
+  /** Differs between two messages with one offset, of which one has entered after the restore of a backup. */
+  runOf(offset: number): string | undefined {
+    return this.hosted.state.runs?.findLast(({ first }) => first <= offset)?.id
+  }
+
+  /** Adds a message for this output alone. False: its buffer is full or moves, or it reads a named stream. */
+  add(message: Message): boolean {
+    const { hosted } = this
+    const { store } = this.#stream.context.queues
+    if (!this.#stream.keepsSenders || hosted.isFull || hosted.isMoving || store.full) return false
+    if (this.#stream.append(message)) store.endMessage(message)
+    hosted.checkFull()
+    return true
+  }
+
+  /** May wait for the disk. */
+  figures(): BufferFigures {
+    const log = this.#log
+    const { arrivals, definition } = this.#stream
+    const { offset, dropped } = this.#row
+    const { messages, bytes } = log.sizeFrom(offset)
+    const next = this.read(offset, true)
+    // The record of a replay has the time of its original.
+    const oldest = next && this.#entryAt(next.offset)
+    const lagMs = oldest ? Math.max(0, Math.round(arrivals.nowMs - arrivals.storeMs(oldest.offset, oldest.atMs))) : 0
+    const sizes = { storedBytes: log.bytes, maxBytes: definition.maxBytes, isFull: this.hosted.isFull }
+    return { lagMessages: messages, lagBytes: bytes, lagMs, ...sizes, dropped: dropped + this.others.gaps() }
+  }
+
+  get #row(): OutputRow {
+    return this.#stream.outputs.of(this.name)
+  }
+
+  #update(changes: Partial<OutputRow>): void {
+    this.#stream.outputs.update(this.name, changes)
+  }
+
+  /** The first stored message from an offset on that the destination is to get. */
+  #seek(row: OutputRow, from: number): number {
+    for (let offset = from; ;) {
+      const stored = this.#log.seek(offset)
+      offset = nextWanted(row, stored)
+      if (offset === stored || stored === this.#log.end) return stored
+    }
+  }
+
+  #isDone(record: OutputRecord, row: OutputRow): boolean {
+    const { offset } = record
+    if (record.message.sender === copyNote) return true
+    if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
+    if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
+    return !this.#stream.keepsSenders && this.others.give(record)
+  }
+
+  /** Whether this is the replay of a message that a rewind to `from` has tried again itself. */
+  #hasOriginal({ message, offset, firstOffset, atMs }: OutputRecord, from = Infinity): boolean {
+    if (firstOffset === undefined || firstOffset < from || firstOffset >= offset) return false
+    message.keep()
+    // The letter may be from another buffer, whose offsets name other messages.
+    const original = this.#entryAt(firstOffset)
+    return original?.message.topic.name === message.topic.name && original.atMs === atMs
+  }
+
+  /** Undefined: the output does not run. */
+  get #letters(): LetterOffsets | undefined {
+    const state = this.state as OutputState | undefined
+    return state && new LetterOffsets(state, this.hosted.state.id!, this.#row.rewind?.generation ?? 0)
+  }
+
+  /** A copy whose note has all that a replay restores. */
+  #letterAt(offset: number): Message | undefined {
+    const stored = this.#entryAt(offset)
+    if (stored === undefined) return undefined
+    const { client, user, atMs, firstOffset = offset, message } = this.#record(stored)
+    const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
+    const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    copy.sender = replayNote(
+      client,
+      user,
+      { atMs, offset: firstOffset, retain },
+      parseSenderNote(message.sender).shareUser,
+    )
+    copy.sender = withBirthNote(copy.sender, birthNoteOf(message.sender))
+    return copy.keep()
+  }
+
+  #entryAt(offset: number): LogEntry | undefined {
+    return this.#log.has(offset) ? this.#log.read(offset, true) : undefined
+  }
+
+  /** A named stream keeps no publishers, so its messages are shown without them, wherever they are stored. */
+  #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
+    const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
+    const { keepsSenders } = this.#stream
+    const birthNote = keepsSenders ? undefined : streamNoteOf(stored)
+    const note = keepsSenders ? stored.sender : birthNote && withBirthNote(undefined, birthNote)
+    const retain = keepsSenders && (stored.retain || wasRetained(note))
+    let message = stored
+    // The store gives the same object to all recipients, so it must not be changed.
+    if (retain !== stored.retain || note !== stored.sender) {
+      message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
+      message.sender = note
+    }
+    const decoded = decodedPayload(this.#stream.context.formats, message)
+    return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded)
+  }
+}
+
+class StoredRecord implements OutputRecord {
+  message: Message
+  readonly offset: number
+  readonly atMs: number
+  readonly storedMs: number
+  readonly firstOffset: number | undefined
+  isDone = false
+  readonly #idPrefix: string
+  #sender: Sender | undefined = undefined
+
+  constructor(
+    message: Message,
+    offset: number,
+    storedMs: number,
+    idPrefix: string,
+    readonly partition: number,
+    readonly decoded: OutputRecord['decoded'],
+  ) {
+    const first = firstArrivalOf(message.sender)
+    this.message = message
+    this.offset = offset
+    this.atMs = first?.atMs ?? storedMs
+    this.storedMs = storedMs
+    this.firstOffset = first?.offset
+    this.#idPrefix = idPrefix
+  }
+
+  get client(): string {
+    return (this.#sender ??= parseSenderNote(this.message.sender)).client
+  }
+
+  get user(): string {
+    return (this.#sender ??= parseSenderNote(this.message.sender)).user
+  }
+
+  /** With the time, because a store that was restored from a backup uses offsets again. */
+  id(): string {
+    return `${this.#idPrefix}-${this.atMs.toString(36)}-${this.firstOffset ?? this.offset}`
+  }
+}

@@ -1,0 +1,483 @@
+import type { Broker } from '../../broker/broker.ts'
+import { bufferAddress, outputOfAddress } from '../../destinations/address.ts'
+import type { BufferStreamDefinition } from '../../destinations/definition.ts'
+import type { Destinations } from '../../destinations/destinations.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
+import type { BufferStream } from '../../destinations/output/buffer-stream.ts'
+import { OutputClaim } from '../../destinations/output/output-nodes.ts'
+import { convertBridgeTables } from '../../bridges/state.ts'
+import { StateTopics } from '../../bridges/state-topics.ts'
+import { type OtherSources, OutputBuffer } from './buffer.ts'
+import { ConversionRoom } from '../reader/conversion-room.ts'
+import type { BufferDefinition } from '../definition.ts'
+import { instanceName, instancesOf, streamOfAddress } from '../instances.ts'
+import { intakesKey, isGivenByOther } from './intakes.ts'
+import { lettersKey } from '../reader/letter-offsets.ts'
+import { gapsKey, SourceLosses } from '../reader/losses.ts'
+import { SourceChanges } from './source-changes.ts'
+import { type OutputState, OutputStates } from '../states.ts'
+
+/** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
+const closeAfterMs = 2000
+/** The state of a deleted output is removed after one to two of these periods. */
+const forgetMs = 10_000
+/** In the state of an instance: whether it is paused. The instance for a new partition begins like the first one. */
+const pausedKey = 'paused'
+/** The identity of the part of its source from which an instance has run last. An eviction makes a second part. */
+const partKey = 'part'
+/**
+ * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
+ * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
+ */
+const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
+
+export interface BufferListener {
+  /** The output must run on this node now. */
+  start(buffer: OutputBuffer): void
+  /** It must stop at once, and must not use the buffer any more. */
+  stop(buffer: OutputBuffer): void
+}
+
+/**
+ * Decides which outputs run on this node: those whose buffer or stream is here.
+ *
+ * None runs while this node may have been replaced. That is checked before each step, because a process can be paused between two ticks.
+ *
+ * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
+ * The same holds for a former source after a reload.
+ */
+export class OutputBuffers {
+  readonly conversionRoom = new ConversionRoom()
+  readonly stateTopics: StateTopics
+  /** Why the outputs of this node are stopped. */
+  stoppedBy: string | undefined = undefined
+  readonly #broker: Broker
+  readonly #destinations: Destinations
+  readonly #listener: BufferListener
+  readonly #states: OutputStates
+  readonly #sources: SourceChanges
+  /** By name. */
+  readonly #running = new Map<string, OutputBuffer>()
+  /** The instances that were paused or resumed while they did not run, so that their state is outdated. */
+  readonly #unsharedPauses = new Set<string>()
+  #configured: readonly BufferDefinition[] = []
+  /** Describes the sources and partitions from which `#definitions` were made. */
+  #layout = ''
+  /** By output: why it keeps its former source. */
+  #refusals = new Map<string, string>()
+  /** Of all instances. */
+  #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
+  /** The first tick of the current risk of a replacement. */
+  #riskSinceMs: number | undefined = undefined
+  /** An output has left out a step because of a risk, and must be woken. */
+  #isAwaited = false
+  #isConverted = false
+  /** Describes the outputs whose buffers differ from their configuration, because of a former stream. */
+  #waitingBuffers = ''
+  #isFollowing = false
+  /** The outputs of which no node had a trace at the last look. */
+  #gone = { names: new Set<string>(), atMs: -Infinity }
+
+  constructor(broker: Broker, listener: BufferListener) {
+    this.#broker = broker
+    this.#destinations = broker.destinations
+    this.#listener = listener
+    this.#states = new OutputStates(broker.parts)
+    this.stateTopics = new StateTopics(broker, this.#states)
+    const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
+    this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
+    this.#destinations.formerFilters.sourceInUse = (address) => this.#sourceInUse(outputOfAddress(address))
+    this.#states.onReplaced = this.#destinations.outputNodes.onFinishing = (name) =>
+      this.#running.get(name)?.interrupt()
+  }
+
+  /** Call it before the first client connects, and after each reload. Outputs start with the next tick of the broker. */
+  configure(definitions: readonly BufferDefinition[]): void {
+    const destinations = this.#destinations
+    this.#configured = definitions
+    this.#updateInstances(true)
+    destinations.onConfigured = () => this.#followSources()
+    this.#configureBuffers(true)
+    for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
+    destinations.onTick = () => this.#tick()
+  }
+
+  /** The names of the instances of all outputs. */
+  get names(): string[] {
+    return [...this.#definitions.keys()]
+  }
+
+  /** The node that has the buffer or stream of an output, reachable or not; empty without a cluster. */
+  nodeOf(name: string): string | undefined {
+    const { outputNodes, directory } = this.#destinations
+    return outputNodes.finisherOf(name) ?? directory.nodesOf(this.addressOf(name))[0]
+  }
+
+  /** The buffer of a configured output if it is on this node, also while the output does not run. */
+  stored(name: string): OutputBuffer | undefined {
+    const hosted = this.#hostedOf(name)
+    return this.#running.get(name) ?? (hosted && this.#bufferOf(name, hosted))
+  }
+
+  /** The copy of this node. */
+  stateOf(name: string): Pick<OutputState, 'get'> {
+    return { get: <T>(key: string) => this.#states.get<T>(name, key) }
+  }
+
+  /** The buffers on this node whose outputs are not in its configuration. */
+  removed(): OutputBuffer[] {
+    return this.#unconfigured().filter(({ name }) => !this.#definitions.has(name))
+  }
+
+  /** Deletes a buffer of `removed` with its messages. False: there is none. */
+  delete(name: string): boolean {
+    const address = bufferAddress(name)
+    return !this.#destinations.configured.has(address) && this.#destinations.delete(address)
+  }
+
+  setPaused(buffer: OutputBuffer, isPaused: boolean): void {
+    if (buffer.isPaused !== isPaused) buffer.isPaused = isPaused
+    if (this.#running.get(buffer.name) === buffer) this.#sharePause(buffer)
+    else this.#unsharedPauses.add(buffer.name)
+  }
+
+  stop(): void {
+    this.#destinations.onTick = this.#destinations.onConfigured = () => {}
+    for (const buffer of this.#running.values()) this.#stop(buffer)
+  }
+
+  /** True: they have changed. */
+  #updateInstances(isReload: boolean): boolean {
+    const { outputNodes, partitions } = this.#destinations
+    const outputs = this.#configured.map((one) => this.#withAllowedSource(one))
+    const counts = outputs.map((one) => partitions.countOf(sourceOf(one)))
+    const layout = [...counts, ...outputs.map(sourceOf)].join()
+    if (!isReload && layout === this.#layout) return false
+    this.#layout = layout
+    const before = this.#definitions
+    const instances = outputs.flatMap((one, at) => instancesOf(one, counts[at]!))
+    this.#definitions = new Map(instances.map((one) => [one.name, one]))
+    for (const name of before.keys()) if (!this.#definitions.has(name)) outputNodes.announce(name, OutputClaim.none)
+    for (const { name } of instances) if (!before.has(name)) outputNodes.announce(name, OutputClaim.configured)
+    return true
+  }
+
+  /** A source changes exactly only within one turn of one node. With partitions, that would lose or repeat messages. */
+  #withAllowedSource(output: BufferDefinition): BufferDefinition {
+    const { configured, directory, hosted } = this.#destinations
+    const { name } = output
+    const wasRefused = this.#refusals.delete(name)
+    if (!this.#sources.isBoundElsewhere(name, sourceOf(output))) return output
+    const { address, filters } = this.#sources.intakesOf(name).at(-1)!
+    const exists = directory.nodesOf(address).length > 0
+    const hasPartitions = (source: string): boolean => configured.get(source)?.partitions !== undefined
+    if (!hasPartitions(address) && !(exists && hasPartitions(sourceOf(output)))) return output
+    const reason = `it still reads ${address}, because an output cannot change to or from a stream with partitions. Give it a new name`
+    this.#refusals.set(name, reason)
+    if (!wasRefused) this.#broker.parts.host.log.warn({ output: name, reason }, 'the output has not changed its source')
+    if (address !== bufferAddress(name)) return { ...output, filters: [], stream: streamOfAddress(address) }
+    const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
+    const { maxBytes = output.maxBytes, keepSeconds = output.keepSeconds, overflow, node } = buffer ?? output
+    return { ...output, maxBytes, keepSeconds, overflow, node, filters, stream: undefined }
+  }
+
+  /** See `pausedKey`. */
+  #sharePause({ state, hosted, isPaused, isPartitioned }: OutputBuffer): void {
+    const lastPart = state.get(partKey)
+    if ((isPaused || lastPart !== undefined || isPartitioned()) && lastPart !== hosted.state.id)
+      state.set(partKey, hosted.state.id)
+    if (isPaused !== (state.get(pausedKey) ?? false)) state.set(pausedKey, isPaused || undefined)
+  }
+
+  /** A request reaches only the part whose turn it is, so the next part continues as that one has ended. */
+  #inheritPause(buffer: OutputBuffer, isNew: boolean): void {
+    const { name, output, state, hosted } = buffer
+    if (this.#unsharedPauses.delete(name)) return
+    const lastPart = state.get<string>(partKey)
+    if (isNew) buffer.isPaused = this.#states.get(output, pausedKey) === true
+    else if (lastPart !== undefined && lastPart !== hosted.state.id) buffer.isPaused = state.get(pausedKey) === true
+  }
+
+  #tick(): void {
+    const { cluster, collections } = this.#broker.parts
+    if (!cluster.ready) return
+    if (!this.#isConverted) this.#convert()
+    // A stored output may have been changed or removed while this node was away.
+    const isSafe = this.#checkRisk() && collections.isCurrent
+    for (const name of this.#definitions.keys()) {
+      const hosted = this.#hostedOf(name)
+      const running = this.#running.get(name)
+      this.#claim(name, hosted)
+      const isDue = hosted !== undefined && this.#isTurnOf(hosted, name) && this.stoppedBy === undefined
+      if (running !== undefined && (!isDue || running.hosted !== hosted)) this.#stop(running)
+      if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.leases.awaitsEvicted())
+        this.#start(this.#bufferOf(name, hosted))
+    }
+    for (const buffer of this.#running.values()) this.#sharePause(buffer)
+    if (isSafe) this.stateTopics.tick(this.#running)
+    if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
+    if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
+  }
+
+  /** Also the former buffers of outputs that read a stream now. */
+  #unconfigured(): OutputBuffer[] {
+    const { buffers, configured } = this.#destinations
+    return buffers
+      .filter(({ destination }) => !configured.has(destination.address))
+      .map((hosted) => new OutputBuffer(outputOfAddress(hosted.destination.address)!, hosted))
+  }
+
+  /** While an output still takes its messages from a stream, its buffer takes none, and belongs on the node of that stream. */
+  #configureBuffers(isReload = false): void {
+    const { cluster } = this.#broker.parts
+    const { hosted, self } = this.#destinations
+    const waiting: unknown[] = []
+    const buffers = new Map<string, BufferStreamDefinition>()
+    for (const one of this.#definitions.values()) {
+      if (one.stream !== undefined) continue
+      const address = bufferAddress(one.name)
+      const node = this.#sources.enderOf(one.name, address)
+      // At a start, the streams may not be known yet.
+      const waits = node !== undefined || (!cluster.ready && this.#sources.isBoundElsewhere(one.name, address))
+      // Only sources on one node are finished in their order.
+      const stays = hosted.has(address) && this.#sources.finishesStream(one.name)
+      const change = waits ? { filters: [], node } : stays ? { node: self } : undefined
+      if (change !== undefined) waiting.push([one.name, change])
+      buffers.set(address, streamDefinition({ ...one, ...change }))
+    }
+    const before = this.#waitingBuffers
+    this.#waitingBuffers = JSON.stringify(waiting)
+    if (isReload || before !== this.#waitingBuffers) this.#destinations.configureBuffers(buffers)
+  }
+
+  /** In the turn in which a source is created or changed, because messages may follow at once. */
+  #followSources(): void {
+    const { cluster } = this.#broker.parts
+    if (this.#isFollowing || this.#definitions.size === 0) return
+    if (this.#deleteInherited()) this.#configureBuffers(true)
+    if (this.#updateInstances(false)) {
+      for (const buffer of this.#running.values()) if (!this.#definitions.has(buffer.name)) this.#stop(buffer)
+      this.#configureBuffers(true)
+    }
+    if (!cluster.ready || cluster.leases.awaitsEvicted() || this.#risk() !== undefined) return
+    // A change of the buffers calls this again.
+    this.#isFollowing = true
+    try {
+      this.#configureBuffers()
+      for (const name of this.#definitions.keys()) this.#sources.leave(name, this.addressOf(name))
+      this.#configureBuffers()
+    } finally {
+      this.#isFollowing = false
+    }
+    for (const name of this.#definitions.keys()) {
+      this.#sources.noteSent(name)
+      this.#claim(name, this.#hostedOf(name))
+      this.#sources.enter(name, this.addressOf(name))
+    }
+    for (const buffer of this.#running.values()) this.#limit(buffer)
+  }
+
+  /**
+   * An evicted or restored node may have the buffer of a removed output, whose messages were sent or given up. They are not for a later
+   * output with that name. True: such a buffer was deleted.
+   */
+  #deleteInherited(): boolean {
+    let isDeleted = false
+    for (const { name, lineage } of this.#configured) {
+      const hosted = this.#destinations.hosted.get(bufferAddress(name))
+      const former = hosted?.state.lineage
+      if (hosted === undefined || former === lineage) continue
+      if (former === undefined || lineage === undefined) hosted.update({ lineage })
+      else if (former < lineage) {
+        const running = this.#running.get(name)
+        if (running) this.#stop(running)
+        const { lagMessages: messages } = new OutputBuffer(name, hosted).figures()
+        const why = 'the buffer of a removed output is deleted, because a new output has its name'
+        this.#broker.parts.host.log.warn({ output: name, messages }, why)
+        isDeleted = this.#destinations.delete(bufferAddress(name))
+      }
+    }
+    return isDeleted
+  }
+
+  #claim(name: string, hosted: HostedDestination | undefined): void {
+    const isLeft =
+      hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.addressOf(name))
+    const isFinishing = isLeft && this.#sources.hasWork(name, hosted)
+    this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
+  }
+
+  #forgetDeleted(): void {
+    const { outputNodes, directory } = this.#destinations
+    const before = this.#gone.names
+    const names = new Set<string>()
+    this.#gone = { names, atMs: this.#destinations.clock.now() }
+    this.#states.forget((name) => {
+      if (outputNodes.nodesOf(name).length === 0 && directory.nodesOf(bufferAddress(name)).length === 0) names.add(name)
+      return names.has(name) && before.has(name)
+    }, disposableKeys)
+  }
+
+  #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
+    const sources = this.#sources
+    const buffer = new OutputBuffer(name, hosted, this.#othersOf(name, hosted))
+    this.#limit(buffer)
+    buffer.following = () => {
+      const next = this.#destinations.hosted.get(this.addressOf(name))
+      if (next === undefined || next.isLeaving || next.isMoving) return undefined
+      if (sources.intakesOf(name).at(-1)?.stream !== next.state.id) return undefined
+      const source = new OutputBuffer(name, next, this.#othersOf(name, next))
+      return { source, from: next === hosted ? buffer.limit : source.progress.offset }
+    }
+    return buffer
+  }
+
+  #othersOf(name: string, hosted: HostedDestination): OtherSources {
+    const sources = this.#sources
+    return {
+      give: (record) => isGivenByOther(sources.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
+      gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
+      obstacle: () => this.#refusals.get(name) ?? sources.obstacleOf(name, this.addressOf(name)),
+    }
+  }
+
+  #limit(buffer: OutputBuffer): void {
+    const before = buffer.limit
+    buffer.limit = this.#sources.endOf(buffer.name, buffer.hosted)
+    if (buffer.limit > before) buffer.onReadable()
+  }
+
+  /** At the first tick, because a stand-in may give a buffer away before its output has started. */
+  #convert(): void {
+    this.#isConverted = true
+    convertBridgeTables(this.#broker.parts.store, (name) => {
+      const stream = this.#destinations.hosted.get(bufferAddress(name))?.state.id
+      return stream === undefined ? undefined : { stream, state: this.#states.begin(name, stream) }
+    })
+  }
+
+  #risk(): string | undefined {
+    const { cluster, store } = this.#broker.parts
+    return cluster.leases.risk() ?? store.replica?.replacementRisk
+  }
+
+  /** True: there is none. */
+  #checkRisk(): boolean {
+    const { clock, log } = this.#broker.parts.host
+    const hasOutputs = [...this.#definitions.keys()].some((name) => this.#hostedOf(name) !== undefined)
+    const risk = hasOutputs ? this.#risk() : undefined
+    if (risk !== undefined) {
+      if (clock.now() - (this.#riskSinceMs ??= clock.now()) < closeAfterMs) return false
+      if (this.stoppedBy !== risk) log.warn({ why: risk }, 'the outputs and bridges of this node are stopped')
+      this.stoppedBy = risk
+      return false
+    }
+    if (this.stoppedBy !== undefined) log.info({}, 'the outputs and bridges of this node continue')
+    this.stoppedBy = this.#riskSinceMs = undefined
+    if (this.#isAwaited) for (const buffer of this.#running.values()) buffer.onReadable()
+    this.#isAwaited = false
+    return true
+  }
+
+  readonly #mayRun = (): boolean => {
+    if (this.#risk() === undefined) return true
+    this.#isAwaited = true
+    return false
+  }
+
+  #isTurnOf({ destination, state }: HostedDestination, name: string): boolean {
+    const { outputNodes, directory, self } = this.#destinations
+    const finisher = outputNodes.finisherOf(name)
+    if (finisher !== undefined)
+      return finisher === self && (this.#running.has(name) || !outputNodes.unconfirmed.has(name))
+    if (this.#sources.isBoundElsewhere(name, destination.address)) return false
+    // An outranked part is retired in a moment. During a move, the other node has only a copy.
+    return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
+  }
+
+  /** While another node has the output, the buffer goes on filling, and moves there. */
+  #closeRemoved({ name, hosted }: OutputBuffer): void {
+    const { state, destination } = hosted
+    const definition = state.definition as BufferStreamDefinition
+    const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
+    if (isWanted || hosted.isMoving) return
+    if (!this.#definitions.has(name)) this.#sources.leave(name, undefined)
+    else if (this.#sources.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
+    const { log, outputs, hasUnsent } = destination as BufferStream
+    // A database may lose the confirmed messages, so they stay for `keep`.
+    const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
+    const awaitsMore = this.#definitions.has(name) && state.formerFilters !== undefined
+    if (!hasUnsent && !isKept && !awaitsMore && !(this.#definitions.has(name) && this.#sources.hasWork(name, hosted)))
+      return void this.delete(name)
+    if (definition.filters.length === 0) return
+    hosted.update({ definition: { ...definition, filters: [], node: undefined } })
+    if (this.#definitions.has(name)) return
+    this.#broker.parts.host.log.warn(
+      { output: name },
+      'an output is no longer in the configuration: its unsent messages stay until it is configured again or deleted',
+    )
+  }
+
+  #start(buffer: OutputBuffer): void {
+    const { name } = buffer
+    const { outputs } = buffer.hosted.destination
+    const { outputNodes, directory } = this.#destinations
+    this.#running.set(name, buffer)
+    const second = instanceName(buffer.output, 1)
+    buffer.isPartitioned = () => this.#definitions.has(second)
+    buffer.mayRun = this.#mayRun
+    buffer.interrupt = () => this.#stop(buffer)
+    outputs.readers.add(buffer)
+    buffer.state = this.#states.begin(name, buffer.progress.stream)
+    buffer.losses = new SourceLosses({
+      name,
+      stream: buffer.progress.stream,
+      state: buffer.state,
+      log: this.#broker.parts.host.log,
+      exists: (address) => directory.nodesOf(address).length > 0,
+    })
+    const isNew = !outputs.names.includes(name)
+    buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
+    // The row tells moves and retention that the stream has this output.
+    if (isNew) buffer.save(buffer.progress)
+    this.#inheritPause(buffer, isNew)
+    this.#listener.start(buffer)
+  }
+
+  #stop(buffer: OutputBuffer): void {
+    this.#running.delete(buffer.name)
+    // A later output with this name must not inherit the pause.
+    if (!this.#definitions.has(buffer.name)) buffer.state.set(pausedKey, undefined)
+    buffer.hosted.destination.outputs.readers.delete(buffer)
+    this.#listener.stop(buffer)
+  }
+
+  #hostedOf(name: string): HostedDestination | undefined {
+    if (!this.#definitions.has(name)) return undefined
+    return this.#sources.dueOf(name, this.addressOf(name))
+  }
+
+  #sourceInUse(name: string | undefined): HostedDestination | undefined {
+    if (name === undefined) return undefined
+    const last = this.#sources.intakesOf(name).at(-1)
+    return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.addressOf(name))
+  }
+
+  addressOf(name: string): string {
+    return sourceOf({ name, stream: this.#definitions.get(name)?.stream })
+  }
+}
+
+function sourceOf({ name, stream }: Pick<BufferDefinition, 'name' | 'stream'>): string {
+  return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
+}
+
+export function streamDefinition({
+  filters,
+  maxBytes,
+  overflow,
+  keepSeconds,
+  node,
+}: BufferDefinition): BufferStreamDefinition {
+  return { kind: 'buffer', filters, maxBytes, overflow, keepSeconds, node, compress: false }
+}

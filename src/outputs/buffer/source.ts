@@ -1,0 +1,52 @@
+import type { StreamStart } from '../../destinations/consumer.ts'
+import type { OutputRow } from '../../destinations/tables.ts'
+import type { OutputRecord } from '../../expressions/record.ts'
+import type { FoundPosition, Position, Rejection } from '../sink.ts'
+
+/** What is stored of the progress of an output. */
+export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'isSending'> {
+  /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
+  readonly sent: number
+  /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */
+  readonly rejected: readonly number[]
+}
+
+export type { Rejection }
+
+/** What a destination has lost of the messages of an output. */
+export interface OutputLosses {
+  /** The identities of the sources from which the output has read before. */
+  readonly formerStreams: readonly string[]
+  /** Compares the positions of those sources. True: one of them continues first, with what the destination has lost. */
+  checkFormer(found: FoundPosition): boolean
+  /** So many of the lost messages are no longer stored. */
+  countGap(messages: number): void
+}
+
+/** The stream of an output, as its reader uses it. */
+export interface OutputSource {
+  readonly progress: OutputProgress
+  /** Messages before this offset are durable. */
+  readonly end: number
+  /** With the messages that wait for a sync, as all do after a start. */
+  readonly storedEnd: number
+  readonly losses?: OutputLosses | undefined
+  /** The source on this node with which the output continues after `end`, and its first offset then. */
+  following(): { readonly source: OutputSource; readonly from: number } | undefined
+  /** False: another node may have taken over, so nothing may be sent. The reader is woken when that changes. */
+  mayRun(): boolean
+  /**
+   * The first durable message from an offset on.
+   * @param blocks waits for the disk; otherwise undefined may mean that it is being read, and the reader is woken then
+   */
+  read(offset: number, blocks: boolean): OutputRecord | undefined
+  /** Stores progress. The offset may also decrease. */
+  save(progress: OutputProgress): void
+  /** Stores dead letters and the progress atomically. */
+  reject(rejections: readonly Rejection[], progress: OutputProgress): void
+  /** Whether these dead letters would replace older ones. */
+  displacesLetters(rejections: readonly Rejection[]): boolean
+  /** Calls `then` when all changes so far are durable. */
+  whenDurable(then: () => void): void
+  offsetOf(start: StreamStart): number
+}

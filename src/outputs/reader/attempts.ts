@@ -1,0 +1,117 @@
+import type { Clock, Host } from '../../host.ts'
+import { backOff } from '../../util/back-off.ts'
+import type { Blocked, Retry } from '../sink.ts'
+
+const firstDelayMs = 100
+const maxDelayMs = 30_000
+/** A blocked output tries again too, because the cause may be removed in the destination. */
+const firstBlockedDelayMs = 5000
+/** A failure after this time without one begins a new back-off. */
+const stableMs = 10_000
+/** A destination that has refused so many attempts in a row refuses all messages. */
+const refusalsUntilBlocked = 5
+const logIntervalMs = 60_000
+
+/** Calls a function once, after a delay. */
+export class OneShotTimer {
+  #cancel: (() => void) | undefined = undefined
+  readonly #clock: Clock
+  readonly #then: () => void
+
+  constructor(clock: Clock, then: () => void) {
+    this.#clock = clock
+    this.#then = then
+  }
+
+  get isRunning(): boolean {
+    return this.#cancel !== undefined
+  }
+
+  start(delayMs: number): void {
+    this.stop()
+    this.#cancel = this.#clock.every(Math.max(1, Math.ceil(delayMs)), () => {
+      this.stop()
+      this.#then()
+    })
+  }
+
+  stop(): void {
+    this.#cancel?.()
+    this.#cancel = undefined
+  }
+}
+
+/** The failures of an output: the current problem, the back-off and the log. */
+export class Attempts {
+  /** The last one, until the destination works again. */
+  failure: Retry | Blocked | undefined = undefined
+  failures = 0
+  #inRow = 0
+  /** Unlike the back-off, it outlasts a request to try again at once. */
+  #refusals = 0
+  #sinceMs = 0
+  #recoveredMs = 0
+  readonly #loggedMs = { retry: -Infinity, blocked: -Infinity }
+  #isRecoveryDue = false
+  readonly #host: Host
+
+  constructor(host: Host) {
+    this.#host = host
+  }
+
+  get failingMs(): number {
+    return this.failure === undefined ? 0 : this.#host.clock.now() - this.#sinceMs
+  }
+
+  /** @returns the delay before the next attempt, in milliseconds */
+  failed(failure: Retry | Blocked): number {
+    const { clock, random } = this.#host
+    if (this.failure === undefined) {
+      this.#sinceMs = clock.now()
+      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = this.#refusals = 0
+    }
+    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = this.#refusals = 0
+    const refusesAll = failure.symptom === 'refused' && ++this.#refusals >= refusalsUntilBlocked
+    this.failure = refusesAll ? { ...failure, type: 'blocked' } : failure
+    this.failures++
+    this.#log(this.failure)
+    const isBlocked = failure.type === 'blocked'
+    const longestMs = backOff(isBlocked ? firstBlockedDelayMs : firstDelayMs, maxDelayMs, this.#inRow++)
+    const delayMs = longestMs - random.below(longestMs / 2)
+    return isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0)
+  }
+
+  /** The destination is connected. The back-off goes on if it disconnects again soon. */
+  recovered(): void {
+    if (this.failure === undefined) return
+    if (this.#isRecoveryDue) this.#host.log.info({}, 'the output works again')
+    this.#isRecoveryDue = false
+    this.failure = undefined
+    this.#recoveredMs = this.#host.clock.now()
+  }
+
+  /** The destination has judged a batch. */
+  succeeded(): void {
+    this.recovered()
+    this.#inRow = this.#refusals = 0
+  }
+
+  /** The settings have changed, so earlier failures say nothing. */
+  forget(): void {
+    this.failure = undefined
+    this.#refusals = 0
+  }
+
+  reset(): void {
+    this.#inRow = 0
+  }
+
+  #log({ type, why }: Retry | Blocked): void {
+    const { clock, log } = this.#host
+    if (clock.now() - this.#loggedMs[type] < logIntervalMs) return
+    this.#loggedMs[type] = clock.now()
+    this.#isRecoveryDue = true
+    if (type === 'blocked') log.error({ reason: why }, 'the output is blocked; its messages wait')
+    else log.warn({ reason: why }, 'the output has failed and tries again')
+  }
+}

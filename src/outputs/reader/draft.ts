@@ -1,0 +1,155 @@
+import type { Log } from '../../host.ts'
+import { isLarge } from '../../expressions/each.ts'
+import type { Expression } from '../../expressions/expression.ts'
+import { notParsed } from '../../expressions/json-reader.ts'
+import type { RecentOutcomes } from './outcomes.ts'
+import { inTurns, isPause } from '../../expressions/pausable.ts'
+import { NothingToSend, type OutputRecord, RecordError } from '../../expressions/record.ts'
+import type { Batch, FailureReason, Position, Rejection } from '../sink.ts'
+
+/** Dead letters are written in one step, which must be short. */
+const maxRejections = 256
+
+type Judgement = 'met' | 'unmet' | FailureReason
+
+/** Whether a message meets the condition of an output. A field that it lacks makes the condition false. It can pause. */
+export function judge(when: Expression | undefined, record: OutputRecord): Judgement {
+  if (when === undefined) return 'met'
+  try {
+    const value = when.evaluate(record) ?? false
+    return value === true
+      ? 'met'
+      : value === false
+        ? 'unmet'
+        : { why: `${when.source}: the value is not true or false` }
+  } catch (error) {
+    if (isPause(error)) throw error
+    return { why: (error as Error).message }
+  }
+}
+
+/** The condition has failed because the broker cannot read the payload. The message may meet it, so it becomes a dead letter. */
+export function isUnreadable(record: OutputRecord, why: string): boolean {
+  return record.decoded?.hasFailed === true || why.includes(notParsed)
+}
+
+export interface DraftContext {
+  readonly when: Expression | undefined
+  readonly log: Log
+  /** Undefined: the messages are read out of order, and are counted later. */
+  readonly outcomes: RecentOutcomes | undefined
+}
+
+/** A batch, with the messages in its range of offsets that are not in it. */
+export class Draft {
+  /** Messages in the batch. */
+  count = 0
+  /** The offset of the first of them. */
+  first = 0
+  /** They do not meet `when`, or give nothing to send. */
+  skipped = 0
+  /** Those of them for which `when` has failed. */
+  undecided = 0
+  expired = 0
+  readonly rejections: Rejection[] = []
+  /** After the last message that was read. */
+  readonly end: { -readonly [Name in keyof Position]: Position[Name] }
+  /** `end.offset` when the batch was sent. */
+  batchEnd = 0
+  readonly batch: Batch
+  readonly #context: DraftContext
+  /** The last message, while `when` is evaluated in steps. */
+  #unjudged: { readonly record: OutputRecord; readonly steps: Iterator<void, Judgement> } | undefined = undefined
+  /** The last message, while it is converted in steps. */
+  #unfinished: { readonly record: OutputRecord; readonly steps: Iterator<void> } | undefined = undefined
+
+  constructor(batch: Batch, start: Position, context: DraftContext) {
+    const { stream, generation, offset, atMs } = start
+    this.batch = batch
+    this.end = { stream, generation, offset, atMs }
+    this.#context = context
+  }
+
+  /** The payload size of the message that `continue` works on. */
+  get unfinishedBytes(): number | undefined {
+    return (this.#unjudged ?? this.#unfinished)?.record.message.payloadLength
+  }
+
+  /** @param size most messages in the batch */
+  isFull(size: number): boolean {
+    // Progress is also stored while a long backlog has only skipped messages.
+    return this.count >= size || this.batch.isFull || this.rejections.length >= maxRejections || this.skipped >= 65_536
+  }
+
+  /** Extends a batch that is sent by the following range, which has no message to send. */
+  append({ end, skipped, undecided, expired }: Draft): void {
+    Object.assign(this.end, end)
+    this.skipped += skipped
+    this.undecided += undecided
+    this.expired += expired
+  }
+
+  /** @param isLeftOut it is done already, or not wanted in this batch */
+  add(record: OutputRecord, isLeftOut: boolean, nowMs: number): void {
+    const { when, outcomes } = this.#context
+    this.end.offset = record.offset + 1
+    this.end.atMs = record.atMs
+    if (isLeftOut || record.isDone === true) return
+    if (record.message.expiresAtMs <= nowMs) {
+      this.batch.expired?.(record)
+      return void this.expired++
+    }
+    outcomes?.examine(record)
+    if (when === undefined || !isLarge(record)) return this.#judged(record, judge(when, record))
+    record.message.keep()
+    this.#unjudged = { record, steps: inTurns(() => judge(when, record)) }
+  }
+
+  /** Does one step of the work on the last message. False: there is none, so `add` may follow. */
+  continue(): boolean {
+    if (this.#unjudged !== undefined) {
+      const { record, steps } = this.#unjudged
+      const step = steps.next()
+      if (step.done !== true) return true
+      this.#unjudged = undefined
+      this.#judged(record, step.value)
+    } else if (this.#unfinished !== undefined) this.#convert(this.#unfinished.record, this.#unfinished.steps)
+    else return false
+    return true
+  }
+
+  #judged(record: OutputRecord, verdict: Judgement): void {
+    const { outcomes } = this.#context
+    if (verdict === 'met') return this.#convert(record, undefined)
+    if (verdict !== 'unmet' && isUnreadable(record, verdict.why)) {
+      this.rejections.push({ offset: record.offset, why: verdict.why })
+      return outcomes?.judged(record, 'rejected', verdict.why)
+    }
+    this.skipped++
+    if (verdict === 'unmet') return outcomes?.judged(record, 'unmet')
+    this.undecided++
+    outcomes?.judged(record, 'failed', verdict.why)
+  }
+
+  #convert(record: OutputRecord, steps: Iterator<void> | undefined): void {
+    const { log, outcomes } = this.#context
+    const { offset } = record
+    try {
+      if (steps === undefined) {
+        const rest = this.batch.add(record)
+        if (rest) return void (this.#unfinished = { record, steps: rest })
+      } else if (steps.next().done !== true) return
+      if (this.count++ === 0) this.first = offset
+      outcomes?.judged(record, 'taken')
+    } catch (err) {
+      const why = (err as Error).message
+      // Otherwise one message would stop the broker at each start.
+      if (!(err instanceof RecordError) && this.rejections.length === 0)
+        log.error({ err, offset }, 'a message could not be converted')
+      if (err instanceof NothingToSend) this.skipped++
+      else this.rejections.push({ offset, why })
+      outcomes?.judged(record, err instanceof NothingToSend ? 'empty' : 'rejected', why)
+    }
+    this.#unfinished = undefined
+  }
+}

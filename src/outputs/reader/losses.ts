@@ -1,0 +1,72 @@
+// A database has one position for each source from which an output has written to it. So a dump from before a change of the source also
+// lacks messages of the former one. The output then returns to that source, which refills it like any other.
+
+import type { Log } from '../../host.ts'
+import { intakesKey, type OutputIntake, type SentFromSource } from '../buffer/intakes.ts'
+import { lostDataText, resumedWithout } from './resume.ts'
+import type { FoundPosition } from '../sink.ts'
+import type { OutputLosses } from '../buffer/source.ts'
+import type { OutputState } from '../states.ts'
+
+/** In the `OutputState`, because the count outlasts a source: the messages that a destination has lost and could not get again. */
+export const gapsKey = 'gaps'
+
+export interface SourceLossesContext {
+  readonly name: string
+  /** The identity of the source from which the output runs. */
+  readonly stream: string
+  readonly state: OutputState
+  readonly log: Log
+  /** Whether a node has this buffer or stream. */
+  exists(address: string): boolean
+}
+
+export class SourceLosses implements OutputLosses {
+  readonly #context: SourceLossesContext
+
+  constructor(context: SourceLossesContext) {
+    this.#context = context
+  }
+
+  get formerStreams(): string[] {
+    return this.#intakes.flatMap(({ stream, sent }) => (sent && stream !== this.#context.stream ? [stream] : []))
+  }
+
+  checkFormer(found: FoundPosition): boolean {
+    const before = this.#intakes
+    const intakes = before.map((intake) => {
+      const sent = intake.sent && this.#checked(intake, intake.sent, found)
+      return sent === intake.sent ? intake : { ...intake, sent }
+    })
+    if (intakes.some((intake, at) => intake !== before[at])) this.#context.state.set(intakesKey, intakes)
+    return intakes.some(({ sent }, at) => sent?.isDue === true && before[at]!.sent?.isDue !== true)
+  }
+
+  countGap(messages: number): void {
+    const { state } = this.#context
+    if (messages > 0) state.set(gapsKey, (state.get<number>(gapsKey) ?? 0) + messages)
+  }
+
+  get #intakes(): readonly OutputIntake[] {
+    return this.#context.state.get<readonly OutputIntake[]>(intakesKey) ?? []
+  }
+
+  #checked({ address, stream }: OutputIntake, sent: SentFromSource, found: FoundPosition): SentFromSource {
+    const context = this.#context
+    // Its own reader has just compared the position.
+    if (stream === context.stream) return sent.isDue === true ? { ...sent, isDue: false } : sent
+    const { place, formerPositions } = found
+    const position = formerPositions?.find((one) => one.stream === stream)
+    const resumed = formerPositions && resumedWithout(sent.progress, { place, position })
+    if (resumed === undefined) return sent
+    if (sent.isGone !== true && context.exists(address)) {
+      const dueFor = JSON.stringify([place, position])
+      return dueFor === sent.dueFor ? sent : { ...sent, isDue: true, dueFor }
+    }
+    if (resumed.size !== undefined) {
+      context.log.warn({ output: context.name, source: address, ...resumed.size }, lostDataText)
+      this.countGap(resumed.size.noLongerStored)
+    }
+    return { progress: resumed.progress, isGone: true }
+  }
+}

@@ -1,0 +1,52 @@
+// Settings of V8 for a process that only runs a broker. The library leaves them to its host program.
+
+import { readdirSync } from 'node:fs'
+import { availableParallelism, getPriority, setPriority } from 'node:os'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
+import { attempt } from '../../util/attempt.ts'
+import { freeChunksEarly } from '../net/chunks.ts'
+import { garbageCollector } from './process.ts'
+
+/** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timer */
+export function tuneForClients(hasOutputs: boolean): () => void {
+  // Helper threads free chunks too late for their memory to be reused.
+  setFlagsFromString('--no-concurrent-array-buffer-sweeping')
+  freeChunksEarly(garbageCollector('young'))
+  if (availableParallelism() === 1) {
+    setFlagsFromString('--no-parallel-scavenge')
+    if (process.platform === 'linux') attempt(lowerHelperPriority)
+  }
+  // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
+  return hasOutputs ? () => {} : adaptYoungGeneration()
+}
+
+/** On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. */
+function lowerHelperPriority(): void {
+  if (/v8[-_]pool[-_]size/.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
+  // They have no names in Node.js 20. It creates them first, after the main thread and one for their timers.
+  const threads = readdirSync('/proc/self/task')
+    .map(Number)
+    .sort((a, b) => a - b)
+  if (threads[0] !== process.pid) return
+  for (const thread of threads.slice(2, 6)) setPriority(thread, Math.min(19, getPriority() + 10))
+}
+
+const maxYoungBytes = 3 * 1024 * 1024
+const promotion = { bytes: 2 * 1024 * 1024, withinMs: 100 }
+
+/** Lets the young generation grow to 4 MiB while many objects outlive it, such as briefly queued messages. V8 shrinks it when idle. */
+function adaptYoungGeneration(): () => void {
+  let lastOldBytes = Infinity
+  let isGrowing = false
+  const timer = setInterval(() => {
+    const spaces = getHeapSpaceStatistics()
+    const [young, old] = ['new_space', 'old_space'].map((name) => spaces.find((one) => one.space_name === name))
+    if (!young || !old) return
+    const isSmall = young.space_used_size + young.space_available_size < maxYoungBytes
+    const grows = isSmall && old.space_used_size - lastOldBytes > promotion.bytes
+    if (grows !== isGrowing) setFlagsFromString(`--semi-space-growth-factor=${grows ? 2 : 1}`)
+    isGrowing = grows
+    lastOldBytes = old.space_used_size
+  }, promotion.withinMs).unref()
+  return () => clearInterval(timer)
+}

@@ -1,0 +1,116 @@
+import { readFileSync } from 'node:fs'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { attempt } from '../../util/attempt.ts'
+
+/** Bytes of heap in use. */
+export function heapBytes(): number {
+  // `process.memoryUsage()` opens a file, and so throws when there are no descriptors left.
+  return getHeapStatistics().used_heap_size
+}
+
+/** From this number of sessions on, a start leaves so much garbage that collecting it is worth a pause. */
+const manySessions = 10_000
+
+/** Frees the garbage of a start with many sessions. V8 would keep it until there is load. */
+export async function freeAfterRestore(sessions: number): Promise<void> {
+  if (sessions >= manySessions) await freeMemory()
+}
+
+/** With these options the operator decides about the compilers, which may not be able to run at all. */
+const compilerOption =
+  /--(no[-_]?)?(opt|turbofan|maglev|sparkplug|jitless|lite[-_]mode|max[-_]opt\w*|disable[-_]opt\w*)\b/
+/** Whether Maglev is on depends on the version and the platform, so it is left alone. */
+const compilers = ['turbofan', 'sparkplug']
+
+/**
+ * Turns V8's compilers of machine code off or on. While modules are loaded, they compile code that never runs again,
+ * which takes time and memory.
+ */
+export function useCompilers(isOn: boolean): void {
+  if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
+  for (const name of compilers) setFlagsFromString(isOn ? `--${name}` : `--no-${name}`)
+}
+
+/**
+ * Lets V8's young generation grow while a start reads its state, because a small one copies long-lived objects in many
+ * collections. @returns a function that shrinks it again
+ */
+export function growYoungGeneration(): () => Promise<void> {
+  setFlagsFromString('--semi-space-growth-factor=2')
+  return () => {
+    setFlagsFromString('--semi-space-growth-factor=1')
+    adjustHeadroom()
+    return freeMemory()
+  }
+}
+
+const minHeadroomBytes = 32 * 1024 * 1024
+
+/**
+ * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
+ * that, so under load it would collect several times a second. Large heaps keep V8's own rule.
+ */
+export function keepHeapHeadroom(): void {
+  setInterval(adjustHeadroom, 1000).unref()
+}
+
+function adjustHeadroom(): void {
+  const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
+  setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
+}
+
+/** Collects garbage and, unlike the function `gc`, makes the young generation small. Blocks: 0.1 s for 100,000 sessions. */
+async function freeMemory(): Promise<void> {
+  const { Session } = await import('node:inspector/promises')
+  const session = new Session()
+  session.connect()
+  await session.post('HeapProfiler.collectGarbage')
+  session.disconnect()
+}
+
+let gc: ((options?: { type: 'minor' }) => void) | undefined
+
+/** @returns a function that collects garbage synchronously, in the whole heap or in its young generation */
+export function garbageCollector(part: 'all' | 'young' = 'all'): () => void {
+  setFlagsFromString('--expose-gc')
+  const collect = (gc ??= runInNewContext('gc') as NonNullable<typeof gc>)
+  setFlagsFromString('--no-expose-gc')
+  return part === 'all' ? () => collect() : () => collect({ type: 'minor' })
+}
+
+/** File descriptors for the store, reloads, links and the log. */
+const reserve = 512
+
+let fileLimit: number | undefined
+
+/** Most sockets of clients at the same time: the limit of open files, less a reserve. */
+export function maxSockets(): number {
+  return maxFiles() - Math.min(reserve, Math.floor(maxFiles() / 2))
+}
+
+/** The limit of open files; Infinity if there is none, or it is not known. */
+export function maxFiles(): number {
+  return (fileLimit ??= readFileLimit())
+}
+
+function readFileLimit(): number {
+  const limit = fileLimitOfLinux() ?? reportedFileLimit()
+  return typeof limit === 'number' ? limit : Infinity
+}
+
+/** A report needs 1 MB of memory, so Linux is asked directly. */
+function fileLimitOfLinux(): number | undefined {
+  const limits = attempt(() => readFileSync('/proc/self/limits', 'latin1')) ?? ''
+  const soft = /^Max open files +(\d+)/m.exec(limits)?.[1]
+  return soft === undefined ? undefined : Number(soft)
+}
+
+function reportedFileLimit(): number | 'unlimited' | undefined {
+  // Without this, the report resolves the host names of all peers.
+  Object.assign(process.report, { excludeNetwork: true })
+  const { userLimits } = process.report.getReport() as unknown as {
+    userLimits?: { open_files: { soft: number | 'unlimited' } }
+  }
+  return userLimits?.open_files.soft
+}

@@ -1,0 +1,315 @@
+// Only the node that a Sparkplug message arrives at sees it in order with its birth. So that node writes the names and types into the
+// sender note, which stays with the message in buffers, streams and dead letters, and on other nodes.
+
+import type { BrokerServices } from '../broker-services.ts'
+import type { Peer, PeerSession } from '../connections/peer.ts'
+import type { AckSender } from '../connections/ack-gate.ts'
+import { sparkplugFormat } from '../formats/formats.ts'
+import type { EdgeNode } from '../formats/sparkplug/edge-nodes.ts'
+import { birthTopic, certificateTopic, parseSparkplugTopic, type SparkplugTopic } from '../formats/sparkplug/topic.ts'
+import { Message } from '../message/message.ts'
+import { allOutputs, birthNoteOf, parseSenderNote, withBirthNote } from '../message/sender-note.ts'
+import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '../message/topic.ts'
+import { defaultOwner, publishingOwner, relayedOwner } from '../retain/owners.ts'
+import { BirthStore } from './birth-store.ts'
+import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
+import type { Senders } from '../destinations/output/senders.ts'
+
+interface BirthParts extends Pick<
+  BrokerServices,
+  'store' | 'sessions' | 'memory' | 'formats' | 'cluster' | 'retained' | 'topics' | 'hooks' | 'clock' | 'gate'
+> {
+  readonly senders: Senders
+  readonly publish: (certificate: Message) => void
+  readonly hasEarlierRelease: () => boolean
+}
+
+/** Where the births of an edge node have come from. */
+interface BirthSource {
+  /** Undefined: a bridge, an output or the operator. */
+  readonly connection: WeakRef<Peer> | undefined
+  readonly session: WeakRef<PeerSession> | undefined
+  /** `BirthSender.session`, for a birth from before the start. */
+  readonly storedSession: number | undefined
+  readonly client: string | undefined
+  /** That of the certificate of its NBIRTH. It changes when any node gets another one. */
+  readonly stamp: string | undefined
+}
+
+const moved = 'the edge node has used another connection since its birth, and must send it again'
+const outOfOrder = 'was retained, delayed or replayed'
+const outOfOrderNote = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
+
+// These only delay the later acknowledgements of a client. On a full disk, that of a birth goes on waiting.
+const afterBirth: AckSender<Peer> = () => {}
+const afterPosition: AckSender<Peer> = Object.assign(() => {}, { refuse: () => {} })
+
+/** Names the metrics of Sparkplug messages, and publishes the certificates of births. */
+export class SparkplugBirths {
+  /** `formats` has an entry for Sparkplug. */
+  isOn = false
+  readonly #parts: BirthParts
+  readonly #store: BirthStore
+  readonly #bridged: BridgedBirths
+  readonly #sources = new WeakMap<EdgeNode, BirthSource>()
+  readonly #late = new WeakSet<Message>()
+  readonly #duplicates = new WeakSet<Message>()
+
+  constructor(parts: BirthParts) {
+    this.#parts = parts
+    this.#store = new BirthStore(parts, (edge) => this.#connectionOf(edge)?.state === 'connected')
+    this.#bridged = new BridgedBirths(parts, this.#store.edges)
+    this.#store.restore((edge, { client, session }) => this.#setSource(edge, undefined, client, session))
+    if (!parts.cluster.alone) this.#removeAll()
+    this.configure()
+  }
+
+  /** Call it after a change of the formats. */
+  configure(): void {
+    const { formats } = this.#parts
+    this.isOn = formats.rules.some(({ format }) => format === sparkplugFormat)
+    this.#parts.senders.births = this.isOn ? this : undefined
+    const { edges } = this.#store
+    for (const edge of edges.all.values()) if (!formats.coversEdge(edge.name)) edges.remove(edge)
+    this.#bridged.keepOnly((edge) => formats.coversEdge(edge))
+  }
+
+  /** Call it once for each message that is published on this node, before its record begins. */
+  note(message: Message): void {
+    const topic = this.#topicOf(message.topic)
+    const { retain, sender } = message
+    if (topic === undefined || (retain && (message.payloadLength === 0 || sender?.[0] === allOutputs))) return
+    if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
+    // An output has copied it with its names.
+    if (birthNoteOf(sender) !== undefined && topic.kind !== 'BIRTH') return
+    const origin = (message.publisher as PeerSession | undefined)?.connection
+    // That of a bridge is no peer.
+    const connection = origin?.state === undefined ? undefined : origin
+    const isLate = this.#late.has(message) || (retain && origin === undefined)
+    let note: string | undefined = outOfOrderNote
+    if (!isLate || topic.kind === 'DEATH') note = this.#follow(message, topic, connection)
+    else if (retain || topic.kind === 'BIRTH') this.#store.edges.miss(topic, outOfOrder)
+    this.#awaitStore(message.qos > 0 ? connection : undefined)
+    if (note === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
+    // An earlier release would not recognise the name of the bridge, and would send the message back.
+    if (connection === undefined && parseSenderNote(sender).output !== '' && this.#parts.hasEarlierRelease()) return
+    message.sender = withBirthNote(sender, note)
+  }
+
+  /** The message is about to be published, but was sent earlier. */
+  markLate(message: Message): void {
+    if (this.isOn) this.#late.add(message)
+  }
+
+  /** The message is about to be published, and has the DUP flag. */
+  markDuplicate(message: Message): void {
+    if (this.isOn) this.#duplicates.add(message)
+  }
+
+  /**
+   * Call it before the first message of a bridge's connection.
+   * @param kept the local filters for which the remote broker has kept messages, and goes on keeping them
+   * @param left the last result of `bridgeClosed`, on any node. It must not be used again
+   */
+  bridgeConnected(client: string, kept: readonly string[], left: LeftBirths | undefined): void {
+    const own = this.#edgesOf(client)
+    const continues = (edge: string, device: string): boolean => {
+      const topic = birthTopic({ edge, device, kind: 'BIRTH' })
+      return kept.some((filter) => topicMatches(filter, topic))
+    }
+    if (!this.#parts.cluster.alone) {
+      this.#bridged.leave(client, own)
+      if (left && this.isOn) this.#bridged.resume(client, left, continues)
+    } else
+      for (const edge of own) {
+        this.#store.edges.doubt(
+          edge,
+          'its bridge may have missed a newer birth',
+          ({ qos }, device) => qos === 0 || !continues(edge.name, device),
+        )
+        edge.interrupt(this.#parts.clock.wall(), true)
+      }
+  }
+
+  /** @returns what the state of the bridge must keep for `bridgeConnected` */
+  bridgeClosed(client: string): LeftBirths | undefined {
+    if (!this.isOn || this.#parts.cluster.alone) return undefined
+    const left = this.#bridged.leave(client, this.#edgesOf(client))
+    // An earlier release would run the bridge without deleting it.
+    return this.#parts.hasEarlierRelease() ? undefined : left
+  }
+
+  /** A message is not published now. @param from undefined: a producer inside the broker */
+  withheld(from: Peer | undefined, name: Topic): void {
+    const topic = this.isOn ? this.#topicOf(name) : undefined
+    const edge = topic && this.#store.edges.all.get(topic.edge)
+    // A bridge tries the same message many times, which must not excuse as many missing numbers.
+    if (edge && (from === undefined ? topic.kind === 'BIRTH' : this.#speaksFor(from, edge, name)))
+      this.#store.edges.miss(topic, 'was refused or delayed')
+    this.#awaitStore(from)
+  }
+
+  /** A packet was too large to be read, so it may have been any birth of its client. */
+  unread(from: Peer): void {
+    if (!this.isOn || from.session === undefined) return
+    for (const edge of this.#store.of(from.session.owner))
+      if (this.#sources.get(edge)?.client === from.clientId)
+        this.#store.edges.doubt(edge, 'its client has sent a packet that was too large, which may have been a birth')
+  }
+
+  #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined): string | undefined {
+    const { cluster, store, sessions, clock } = this.#parts
+    const { edges } = this.#store
+    const { qos, retain } = message
+    const transport = { qos, retain, isDuplicate: this.#duplicates.has(message), arrivalMs: clock.wall() }
+    const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
+    const before = edges.all.get(topic.edge)
+    if (before && topic.kind !== 'DEATH' && this.#mayHaveMissed(before, topic, connection, client)) {
+      if (topic.kind === 'CMD') return JSON.stringify(moved)
+      this.#reconnected(before, connection)
+    }
+    if (topic.kind !== 'BIRTH') {
+      const note = edges.follow(topic, message.payload(), '', transport)
+      if (before && before.bytes > 0) this.#store.advanced(before)
+      return note
+    }
+    const owner =
+      publishingOwner(message) ??
+      relayedOwner(message, sessions.quotas.verifiesUsers) ??
+      defaultOwner(message.topic.name)
+    edges.follow(topic, message.payload(), owner, transport)
+    this.#certify(message)
+    const edge = edges.all.get(topic.edge)
+    if (edge === undefined) return undefined
+    if (edge.owner !== owner) return void this.#store.advanced(edge)
+    this.#setSource(edge, connection, client)
+    // With QoS 0 or other nodes, a newer birth can go unnoticed while this node is down.
+    if (message.qos > 0 && cluster.alone && store.hasDisk && !store.full)
+      this.#store.save(edge, topic.device, message.payload(), { client, session: connection?.session?.number })
+    this.#store.advanced(edge)
+    return undefined
+  }
+
+  /**
+   * Holds the next acknowledgement until the changes are stored. Otherwise a crash could lose an acknowledged birth, leave the one before
+   * it in use, or cause a gap. A bridge waits for all records by itself.
+   */
+  #awaitStore(from: Peer | undefined): void {
+    const { gate, store } = this.#parts
+    const { changed } = this.#store
+    if (from && changed.birth > 0) gate.sendWhenDurable(from, store.sync(), afterBirth, 0, 0, store.highestDurability)
+    else if (from && changed.position > 0) gate.sendWhenDurable(from, changed.position, afterPosition)
+    changed.birth = changed.position = 0
+  }
+
+  #setSource(edge: EdgeNode, connection: Peer | undefined, client: string | undefined, storedSession?: number): void {
+    this.#sources.set(edge, {
+      connection: connection && new WeakRef(connection),
+      session: connection?.session && new WeakRef(connection.session),
+      storedSession,
+      client,
+      stamp: this.#stampOf(edge),
+    })
+  }
+
+  #edgesOf(client: string): EdgeNode[] {
+    return [...this.#store.edges.all.values()].filter((edge) => this.#sources.get(edge)?.client === client)
+  }
+
+  /** Whether the sender may have dropped a newer birth, or sent it to another node. While one connection lasts, all births come through it. */
+  #mayHaveMissed(edge: EdgeNode, { kind }: SparkplugTopic, connection: Peer | undefined, client?: string): boolean {
+    const source = this.#sources.get(edge)!
+    const own = this.#connectionOf(edge)
+    if (kind !== 'CMD' && (connection ?? source.connection) !== undefined)
+      return own === undefined || own !== connection
+    if (kind !== 'CMD' && client !== source.client) return true
+    if ((source.connection ?? source.storedSession) !== undefined && own?.state !== 'connected') return true
+    return !this.#parts.cluster.alone && source.stamp !== this.#stampOf(edge)
+  }
+
+  /**
+   * A client that resumes its session repeats the births with QoS 1 or 2 that have not arrived, unless it has dropped them. If the session
+   * has stayed here, it has sent none to another node, unless that could not reach this one.
+   */
+  #reconnected(edge: EdgeNode, connection: Peer | undefined): void {
+    const { cluster, retained } = this.#parts
+    const { edges } = this.#store
+    const source = this.#sources.get(edge)!
+    const session = connection?.session
+    if (connection === undefined || session === undefined) return edges.doubt(edge, moved)
+    const hasStayed = source.storedSession
+      ? source.storedSession === session.number
+      : source.session?.deref() === session
+    if (!hasStayed || !(cluster.alone || cluster.retained.hasAllOf(0))) return edges.doubt(edge, moved)
+    const kept = new Set<object>()
+    for (const [device, birth] of edge.births) {
+      const isLatest = cluster.alone || certifiedBirth(retained, edge.name, device, birth.hash) !== undefined
+      if (!isLatest && device === '') return edges.doubt(edge, moved)
+      if (isLatest && birth.qos > 0) kept.add(birth)
+    }
+    edges.doubt(edge, moved, (birth) => !kept.has(birth))
+    edge.interrupt(this.#parts.clock.wall(), connection.bridge === true)
+    this.#setSource(edge, connection, connection.clientId)
+  }
+
+  #stampOf(edge: EdgeNode): string | undefined {
+    const stamp = this.#parts.retained.stampOf(certificateTopic(edge.name))
+    return stamp && `${stamp.ms} ${stamp.count} ${stamp.node}`
+  }
+
+  /** Sparkplug 3.0, 10.1.4: an aware server retains each NBIRTH and DBIRTH under a topic of its own. */
+  #certify(birth: Message): void {
+    const { topics, retained, publish } = this.#parts
+    const name = certificateTopic(birth.topic.name)
+    if (Buffer.byteLength(name) > maxTopicBytes || levelsOf(name) > maxLevels) return
+    const retain = (payload: Uint8Array): void => {
+      const certificate = new Message(
+        topics.named(name),
+        0,
+        true,
+        payload,
+        0,
+        payload.length,
+        undefined,
+        birth.expiresAtMs,
+        birth.publisher,
+      )
+      certificate.sender = birth.sender
+      publish(certificate.keep())
+    }
+    retain(birth.payload())
+    // Without room for it, the earlier one must not stay.
+    const kept = retained.get(name)
+    if (kept && Buffer.compare(kept.payload(), birth.payload()) !== 0) retain(new Uint8Array())
+  }
+
+  /** A client without the permission must not end the births of others. */
+  #speaksFor(from: Peer, edge: EdgeNode, topic: Topic): boolean {
+    const session = from.session!
+    if (session.owner === edge.owner && from.clientId === this.#sources.get(edge)?.client) return true
+    return this.#parts.hooks.authorizePublish === undefined && session.mayPublish(topic)
+  }
+
+  #connectionOf(edge: EdgeNode): Peer | undefined {
+    return this.#sources.get(edge)?.connection?.deref()
+  }
+
+  /**
+   * Whatever its format: a filter may cover only some messages of an edge node, but all count in its sequence. It also restores
+   * the births that a bridge has brought along.
+   */
+  #topicOf({ name }: Topic): SparkplugTopic | undefined {
+    const topic = name.includes('spBv1.0/') ? parseSparkplugTopic(name) : undefined
+    const bridge = topic && this.#bridged.take(topic.edge)
+    const resumed = bridge && this.#store.edges.all.get(topic.edge)
+    if (resumed) {
+      this.#setSource(resumed, undefined, bridge)
+      resumed.interrupt(this.#parts.clock.wall(), true)
+    }
+    return topic
+  }
+
+  #removeAll(): void {
+    for (const edge of this.#store.edges.all.values()) this.#store.edges.remove(edge)
+  }
+}
