@@ -100,8 +100,8 @@ export class Channels implements ClusterModule {
     let left = nodes.length
     if (left === 0) then()
     for (const node of nodes)
-      this.#forwarding.fence(node, 'sent', (isFenced) => {
-        if (isFenced && --left === 0) then()
+      this.#forwarding.barrier(node, 'sent', (hasPassed) => {
+        if (hasPassed && --left === 0) then()
       })
   }
 }

@@ -422,7 +422,7 @@ export class ClusterNode implements Cluster {
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
       keepsRemoved: (other) => this.#missedMoves.isFrom(other),
       deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
-      fenceLsn: () => Math.max(this.persistedTables.fenceLsn, this.handover.exportedAt),
+      barrierLsn: () => Math.max(this.persistedTables.barrierLsn, this.handover.exportedAt),
       exportedAt: () => this.handover.exportedAt,
       subscriptions: this.#remoteSubscriptions,
     })
@@ -569,7 +569,7 @@ export class ClusterNode implements Cluster {
     this.gossip.whenConfirmed(this.reachable(), confirmMs, (confirmed) => {
       if (!confirmed) return then(false)
       this.retained.departures.add(this.node)
-      this.handover.fenceAll((fenced) => (fenced ? this.#whenAllDurable(() => then(true)) : then(false)))
+      this.handover.barrierToAll((hasPassed) => (hasPassed ? this.#whenAllDurable(() => then(true)) : then(false)))
     })
   }
 

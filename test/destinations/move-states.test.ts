@@ -3,12 +3,17 @@ import { arrivalTransitions, departureTransitions } from '../../src/destinations
 import { StateMachine } from '../../src/util/state-machine.ts'
 
 test.each([
-  ['a departure deletes its copy only after its decision', departureTransitions, 'holding settled fenced next', 'done'],
+  [
+    'a departure deletes its copy only after its decision',
+    departureTransitions,
+    'holding settled barrierPassed next',
+    'done',
+  ],
   ['a departure detaches its consumers once', departureTransitions, 'holding settled', 'holding'],
-  ['an arrival takes no batch before the cut', arrivalTransitions, 'fenced', 'batch'],
-  ['an arrival serves only a durable copy', arrivalTransitions, 'fenced cut fenced batch end', 'commit'],
+  ['an arrival takes no batch before the cut', arrivalTransitions, 'barrierPassed', 'batch'],
+  ['an arrival serves only a durable copy', arrivalTransitions, 'barrierPassed cut barrierPassed batch end', 'commit'],
   ['an aborted arrival is not resumed', arrivalTransitions, 'restored abort', 'resumed'],
-  ['a frame cannot name a member of Object', arrivalTransitions, 'fenced', 'constructor'],
+  ['a frame cannot name a member of Object', arrivalTransitions, 'barrierPassed', 'constructor'],
 ])('%s', (_, transitions, events, wrong) => {
   const machine = new StateMachine<string, string, string>(transitions, 'offered')
   for (const event of events.split(' ')) machine.advance(event)

@@ -13,15 +13,15 @@ export interface DelayedUnsubscribesParts {
   keepsRemoved(node: NodeId): boolean
   /** Applies a value of a node's table. */
   change(node: NodeId, key: string, value: number): void
-  /** Starts the fence `id` of a node. */
-  fence(node: NodeId, id: number): void
+  /** Starts the barrier `id` of a node. */
+  barrier(node: NodeId, id: number): void
 }
 
 interface DelayedChanges {
   /** New values by key, in the order in which they are due. */
   readonly keys: Map<string, { readonly value: number; readonly dueMs: number }>
-  /** Fences of the node. They include messages that are sent because of the old values, so they wait for these changes. */
-  fences: { readonly id: number; readonly dueMs: number }[]
+  /** Barriers of the node. They include messages that are sent because of the old values, so they wait for these changes. */
+  barriers: { readonly id: number; readonly dueMs: number }[]
 }
 
 /**
@@ -37,8 +37,8 @@ interface DelayedChanges {
  */
 export class DelayedUnsubscribes {
   readonly #parts: DelayedUnsubscribesParts
-  /** Fences that wait until `keepsRemoved` is false. */
-  readonly #heldFences = new Map<NodeId, number[]>()
+  /** Barriers that wait until `keepsRemoved` is false. */
+  readonly #heldBarriers = new Map<NodeId, number[]>()
   readonly #linkedMs = new Map<NodeId, number>()
   readonly #delayed = new Map<NodeId, DelayedChanges>()
 
@@ -50,11 +50,11 @@ export class DelayedUnsubscribes {
     this.#linkedMs.set(node, this.#parts.now())
   }
 
-  /** The node repeats its fences on the next link. */
+  /** The node repeats its barriers on the next link. */
   unlinked(node: NodeId): void {
-    this.#heldFences.delete(node)
+    this.#heldBarriers.delete(node)
     const delayed = this.#delayed.get(node)
-    if (delayed) delayed.fences = []
+    if (delayed) delayed.barriers = []
   }
 
   /** Delays a change if necessary. False: apply it now. */
@@ -68,7 +68,7 @@ export class DelayedUnsubscribes {
     if (known === undefined && !(isPersistent(key, before) && this.mayMissMoves(node))) return false
     const change = { value, dueMs: known?.dueMs ?? this.#parts.now() + delayMs }
     if (delayed) delayed.keys.set(key, change)
-    else this.#delayed.set(node, { keys: new Map([[key, change]]), fences: [] })
+    else this.#delayed.set(node, { keys: new Map([[key, change]]), barriers: [] })
     return true
   }
 
@@ -77,14 +77,14 @@ export class DelayedUnsubscribes {
     return this.#parts.now() - (this.#linkedMs.get(node) ?? -Infinity) < delayMs || !this.#parts.isLinkedToAll()
   }
 
-  /** Starts a fence of a node, after the delayed changes. */
-  fence(node: NodeId, id: number): void {
+  /** Starts a barrier of a node, after the delayed changes. */
+  barrier(node: NodeId, id: number): void {
     const delayed = this.#delayed.get(node)
-    const held = this.#heldFences.get(node)
+    const held = this.#heldBarriers.get(node)
     if (held) held.push(id)
-    else if (this.#parts.keepsRemoved(node)) this.#heldFences.set(node, [id])
-    else if (delayed) delayed.fences.push({ id, dueMs: this.#parts.now() + delayMs })
-    else this.#parts.fence(node, id)
+    else if (this.#parts.keepsRemoved(node)) this.#heldBarriers.set(node, [id])
+    else if (delayed) delayed.barriers.push({ id, dueMs: this.#parts.now() + delayMs })
+    else this.#parts.barrier(node, id)
   }
 
   /** The node was evicted: applies its changes now. */
@@ -94,10 +94,10 @@ export class DelayedUnsubscribes {
   }
 
   tick(): void {
-    for (const [node, ids] of this.#heldFences) {
+    for (const [node, ids] of this.#heldBarriers) {
       if (this.#parts.keepsRemoved(node)) continue
-      this.#heldFences.delete(node)
-      for (const id of ids) this.fence(node, id)
+      this.#heldBarriers.delete(node)
+      for (const id of ids) this.barrier(node, id)
     }
     for (const node of [...this.#delayed.keys()]) this.#apply(node, this.#parts.now())
   }
@@ -105,15 +105,15 @@ export class DelayedUnsubscribes {
   #apply(node: NodeId, nowMs: number): void {
     const delayed = this.#delayed.get(node)
     if (delayed === undefined) return
-    const { keys, fences } = delayed
+    const { keys, barriers } = delayed
     for (const [key, { value, dueMs }] of keys) {
       if (dueMs > nowMs) break
       keys.delete(key)
       this.#parts.change(node, key, value)
     }
     if (keys.size === 0) this.#delayed.delete(node)
-    while (fences.length > 0 && (keys.size === 0 || fences[0]!.dueMs <= nowMs))
-      this.#parts.fence(node, fences.shift()!.id)
+    while (barriers.length > 0 && (keys.size === 0 || barriers[0]!.dueMs <= nowMs))
+      this.#parts.barrier(node, barriers.shift()!.id)
   }
 }
 

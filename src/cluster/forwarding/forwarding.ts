@@ -13,7 +13,7 @@ import { type Durability, type Lsn, type RecoveredSession, type Store } from '..
 import type { ReservedAhead } from '../../store/reservations.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, parseRowKey } from '../tables.ts'
-import type { FenceExtent, FenceListener, LastReceived } from '../handover/snapshot-frame.ts'
+import type { BarrierExtent, BarrierListener, LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability, movedSessions } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { hasAwaiting, hasOthers, isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
@@ -27,7 +27,7 @@ import { UnservedMessages } from './unserved.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
-export interface ForwardingParts extends Pick<NodeQueueContext, 'fenceLsn' | 'exportedAt'> {
+export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | 'exportedAt'> {
   readonly peers: Peers
   readonly clock: Clock
   readonly store: Store
@@ -62,7 +62,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly settings: NodeQueueContext['settings']
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly exportedAt: NodeQueueContext['exportedAt']
-  readonly fenceLsn: () => Lsn
+  readonly barrierLsn: () => Lsn
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly entryPages = new QueueEntryPages()
@@ -90,8 +90,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
   /** The shared subscriptions of the current message, by the node that was selected for them. */
   readonly #groupsByNode = new Map<NodeQueue, SelectedGroups>()
-  readonly #fences = new Map<number, { readonly node: NodeId; readonly then: FenceListener }>()
-  #nextFence = 1
+  readonly #barriers = new Map<number, { readonly node: NodeId; readonly then: BarrierListener }>()
+  #nextBarrier = 1
   #serial: number
   #expireAtMs = 0
   readonly #stopTicking: () => void
@@ -111,7 +111,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       isLinkedToAll: parts.isLinkedToAll,
       keepsRemoved: parts.keepsRemoved,
       change: (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
-      fence: (node, id) => this.queueTo(node).fence(id),
+      barrier: (node, id) => this.queueTo(node).barrier(id),
     })
     this.#unserved = new UnservedMessages(this, {
       reroute: this.#reroute.bind(this),
@@ -119,7 +119,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       lost: () => void this.unserved++,
     })
     this.#clock = clock
-    this.fenceLsn = parts.fenceLsn
+    this.barrierLsn = parts.barrierLsn
     this.exportedAt = parts.exportedAt
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
@@ -236,11 +236,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Calls `then` when everything that `node` has sent to this node is durable here. */
-  fence(node: NodeId, extent: FenceExtent, then: FenceListener): void {
-    const writer = this.peers.begin(node, FrameType.fence)
+  barrier(node: NodeId, extent: BarrierExtent, then: BarrierListener): void {
+    const writer = this.peers.begin(node, FrameType.barrier)
     if (writer === undefined) return then(false, 0)
-    const id = this.#nextFence++
-    this.#fences.set(id, { node, then })
+    const id = this.#nextBarrier++
+    this.#barriers.set(id, { node, then })
     writer.varint(id)
     writer.u8(extent === 'withdrawn' ? 0 : 1)
     if (extent === 'move') writer.u8(1)
@@ -465,16 +465,16 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.queueTo(node).linkUp()
     this.#ownFull.linked(node)
     // The answer contains the serial up to which everything was received. Earlier releases did not store it.
-    if (receiver.lastSerial === 0) this.fence(node, 'sent', () => {})
+    if (receiver.lastSerial === 0) this.barrier(node, 'sent', () => {})
   }
 
   unlinked(node: NodeId): void {
     this.#delayedUnsubscribes.unlinked(node)
     this.#queues.get(node)?.linkDown()
-    for (const [id, fence] of this.#fences) {
-      if (fence.node !== node) continue
-      this.#fences.delete(id)
-      fence.then(false, 0)
+    for (const [id, barrier] of this.#barriers) {
+      if (barrier.node !== node) continue
+      this.#barriers.delete(id)
+      barrier.then(false, 0)
     }
   }
 
@@ -501,22 +501,22 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
         return this.#subscriptions.full.read(this.queueTo(from), reader)
       case FrameType.stalled:
         return this.queueTo(from).setStalled(reader.u8() === 1)
-      case FrameType.fence: {
+      case FrameType.barrier: {
         const id = reader.varint()
         const isOfSent = reader.u8() === 1
-        return isOfSent ? this.queueTo(from).fence(id, reader.left > 0) : this.#delayedUnsubscribes.fence(from, id)
+        return isOfSent ? this.queueTo(from).barrier(id, reader.left > 0) : this.#delayedUnsubscribes.barrier(from, id)
       }
-      case FrameType.fenced:
-        return this.#onFenced(from, reader.varint(), reader.varint())
+      case FrameType.barrierPassed:
+        return this.#onBarrierPassed(from, reader.varint(), reader.varint())
     }
   }
 
-  #onFenced(from: NodeId, id: number, serial: number): void {
-    const fence = this.#fences.get(id)
-    if (fence?.node !== from) throw new WireError('an answer to an unknown fence')
-    this.#fences.delete(id)
+  #onBarrierPassed(from: NodeId, id: number, serial: number): void {
+    const barrier = this.#barriers.get(id)
+    if (barrier?.node !== from) throw new WireError('an answer to an unknown barrier')
+    this.#barriers.delete(id)
     this.#receiverOf(from).receivedUpTo(serial)
-    fence.then(true, serial)
+    barrier.then(true, serial)
   }
 
   #receiverOf(node: NodeId): ForwardReceiver {

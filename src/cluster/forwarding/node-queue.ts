@@ -20,8 +20,8 @@ export interface NodeQueueContext extends OutboxContext {
   readonly incarnation: number
   /** The serial of the last message that was published here. */
   readonly serial: number
-  /** The lsn of the last record that must be durable before a fence is answered. */
-  readonly fenceLsn: () => Lsn
+  /** The lsn of the last record that must be durable before a barrier is answered. */
+  readonly barrierLsn: () => Lsn
   /** See `SessionExporter.exportedAt`. */
   readonly exportedAt: () => Lsn
   readonly settings: HandoffLimits & { readonly handoffAfterMs: number }
@@ -31,12 +31,12 @@ export interface NodeQueueContext extends OutboxContext {
   keepsForNode(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, wasSent: boolean): boolean
 }
 
-/** A fence that the other node has started: answered when all of `ends` are acknowledged. */
-interface PendingFence {
+/** A barrier that the other node has started: answered when all of `ends` are acknowledged. */
+interface PendingBarrier {
   readonly id: number
   readonly serial: number
-  readonly fenceLsn: Lsn
-  /** Replaces `fenceLsn` while the store is stalled, which must not block moves between other nodes. */
+  readonly barrierLsn: Lsn
+  /** Replaces `barrierLsn` while the store is stalled, which must not block moves between other nodes. */
   readonly stalledLsn: Lsn
   readonly ends: readonly (readonly [stream: OutgoingStream, next: number])[]
 }
@@ -93,7 +93,7 @@ export class NodeQueue implements StreamLink {
   /** Publishers that have sent a QoS 0 message while the link was congested, and when their pause ends. */
   readonly #paused: Connection<Session>[] = []
   #pauseEndMs = Infinity
-  readonly #fences: PendingFence[] = []
+  readonly #barriers: PendingBarrier[] = []
 
   /** @param recovered streams of earlier starts */
   constructor(node: NodeId, context: NodeQueueContext, recovered: readonly RecoveredSession[] = []) {
@@ -300,8 +300,8 @@ export class NodeQueue implements StreamLink {
 
   linkDown(): void {
     this.#frames = undefined
-    // The node repeats its fences on the next link.
-    this.#fences.length = 0
+    // The node repeats its barriers on the next link.
+    this.#barriers.length = 0
     this.#unlinkedMs = this.#context.now()
     this.#updateReachable()
   }
@@ -365,14 +365,14 @@ export class NodeQueue implements StreamLink {
   /**
    * Answers the node when all messages that are queued now are acknowledged. It also relies on this node's copy of its table, so that
    * must be durable before.
-   * @param isForMove see `FenceExtent`
+   * @param isForMove see `BarrierExtent`
    */
-  fence(id: number, isForMove = false): void {
+  barrier(id: number, isForMove = false): void {
     const { serial } = this.#context
-    const fenceLsn = this.#context.fenceLsn()
-    const stalledLsn = isForMove ? this.#context.exportedAt() : fenceLsn
+    const barrierLsn = this.#context.barrierLsn()
+    const stalledLsn = isForMove ? this.#context.exportedAt() : barrierLsn
     const ends = this.streams.map((stream) => [stream, stream.outbox.next] as const)
-    this.#fences.push({ id, serial, fenceLsn, stalledLsn, ends })
+    this.#barriers.push({ id, serial, barrierLsn, stalledLsn, ends })
     this.#update()
   }
 
@@ -412,7 +412,7 @@ export class NodeQueue implements StreamLink {
     return outbox.bytes - inFlightBytes
   }
 
-  /** After a change of the queue: ends empty streams, answers fences, and reads from publishers again. */
+  /** After a change of the queue: ends empty streams, answers barriers, and reads from publishers again. */
   #update(): void {
     const { store, broker } = this.#context
     this.#shares.release()
@@ -423,24 +423,24 @@ export class NodeQueue implements StreamLink {
       store.whenDurable(store.ended(ended.number), () => this.#ending.delete(ended))
     }
     if (store.stalled !== this.#reportedStall) this.#reportStall()
-    for (let at = 0; at < this.#fences.length;) {
-      if (this.#isReached(this.#fences[at]!)) this.#answer(this.#fences.splice(at, 1)[0]!)
+    for (let at = 0; at < this.#barriers.length;) {
+      if (this.#isReached(this.#barriers[at]!)) this.#answer(this.#barriers.splice(at, 1)[0]!)
       else if (store.stalled) at++
       else break
     }
     if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()
   }
 
-  #isReached({ fenceLsn, stalledLsn, ends }: PendingFence): boolean {
+  #isReached({ barrierLsn, stalledLsn, ends }: PendingBarrier): boolean {
     const { store } = this.#context
-    const lsn = store.stalled && skipsWaiting(store) ? stalledLsn : fenceLsn
+    const lsn = store.stalled && skipsWaiting(store) ? stalledLsn : barrierLsn
     const isStored = lsn < store.durable || lsn === 0
     return isStored && ends.every(([{ outbox }, next]) => outbox.head >= next)
   }
 
-  #answer({ id, serial }: PendingFence): void {
+  #answer({ id, serial }: PendingBarrier): void {
     const { peers } = this.#context
-    const writer = peers.begin(this.node, FrameType.fenced)
+    const writer = peers.begin(this.node, FrameType.barrierPassed)
     if (writer === undefined) return
     writer.varint(id)
     writer.varint(serial)

@@ -31,8 +31,8 @@ export class PersistedTables {
   readonly #unverified = new Map<NodeId, string[]>()
   /** Nodes whose table has changed since its version was stored. */
   readonly #changed = new Set<NodeId>()
-  /** The lsn of the last change. It must be durable before a fence is answered. */
-  fenceLsn: Lsn = 0
+  /** The lsn of the last change. It must be durable before a barrier is answered. */
+  barrierLsn: Lsn = 0
   /** Called before the claim of a session is removed from the store. */
   onClaimRemoved: (node: NodeId, key: string) => void = () => {}
 
@@ -86,7 +86,7 @@ export class PersistedTables {
     this.#nodes.add(node)
     this.#changed.add(node)
     if (persistent === 0 && key.startsWith(KeyKind.claim)) this.onClaimRemoved(node, key)
-    this.fenceLsn = persistent === 0 ? this.#values.delete(row) : this.#values.set(row, persistent)
+    this.barrierLsn = persistent === 0 ? this.#values.delete(row) : this.#values.set(row, persistent)
   }
 
   /** Call it with each commit. @param tableOf the current table of a node */
@@ -96,7 +96,7 @@ export class PersistedTables {
       // An incomplete table has no version yet.
       if (!table?.version) continue
       this.#changed.delete(node)
-      this.fenceLsn = this.#versions.set(node, { incarnation: table.incarnation, version: table.version })
+      this.barrierLsn = this.#versions.set(node, { incarnation: table.incarnation, version: table.version })
     }
   }
 

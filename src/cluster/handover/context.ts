@@ -12,7 +12,7 @@ import { type Epochs, isLater } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
 import { NoteTable } from './session-notes.ts'
 import type { ReceivedNote } from '../tables.ts'
-import type { FenceExtent } from './snapshot-frame.ts'
+import type { BarrierExtent } from './snapshot-frame.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
@@ -35,7 +35,7 @@ export interface HandoverParts extends Pick<
   readonly claims: SessionClaims
   readonly nodes: KnownNodes
   readonly gossip: Pick<Gossip, 'whenConfirmed' | 'own' | 'replica'>
-  readonly forwarding: Pick<Forwarding, 'fence' | 'nodes' | 'lastReceived' | 'serial'>
+  readonly forwarding: Pick<Forwarding, 'barrier' | 'nodes' | 'lastReceived' | 'serial'>
   readonly corrections: RetainedCorrections
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
@@ -265,14 +265,14 @@ export class HandoverContext {
   }
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */
-  fenceAll(extent: FenceExtent, then: (fenced: boolean) => void): void {
+  barrierToAll(extent: BarrierExtent, then: (hasPassed: boolean) => void): void {
     const nodes = [...this.parts.nodes.reachable()]
     let left = nodes.length
     let all = true
     if (left === 0) return then(true)
     for (const node of nodes)
-      this.parts.forwarding.fence(node, extent, (fenced) => {
-        all &&= fenced
+      this.parts.forwarding.barrier(node, extent, (hasPassed) => {
+        all &&= hasPassed
         if (--left === 0) then(all)
       })
   }

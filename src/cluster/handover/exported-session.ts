@@ -103,10 +103,10 @@ export class ExportedSession {
     this.pump()
   }
 
-  fenced(unreachable: readonly NodeId[], uninformed: readonly NodeId[]): void {
+  barrierPassed(unreachable: readonly NodeId[], uninformed: readonly NodeId[]): void {
     this.unreachable = unreachable
     this.uninformed = uninformed
-    this.state.advance('fenced')
+    this.state.advance('barrierPassed')
     this.pump()
   }
 
@@ -134,7 +134,7 @@ export class ExportedSession {
       else this.#next++
     }
     if (this.#queuesRetained && this.#queueRetained()) return
-    if (this.state.is('fenced')) this.#complete()
+    if (this.state.is('pastBarrier')) this.#complete()
   }
 
   /** Adds some retained messages to the queue, and continues in the next turn. False if none were left. */

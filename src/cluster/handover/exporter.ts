@@ -52,7 +52,7 @@ const heldClaimMs = 2 * confirmTimeoutMs
 export class SessionExporter {
   /** When an export last made progress. */
   progressMs = -Infinity
-  /** The lsn of the last note of an export. The receiver's fence waits for it, and so for all that the client has published here. */
+  /** The lsn of the last note of an export. The receiver's barrier waits for it, and so for all that the client has published here. */
   exportedAt: Lsn = 0
   readonly #context: HandoverContext
   readonly #effects: ExporterEffects
@@ -242,24 +242,24 @@ export class SessionExporter {
     exported.progress(progress)
     if (!exported.isPaused) this.progressMs = this.#context.now
     this.#context.exportWindow.resume()
-    if (confirmed && exported.state.is('sending')) this.fence(exported, uninformed)
+    if (confirmed && exported.state.is('sending')) this.startBarrier(exported, uninformed)
   }
 
   /**
    * Other nodes send new messages to the receiver: waits for those that they have sent to this node before.
    * @param uninformed nodes that may not do so yet
    */
-  fence(exported: ExportedSession, uninformed: readonly NodeId[]): void {
+  startBarrier(exported: ExportedSession, uninformed: readonly NodeId[]): void {
     if (!exported.isOffer && this.#context.parts.nodes.isAnyRedialled) return this.cancel(exported)
-    exported.state.advance('fence')
+    exported.state.advance('startBarrier')
     const unreachable = this.#context.unreachable()
-    const ended = (fenced: boolean): void => {
+    const ended = (hasPassed: boolean): void => {
       if (this.find(exported.to, exported.id) !== exported) return
-      if (!fenced || this.#cannotRecord(exported.session)) return this.cancel(exported)
-      exported.fenced(unreachable, [...new Set([...uninformed, ...this.#context.stalledNodes()])])
+      if (!hasPassed || this.#cannotRecord(exported.session)) return this.cancel(exported)
+      exported.barrierPassed(unreachable, [...new Set([...uninformed, ...this.#context.stalledNodes()])])
     }
-    this.#context.fenceAll(exported.isOffer ? 'sent' : 'move', (fenced) =>
-      fenced ? this.#context.parts.corrections.beforeMove(exported.session, () => ended(true)) : ended(false),
+    this.#context.barrierToAll(exported.isOffer ? 'sent' : 'move', (hasPassed) =>
+      hasPassed ? this.#context.parts.corrections.beforeMove(exported.session, () => ended(true)) : ended(false),
     )
   }
 

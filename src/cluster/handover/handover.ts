@@ -41,7 +41,7 @@ import { FrameType } from '../transport/wire.ts'
 //   3. The client gets CONNACK when the exporting node has deleted the session on disk (`released`). If that node does not answer,
 //      the client gets it all the same. The exporting node uses the session again only when it knows that the other one has no claim,
 //      and then with an epoch that is higher by more than a move (`resumedEpoch`).
-//   4. `complete` is sent when all live nodes send new messages to the importing node and their earlier ones have arrived (fence).
+//   4. `complete` is sent when all live nodes send new messages to the importing node and their earlier ones have arrived (barrier).
 //      Messages that arrive later are relayed (`LateMessageRelay`), and second copies are dropped (`DuplicateFilter`).
 //   5. A session has a filter as long as it may lack messages. For one without a filter, all relayed messages are second copies.
 //   6. A node that has missed a move sends to the old owner, and refuses the client, until it knows the new claim (`MissedMoves`).
@@ -54,8 +54,8 @@ import { FrameType } from '../transport/wire.ts'
 //                                   ◀── invite ──   only in a drain
 //   CONNECT ─────────────── sessionRequest ─────▶   disconnects the client; a clean start ends the session and gets `complete`
 //   informs all nodes          ◀── snapshot, heldIds, entry …
-//   all nodes informed ──────────── progress ───▶   fences all live nodes
-//   fences all live nodes      ◀── entry …, complete
+//   all nodes informed ──────────── progress ───▶   barrier to all live nodes
+//   barrier to all live nodes  ◀── entry …, complete
 //   session durable, claim known ── committed ──▶   deletes the session, relays late messages
 //   CONNACK                       ◀── released ──
 //
@@ -148,8 +148,8 @@ export class Handover implements ClusterModule {
   }
 
   /** Calls `then` when everything that the live nodes have sent to this one is stored here. */
-  fenceAll(then: (fenced: boolean) => void): void {
-    this.#context.fenceAll('withdrawn', then)
+  barrierToAll(then: (hasPassed: boolean) => void): void {
+    this.#context.barrierToAll('withdrawn', then)
   }
 
   restore(sessions: readonly RecoveredSession[]): void {

@@ -220,7 +220,7 @@ export class SessionImporter {
       pending.state.advance('informed')
       pending.progress.report()
       for (const node of live)
-        forwarding.fence(node, 'sent', (_, serial) => void (serial > 0 && directSince.set(node, serial)))
+        forwarding.barrier(node, 'sent', (_, serial) => void (serial > 0 && directSince.set(node, serial)))
     })
   }
 
@@ -256,14 +256,14 @@ export class SessionImporter {
       this.#remove(pending)
       return pending.waiting?.decide({ epoch: this.#context.parts.epochs.clean(pending.epoch) })
     }
-    // Only its answer to the fence shows that the owner has stored the messages whose packet ids the session brings.
+    // Only its answer to the barrier shows that the owner has stored the messages whose packet ids the session brings.
     if (!this.#context.isLive(pending.from)) return this.fail(pending)
-    // After the fence, no message of the queue comes directly as well, except from nodes that cannot be reached now.
-    const unfenced = this.#context.unreachable()
-    this.#context.fenceAll('move', (fenced) => {
+    // After the barrier, no message of the queue comes directly as well, except from nodes that cannot be reached now.
+    const withoutBarrier = this.#context.unreachable()
+    this.#context.barrierToAll('move', (hasPassed) => {
       if (pending.state.is('ended')) return
-      if (!fenced || pending.imported!.overflowed) this.fail(pending)
-      else this.#adopt(pending, pending.imported!, unreachable, unfenced)
+      if (!hasPassed || pending.imported!.overflowed) this.fail(pending)
+      else this.#adopt(pending, pending.imported!, unreachable, withoutBarrier)
     })
   }
 
@@ -271,9 +271,9 @@ export class SessionImporter {
     pending: PendingImport,
     imported: ImportedSession,
     unreachable: readonly NodeId[],
-    unfenced: readonly NodeId[],
+    withoutBarrier: readonly NodeId[],
   ): void {
-    pending.state.advance('fenced')
+    pending.state.advance('barrierPassed')
     const session = (pending.session = imported.merge())
     pending.progress.changedMs = this.#context.now
     this.#context.parts.broker().stored.remove(imported.partial)
@@ -285,7 +285,7 @@ export class SessionImporter {
     const { corrections } = this.#context.parts
     corrections.interests.arrived(session, pending.from)
     for (const message of imported.appendedRetained) corrections.merged(session, message)
-    this.#filterDuplicates(pending, imported, session, unreachable, unfenced)
+    this.#filterDuplicates(pending, imported, session, unreachable, withoutBarrier)
     this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))
   }
 
@@ -294,7 +294,7 @@ export class SessionImporter {
     imported: ImportedSession,
     session: Session,
     unreachable: readonly NodeId[],
-    unfenced: readonly NodeId[],
+    withoutBarrier: readonly NodeId[],
   ): void {
     const { directSince, duplicates, parts } = this.#context
     const received = imported.receivedBefore()
@@ -303,11 +303,11 @@ export class SessionImporter {
       unreachable.length > 0 ||
       !parts.nodes.hasAllTables() ||
       this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
-    const here = [...pending.directSince].filter(([node]) => !unfenced.includes(node))
+    const here = [...pending.directSince].filter(([node]) => !withoutBarrier.includes(node))
     directSince.set(session, imported.directSince(here, unreachable))
     const wasRelayedHere = this.#effects.adopted(session, received)
     // Relayed messages may be older than the floors, so then these do not apply.
-    const floors = wasRelayedHere || isRelayed ? undefined : imported.floorsOf(unfenced)
+    const floors = wasRelayedHere || isRelayed ? undefined : imported.floorsOf(withoutBarrier)
     // A merge that the move has interrupted begins again with the first message.
     const awaitsMerge = this.#context.claimsOf(pending.clientId).some(({ node }) => node !== pending.from)
     if (

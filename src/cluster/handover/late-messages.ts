@@ -32,13 +32,13 @@ interface RelayState {
 class RelayedSession extends Session {
   /** Nodes that may still send messages. */
   readonly pendingNodes: Set<NodeId>
-  /** Of these, nodes that were asked for a fence. */
+  /** Of these, nodes that were asked for a barrier. */
   readonly queriedNodes = new Set<NodeId>()
   /**
-   * Only after a restart, when it is not known which nodes may send messages: nodes that have answered the fence. All others are
+   * Only after a restart, when it is not known which nodes may send messages: nodes that have answered the barrier. All others are
    * accepted as senders.
    */
-  readonly fencedNodes: Set<NodeId> | undefined
+  readonly passedNodes: Set<NodeId> | undefined
   readonly sinceMs: number
   isSubscribed = true
   /** When `tick` has last checked it. */
@@ -49,7 +49,7 @@ class RelayedSession extends Session {
   constructor(clientId: string, context: SessionContext, { pendingNodes, floors, recovered }: RelayState) {
     super(prefix + clientId, Infinity, context, recovered?.subscriptions)
     this.pendingNodes = new Set(pendingNodes)
-    this.fencedNodes = recovered && new Set()
+    this.passedNodes = recovered && new Set()
     this.sinceMs = this.checkedMs = context.now()
     this.#floors = floors
   }
@@ -64,7 +64,7 @@ class RelayedSession extends Session {
 
   #isLate({ origin, serial }: Message): boolean {
     if (origin === undefined) return false
-    const isPending = this.fencedNodes ? !this.fencedNodes.has(origin) : this.pendingNodes.has(origin)
+    const isPending = this.passedNodes ? !this.passedNodes.has(origin) : this.pendingNodes.has(origin)
     return isPending && serial > (this.#floors.get(origin) ?? 0)
   }
 }
@@ -119,11 +119,11 @@ export class LateMessageRelay implements Drainable {
   }
 
   /** Does it wait only for evicted nodes? */
-  #isIdle({ pending, pendingNodes, fencedNodes }: RelayedSession, members: ReadonlySet<NodeId>): boolean {
+  #isIdle({ pending, pendingNodes, passedNodes }: RelayedSession, members: ReadonlySet<NodeId>): boolean {
     if (pending > 0 || pendingNodes.size === 0) return false
     for (const node of pendingNodes)
       if (members.has(node) || !this.#context.parts.evictedSenders.has(node)) return false
-    if (fencedNodes) for (const node of members) if (!fencedNodes.has(node)) return false
+    if (passedNodes) for (const node of members) if (!passedNodes.has(node)) return false
     return true
   }
 
@@ -181,7 +181,7 @@ export class LateMessageRelay implements Drainable {
       this.#setEpoch(relayed, epoch === moved.epoch ? mergedEpoch(movedEpoch(epoch)) : epoch)
     for (const node of pendingNodes) {
       relayed.pendingNodes.add(node)
-      relayed.fencedNodes?.delete(node)
+      relayed.passedNodes?.delete(node)
     }
     this.#copySubscriptions(relayed, moved)
     this.#subscribe(relayed)
@@ -349,12 +349,12 @@ export class LateMessageRelay implements Drainable {
   }
 
   #update(relayed: RelayedSession, members: ReadonlySet<NodeId>): void {
-    const { pendingNodes, fencedNodes, sinceMs } = relayed
+    const { pendingNodes, passedNodes, sinceMs } = relayed
     const clientId = relayed.relayedClientId
     const session = this.#context.sessions.get(clientId)
     if (session) this.sessionReturned(session)
     const best = this.#context.bestClaim(clientId)
-    const knowsAll = fencedNodes === undefined || this.#context.now - sinceMs > discoveryMs
+    const knowsAll = passedNodes === undefined || this.#context.now - sinceMs > discoveryMs
     const mayLeave = !session && !this.#isUndecided(relayed, best?.epoch)
     // The session has ended.
     if (best === undefined && mayLeave && knowsAll && !this.#mayHaveMovedOn(relayed)) return this.#end(relayed)
@@ -370,28 +370,28 @@ export class LateMessageRelay implements Drainable {
   }
 
   #queryNodes(relayed: RelayedSession, members: ReadonlySet<NodeId>): void {
-    const { pendingNodes, fencedNodes } = relayed
+    const { pendingNodes, passedNodes } = relayed
     const { evictedSenders } = this.#context.parts
-    if (fencedNodes)
-      for (const node of [...members, ...evictedSenders.all()]) if (!fencedNodes.has(node)) pendingNodes.add(node)
+    if (passedNodes)
+      for (const node of [...members, ...evictedSenders.all()]) if (!passedNodes.has(node)) pendingNodes.add(node)
     for (const node of pendingNodes) {
       if (members.has(node)) this.#query(relayed, node)
       else if (!evictedSenders.has(node)) pendingNodes.delete(node)
     }
   }
 
-  /** When a node knows that this one has no subscriptions for the session, a fence shows that it has sent everything. */
-  #query({ pendingNodes, queriedNodes, fencedNodes }: RelayedSession, node: NodeId): void {
+  /** When a node knows that this one has no subscriptions for the session, a barrier shows that it has sent everything. */
+  #query({ pendingNodes, queriedNodes, passedNodes }: RelayedSession, node: NodeId): void {
     const { gossip, forwarding } = this.#context.parts
     if (queriedNodes.has(node) || !this.#context.isLive(node)) return
     queriedNodes.add(node)
     gossip.whenConfirmed([node], confirmTimeoutMs, (confirmed) => {
       if (!confirmed) return void queriedNodes.delete(node)
-      forwarding.fence(node, 'withdrawn', (fenced) => {
+      forwarding.barrier(node, 'withdrawn', (hasPassed) => {
         queriedNodes.delete(node)
-        if (!fenced) return
+        if (!hasPassed) return
         pendingNodes.delete(node)
-        fencedNodes?.add(node)
+        passedNodes?.add(node)
       })
     })
   }
@@ -399,7 +399,7 @@ export class LateMessageRelay implements Drainable {
   #offer(relayed: RelayedSession, node: NodeId): void {
     const exported = this.#exporter.sendOffer(relayed, node, relayed.relayedClientId, true)
     if (exported === undefined) return
-    exported.state.advance('skipFence')
+    exported.state.advance('skipBarrier')
     this.#exporter.add(exported)
   }
 

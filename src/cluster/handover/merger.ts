@@ -196,7 +196,7 @@ export class SessionMerger {
     if (!this.#isEarlierRelease(node)) exported.awaitRoom()
     this.#exporter.add(exported)
     // It ignores the state, and so does not confirm it.
-    if (this.#isEarlierRelease(node) && exported.state.is('sending')) this.#exporter.fence(exported, [])
+    if (this.#isEarlierRelease(node) && exported.state.is('sending')) this.#exporter.startBarrier(exported, [])
   }
 
   // ── node with the newer session ────────────────────────────────────────────────────────────────────────────────
@@ -397,7 +397,7 @@ export class SessionMerger {
     duplicates.queryNodes(parts.nodes.reachable(), (node, then) =>
       parts.gossip.whenConfirmed([node], confirmTimeoutMs, (confirmed) => {
         if (!confirmed) return then(undefined)
-        parts.forwarding.fence(node, 'sent', (fenced, serial) => then(fenced ? serial : undefined))
+        parts.forwarding.barrier(node, 'sent', (hasPassed, serial) => then(hasPassed ? serial : undefined))
       }),
     )
     if (!parts.nodes.hasAllTables() || this.#context.awaitsBacklog) return

@@ -76,12 +76,12 @@ export class Resumptions {
 
   #ask(node: NodeId, sessions: ReadonlySet<Session>): void {
     this.#asked.add(node)
-    this.#context.parts.forwarding.fence(node, 'move', (fenced) => {
+    this.#context.parts.forwarding.barrier(node, 'move', (hasPassed) => {
       this.#asked.delete(node)
       for (const session of sessions) {
         // It has ended, or was resumed again after the question.
         if (!this.#all.has(session) || this.#unasked.get(node)?.has(session)) continue
-        if (fenced && !this.#context.isEnded(session.clientId, session.epoch)) this.#confirm(session, node)
+        if (hasPassed && !this.#context.isEnded(session.clientId, session.epoch)) this.#confirm(session, node)
         else this.#askLater(node, session)
       }
     })

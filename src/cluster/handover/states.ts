@@ -1,9 +1,9 @@
 import { StateMachine, type Transitions } from '../../util/state-machine.ts'
 import { WireError } from '../transport/wire.ts'
 
-type ImportState = 'requested' | 'receiving' | 'confirmed' | 'fencing' | 'adopted' | 'durable' | 'ended'
+type ImportState = 'requested' | 'receiving' | 'confirmed' | 'atBarrier' | 'adopted' | 'durable' | 'ended'
 type ImportFrame = 'snapshot' | 'entry' | 'complete'
-type ImportEvent = 'informed' | 'fenced' | 'synced' | 'admit' | 'abandon' | 'sessionEnded'
+type ImportEvent = 'informed' | 'barrierPassed' | 'synced' | 'admit' | 'abandon' | 'sessionEnded'
 
 /**
  * An import begins with `sessionRequest`, after a CONNECT or the owner's `invite`. Until the session is adopted, `refused`, a lost
@@ -15,9 +15,9 @@ const importTransitions: Transitions<ImportState, ImportFrame | ImportEvent> = {
   // Entries are stored and new messages are buffered, while the other nodes learn the subscriptions.
   receiving: { entry: 'receiving', informed: 'confirmed', abandon: 'ended' },
   // `progress` has told the owner that all live nodes know the subscriptions.
-  confirmed: { entry: 'confirmed', complete: 'fencing', abandon: 'ended' },
+  confirmed: { entry: 'confirmed', complete: 'atBarrier', abandon: 'ended' },
   // The queue is complete. Messages that the live nodes have already sent are still awaited.
-  fencing: { fenced: 'adopted', abandon: 'ended' },
+  atBarrier: { barrierPassed: 'adopted', abandon: 'ended' },
   // The buffer is appended to the queue, the epoch is raised, and the broker has the session.
   adopted: { synced: 'durable', sessionEnded: 'ended' },
   // The session is claimed, and `committed` follows. The client is admitted after `released`, `refused`, a lost link or a timeout.
@@ -26,21 +26,21 @@ const importTransitions: Transitions<ImportState, ImportFrame | ImportEvent> = {
   ended: { synced: 'ended' },
 }
 
-type ExportState = 'sending' | 'fencing' | 'fenced' | 'completed' | 'committed' | 'ended'
+type ExportState = 'sending' | 'atBarrier' | 'pastBarrier' | 'completed' | 'committed' | 'ended'
 type ExportFrame = 'committed'
-type ExportEvent = 'fence' | 'skipFence' | 'fenced' | 'sentAll' | 'end'
+type ExportEvent = 'startBarrier' | 'skipBarrier' | 'barrierPassed' | 'sentAll' | 'end'
 
 /**
  * An export begins with `snapshot` or `offer`. If it ends because another node claims a later version, the session is deleted as after
- * `committed`. Otherwise the session stays: after `refused`, a lost link, a timeout, a failed fence, or a new connection of the client.
+ * `committed`. Otherwise the session stays: after `refused`, a lost link, a timeout, a failed barrier, or a new connection of the client.
  */
 const exportTransitions: Transitions<ExportState, ExportFrame | ExportEvent> = {
-  // Entries are sent as `progress` allows. Late messages need no fence, because a further export can follow.
-  sending: { fence: 'fencing', skipFence: 'fenced', end: 'ended' },
-  // There is one fence only: the result of a later one would hide nodes whose messages arrived after `complete`.
-  fencing: { fenced: 'fenced', end: 'ended' },
+  // Entries are sent as `progress` allows. Late messages need no barrier, because a further export can follow.
+  sending: { startBarrier: 'atBarrier', skipBarrier: 'pastBarrier', end: 'ended' },
+  // There is one barrier only: the result of a later one would hide nodes whose messages arrived after `complete`.
+  atBarrier: { barrierPassed: 'pastBarrier', end: 'ended' },
   // New messages go to the receiver directly. The rest of the queue is sent, and then `complete`.
-  fenced: { sentAll: 'completed', end: 'ended' },
+  pastBarrier: { sentAll: 'completed', end: 'ended' },
   // The receiver may own the session, so a client that connects has to wait.
   completed: { committed: 'committed', end: 'ended' },
   // The session is deleted, its late messages are relayed, and `released` is sent.

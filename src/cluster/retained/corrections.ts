@@ -17,7 +17,7 @@ export interface CorrectionParts {
   readonly clock: Clock
   readonly store: Store
   readonly broker: () => BrokerSide
-  readonly forwarding: Pick<Forwarding, 'fence'>
+  readonly forwarding: Pick<Forwarding, 'barrier'>
   /** False for this node. */
   readonly isMember: (node: NodeId) => boolean
   /** See `Cluster.retained.isCopying`. */
@@ -39,8 +39,8 @@ interface Correction {
   readonly stamp: Stamp
   readonly sinceMs: number
   readonly sessions: Map<Session, OwedCopy>
-  /** `fenced`: the node of the change has sent all that it had queued for this one. */
-  state: 'unfenced' | 'fencing' | 'fenced'
+  /** `pastBarrier`: the node of the change has sent all that it had queued for this one. */
+  state: 'beforeBarrier' | 'atBarrier' | 'pastBarrier'
 }
 
 interface WaitingMove {
@@ -63,10 +63,10 @@ const repeat: OwedCopy = { isRepeat: true, isInitial: false }
  *   the change was only replicated, because its node did not know the subscription, or could not reach this node
  *   an older change was forwarded after it, because two nodes have written the topic
  *
- * Replication may overtake the forwarded copy of the same change, so a correction waits for a fence:
+ * Replication may overtake the forwarded copy of the same change, so a correction waits for a barrier:
  *
- *   correction ─▶ fence to the node of the change ─┬─ the change or a later one is forwarded ─▶ nothing is sent
- *                                                  └─ the fence is answered ──────────────────▶ the sessions get the message
+ *   correction ─▶ barrier to the node of the change ─┬─ the change or a later one is forwarded ─▶ nothing is sent
+ *                                                    └─ the barrier is answered ────────────────▶ the sessions get the message
  *
  * A copy that may be a second one is never sent with QoS 2 or to a bridge. Queues, streams, outputs and shared subscriptions get no
  * corrections.
@@ -164,7 +164,7 @@ export class RetainedCorrections {
     const all = this.#corrected.has(session) ? [...this.#corrections.values()] : []
     const owed = all.filter(({ sessions }) => sessions.has(session))
     const isAwaited = (correction: Correction): boolean =>
-      correction.state === 'fencing' || this.#changed.has(correction)
+      correction.state === 'atBarrier' || this.#changed.has(correction)
     const waits = owed.some(isAwaited) || (session.subscriptions.size > 0 && this.#isClient(session) && isCopying())
     if (waits && clock.now() < deadlineMs) return false
     for (const correction of owed) this.#send(correction, session)
@@ -172,7 +172,7 @@ export class RetainedCorrections {
     return true
   }
 
-  /** Repeats fences that have failed, and continues with sessions that were busy. */
+  /** Repeats barriers that have failed, and continues with sessions that were busy. */
   tick(): void {
     const next: Correction[] = []
     while (next.length < correctionsPerTick) {
@@ -198,7 +198,7 @@ export class RetainedCorrections {
     const { clock } = this.#parts
     let correction = this.#corrections.get(topic.name)
     if (correction === undefined) {
-      correction = { topic, stamp, sinceMs: clock.now(), sessions: new Map(), state: 'unfenced' }
+      correction = { topic, stamp, sinceMs: clock.now(), sessions: new Map(), state: 'beforeBarrier' }
       this.#corrections.set(topic.name, correction)
     }
     if (!correction.sessions.has(session)) correction.sessions.set(session, owed)
@@ -214,27 +214,27 @@ export class RetainedCorrections {
   }
 
   #advance(corrections: readonly Correction[]): void {
-    const unfenced = new Map<NodeId, Correction[]>()
+    const byNode = new Map<NodeId, Correction[]>()
     for (const correction of corrections) {
       if (this.#corrections.get(correction.topic.name) !== correction) continue
-      if (correction.state !== 'fencing') this.#send(correction)
-      if (correction.state !== 'unfenced') continue
+      if (correction.state !== 'atBarrier') this.#send(correction)
+      if (correction.state !== 'beforeBarrier') continue
       const { node } = correction.stamp
-      const ofNode = unfenced.get(node) ?? []
+      const ofNode = byNode.get(node) ?? []
       ofNode.push(correction)
-      unfenced.set(node, ofNode)
+      byNode.set(node, ofNode)
     }
-    for (const [node, ofNode] of unfenced) this.#fence(node, ofNode)
+    for (const [node, ofNode] of byNode) this.#startBarrier(node, ofNode)
   }
 
-  #fence(node: NodeId, corrections: readonly Correction[]): void {
-    const ended = (isFenced: boolean): void => {
-      for (const correction of corrections) correction.state = isFenced ? 'fenced' : 'unfenced'
-      if (isFenced) this.#advance(corrections)
+  #startBarrier(node: NodeId, corrections: readonly Correction[]): void {
+    const ended = (hasPassed: boolean): void => {
+      for (const correction of corrections) correction.state = hasPassed ? 'pastBarrier' : 'beforeBarrier'
+      if (hasPassed) this.#advance(corrections)
     }
     if (!this.#parts.isMember(node)) return ended(true)
-    for (const correction of corrections) correction.state = 'fencing'
-    this.#parts.forwarding.fence(node, 'sent', ended)
+    for (const correction of corrections) correction.state = 'atBarrier'
+    this.#parts.forwarding.barrier(node, 'sent', ended)
   }
 
   /** Serves the sessions that need not wait. @param leaving only this session, which cannot wait */
@@ -287,7 +287,7 @@ export class RetainedCorrections {
 
 /** Whether no other copy can come. A session with a filter may still get one through the node where it was before. */
 function isSettled({ state }: Correction, session: Session): boolean {
-  return state === 'fenced' && session.deliveryFilter === undefined
+  return state === 'pastBarrier' && session.deliveryFilter === undefined
 }
 
 /** Corrections wait for a slow client, because they have no publisher to slow down. */

@@ -32,8 +32,8 @@ export const FrameType = {
   publish: 0x31,
   acknowledged: 0x32,
   unserved: 0x33,
-  fence: 0x35,
-  fenced: 0x36,
+  barrier: 0x35,
+  barrierPassed: 0x36,
   fullSubscriptions: 0x37,
   stalled: 0x38,
   // retained messages

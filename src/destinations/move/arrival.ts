@@ -51,7 +51,7 @@ export class DestinationArrival implements LogOwner {
   begin({ state, logs }: StepOf<'offer'>): void {
     const { channel } = this.#context
     channel.whenForwarded(() => {
-      if (!this.#state.tryAdvance('fenced')) return
+      if (!this.#state.tryAdvance('barrierPassed')) return
       const arrival = { ...this.attempt, definition: state.definition, phase: 'copying', next: 0 } as const
       const definition = withoutRemovals(state.definition, logs)
       this.#open({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, [])
@@ -87,7 +87,7 @@ export class DestinationArrival implements LogOwner {
   }
 
   unlinked(node: string): void {
-    const needsAll = this.#state.is('offered') || this.#state.is('holding') || this.#state.is('fencing')
+    const needsAll = this.#state.is('offered') || this.#state.is('holding') || this.#state.is('atBarrier')
     if (needsAll || (this.#state.is('copying') && node === this.attempt.node))
       this.#refuse(`the link to node ${node} has ended`)
   }
@@ -132,7 +132,7 @@ export class DestinationArrival implements LogOwner {
     if (!channel.reachesAll()) return this.#refuse('a node of the cluster is not reachable')
     // After this, no message comes that the marks cover, so they need not be stored.
     channel.whenForwarded(() => {
-      if (this.#state.tryAdvance('fenced')) this.#requestNext()
+      if (this.#state.tryAdvance('barrierPassed')) this.#requestNext()
     })
   }
 

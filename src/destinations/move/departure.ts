@@ -87,7 +87,7 @@ export class DestinationDeparture {
     } else if (this.#isDecided) return
     else if (JSON.stringify(this.hosted.state.definition) !== this.#definition) this.#fail('the settings have changed')
     else if (waitedMs >= answerMs) this.#fail('a node does not answer')
-    else if (this.#state.is('settling') && (waitedMs >= settleMs || this.#isSettled())) this.#fence()
+    else if (this.#state.is('settling') && (waitedMs >= settleMs || this.#isSettled())) this.#awaitBarrier()
   }
 
   cancel(): void {
@@ -102,7 +102,7 @@ export class DestinationDeparture {
     this.hosted.isLeaving = true
     for (const { members } of this.hosted.destination.dispatchers)
       for (const member of [...members.all]) members.remove(member)
-    if (this.#isSettled()) this.#fence()
+    if (this.#isSettled()) this.#awaitBarrier()
   }
 
   #isSettled(): boolean {
@@ -110,7 +110,7 @@ export class DestinationDeparture {
     return dispatchers.every(({ inFlight }) => inFlight === 0) && ![...outputs.readers].some((one) => one.isBusy())
   }
 
-  #fence(): void {
+  #awaitBarrier(): void {
     const { channel } = this.#context
     this.#state.advance('settled')
     this.#changedMs = this.#context.parts.now()
@@ -118,7 +118,7 @@ export class DestinationDeparture {
     this.hosted.destination.outputs.interrupt()
     if (!channel.reachesAll()) return this.#fail('a node of the cluster is not reachable')
     channel.whenForwarded(() => {
-      if (this.#tryAdvance('fenced')) this.#cut()
+      if (this.#tryAdvance('barrierPassed')) this.#cut()
     })
   }
 

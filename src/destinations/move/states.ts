@@ -3,16 +3,16 @@ import type { MoveStep } from './protocol.ts'
 
 // A frame that a state does not list is ignored, because some are repeated. `protocol.ts` shows both sides together.
 
-export type DepartureState = 'offered' | 'settling' | 'fencing' | 'copying' | 'deciding' | 'committed' | 'over'
-export type DepartureEvent = 'restored' | 'settled' | 'fenced' | 'recorded' | 'fail'
+export type DepartureState = 'offered' | 'settling' | 'atBarrier' | 'copying' | 'deciding' | 'committed' | 'over'
+export type DepartureEvent = 'restored' | 'settled' | 'barrierPassed' | 'recorded' | 'fail'
 
 export const departureTransitions: Transitions<DepartureState, MoveStep['type'] | DepartureEvent> = {
   // `restored`: a start has found the decision in the store.
   offered: { holding: 'settling', restored: 'deciding', fail: 'over' },
   // Consumers get nothing new, and acknowledge what they have.
-  settling: { settled: 'fencing', fail: 'over' },
+  settling: { settled: 'atBarrier', fail: 'over' },
   // Waits for the messages that were published before the other nodes knew the subscription of the new node.
-  fencing: { fenced: 'copying', fail: 'over' },
+  atBarrier: { barrierPassed: 'copying', fail: 'over' },
   copying: { next: 'copying', complete: 'deciding', fail: 'over' },
   // The decision is not durable yet. From here on, a lost link or a timeout is no failure. `done` answers a commit from before a start.
   deciding: { recorded: 'committed', done: 'over', fail: 'over' },
@@ -21,15 +21,15 @@ export const departureTransitions: Transitions<DepartureState, MoveStep['type'] 
 }
 
 export type ArrivalState =
-  'offered' | 'holding' | 'fencing' | 'copying' | 'completing' | 'complete' | 'appending' | 'over'
-export type ArrivalEvent = 'restored' | 'fenced' | 'recorded' | 'resumed' | 'orphaned' | 'appended'
+  'offered' | 'holding' | 'atBarrier' | 'copying' | 'completing' | 'complete' | 'appending' | 'over'
+export type ArrivalEvent = 'restored' | 'barrierPassed' | 'recorded' | 'resumed' | 'orphaned' | 'appended'
 
 export const arrivalTransitions: Transitions<ArrivalState, MoveStep['type'] | ArrivalEvent> = {
   // `restored`: a start has found a complete copy.
-  offered: { fenced: 'holding', restored: 'completing', abort: 'over' },
-  holding: { cut: 'fencing', abort: 'over' },
+  offered: { barrierPassed: 'holding', restored: 'completing', abort: 'over' },
+  holding: { cut: 'atBarrier', abort: 'over' },
   // Waits until all messages that the copy contains have also come directly.
-  fencing: { fenced: 'copying', abort: 'over' },
+  atBarrier: { barrierPassed: 'copying', abort: 'over' },
   copying: { batch: 'copying', end: 'completing', abort: 'over' },
   // The copy is not durable yet. `resumed`: it was committed before a start.
   completing: { recorded: 'complete', resumed: 'appending', abort: 'over' },

@@ -62,8 +62,8 @@ const cases: readonly (readonly [what: string, type: FrameType, write: Write])[]
   ['no streams at all', FrameType.streams, () => {}],
   ['half a word', FrameType.acknowledged, (writer) => writer.varint(0)],
   ['half of what was not served', FrameType.unserved, (writer) => writer.varint(0)],
-  ['a fence without a number', FrameType.fence, () => {}],
-  ['an answer to no question', FrameType.fenced, (writer) => writer.varint(77)],
+  ['a barrier without a number', FrameType.barrier, () => {}],
+  ['an answer to no question', FrameType.barrierPassed, (writer) => writer.varint(77)],
 ]
 
 function receive(network: ForwardingNetwork, type: FrameType, write: Write): unknown {

@@ -224,7 +224,7 @@ export class Node implements Peers {
       topics,
       subscriptions: this.interest,
       isLinkedToAll: () => true,
-      fenceLsn: () => 0,
+      barrierLsn: () => 0,
       exportedAt: () => 0,
       incarnation: Date.UTC(2025, 0) + ++this.#starts,
       settings: { handoffMessages: habits.handoffMessages, handoffBytes: 1e9, handoffAfterMs: 2000 },

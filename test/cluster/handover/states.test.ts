@@ -9,7 +9,7 @@ function adoptedImport(): ImportStatus {
   state.advance('informed')
   state.receive('entry')
   state.receive('complete')
-  state.advance('fenced')
+  state.advance('barrierPassed')
   return state
 }
 
@@ -31,12 +31,12 @@ test.each(['snapshot', 'entry', 'complete'] as const)('%s after complete is an e
   expect(state.is('adopted')).toBe(true)
 })
 
-test('an export has one fence, and accepts committed only after it has sent everything', () => {
+test('an export has one barrier, and accepts committed only after it has sent everything', () => {
   const state = new ExportStatus()
   expect(() => state.advance('sentAll')).toThrow('godwit bug')
-  state.advance('fence')
-  expect(() => state.advance('fence')).toThrow('godwit bug')
-  state.advance('fenced')
+  state.advance('startBarrier')
+  expect(() => state.advance('startBarrier')).toThrow('godwit bug')
+  state.advance('barrierPassed')
   expect(() => state.receive('committed')).toThrow(WireError)
   state.advance('sentAll')
   state.receive('committed')

@@ -45,8 +45,8 @@ const up = [hello(), welcome]
 /** A module that checks all frames strictly. */
 class StrictModule extends RecordingModule {
   override frame(...args: Parameters<RecordingModule['frame']>): void {
-    if (args[1] === FrameType.fence) throw new WireError('an unexpected fence')
-    if (args[1] === FrameType.fenced) throw new CorruptRecordError('half a fence')
+    if (args[1] === FrameType.barrier) throw new WireError('an unexpected barrier')
+    if (args[1] === FrameType.barrierPassed) throw new CorruptRecordError('half a barrier')
     super.frame(...args)
   }
 }
@@ -133,8 +133,8 @@ const cases: readonly Case[] = [
   malformed('credit for what was never sent', /^credit for bytes/, ...up, credit(1)),
   malformed('no length, later', 'a frame without a type', ...up, publish(0), framed(Buffer.alloc(0))),
   malformed('a frame that is too long', /^a frame of 100001 bytes/, ...up, framed(Buffer.alloc(1), 100_001)),
-  malformed('a frame that a module rejects', 'an unexpected fence', ...up, frame(FrameType.fence)),
-  malformed('half a frame of a part', 'half a fence', ...up, frame(FrameType.fenced)),
+  malformed('a frame that a module rejects', 'an unexpected barrier', ...up, frame(FrameType.barrier)),
+  malformed('half a frame of a part', 'half a barrier', ...up, frame(FrameType.barrierPassed)),
   refused('another cluster', 'it is of cluster x, and not of cluster', { clusterId: 'x' }),
   refused('older versions', 'b speaks wire version 0, and a speaks versions 1 to 2', { oldest: 0, newest: 0 }),
   refused('newer versions', 'b speaks wire versions 3 to 9, and a speaks versions 1 to 2', { oldest: 3, newest: 9 }),

@@ -365,7 +365,7 @@ describe('limits', () => {
     net.run(100)
     for (const end of net.ends) end.stuck = true
     for (let turn = 0; turn < 30; turn++) {
-      a.send('b', 50_000, FrameType.fence)
+      a.send('b', 50_000, FrameType.barrier)
       net.run(1)
     }
     expect(a.links.endCounts.overfull).toBe(1)
