@@ -84,13 +84,23 @@ export class Checker {
       const exact = all.filter(({ qos }) => qos === 2).length
       const most = this.#mostPublished(publication) * this.#mostDelivered(session, publication, all.at(-1)!)
       if (exact > most) this.#fail('exactly once', `${about(session, publication)} came ${exact} times`)
-      const fresh = all.filter(({ dup, qos }) => !dup && qos === 1).length
-      // Kind 4: QoS 1 is delivered at least once, and is sent again when a crash or a lost link leaves that open.
-      const isResent =
-        this.#simulation.crashes > 0 || this.#movedWhileApart(session, publication.sentMs, all.at(-1)!.ms)
-      if (!isResent && fresh > most * (publication.qos === 1 ? publication.sends : 1))
-        this.#fail('MQTT-3.3.1-1', `${about(session, publication)} came ${fresh} times without DUP`)
+      const fresh = all.filter(({ dup, qos }) => !dup && qos === 1)
+      const last = fresh.at(-1)
+      if (last === undefined) continue
+      const sends = publication.qos === 1 ? publication.sends : 1
+      if (fresh.length > most * sends + this.#mostResent(session, publication, last))
+        this.#fail('MQTT-3.3.1-1', `${about(session, publication)} came ${fresh.length} times without DUP`)
     }
+  }
+
+  /**
+   * Kind 4: a copy with QoS 1 is sent before the message is durable. If the publisher's or the subscriber's node then crashes,
+   * the message is published or forwarded once more.
+   */
+  #mostResent(session: SessionHistory, { nodes, sentMs }: Publication, last: Delivery): number {
+    if (this.#movedWhileApart(session, sentMs, last.ms)) return Infinity
+    const crashed = this.#simulation.crashedBetween(sentMs, last.ms)
+    return crashed.filter((node) => nodes.has(node) || session.homes.has(node)).length
   }
 
   /** A retained QoS 2 message arrives once, and once more for each SUBSCRIBE that may have found it. */
@@ -215,9 +225,7 @@ export class Checker {
 
   /** A retained message must not be one that was certainly replaced. */
   #checkRetained(): void {
-    const { history, hasSkew, losses, present } = this.#simulation
-    // Kind 4: without a common clock, nodes cannot tell which of two writes is the later one.
-    if (hasSkew) return
+    const { history, losses, present } = this.#simulation
     const [node] = present
     const { retained } = this.#simulation.machine(node!).broker
     const sets = history.publications.filter(({ retain, refused }) => retain && !refused)
@@ -241,14 +249,19 @@ export class Checker {
           // Kind 1: an evicted node was started with its old data.
           !(publication.isEmpty && candidates.some((candidate) => losses.broughtBack.has(candidate))),
       )
-      const isReplaced = (publication: Publication, by: Publication) =>
-        publication.sends === 1 &&
-        !publication.isWill &&
-        by.sentSeq > publication.ackedSeq &&
-        by.sentMs > publication.sentMs + 5
-      const why = newer.find((by) => candidates.every((publication) => isReplaced(publication, by)))
+      const why = newer.find((by) => candidates.every((publication) => this.#isReplaced(publication, by)))
       if (why) this.#fail('stale retained', `${why.id} on ${topic} was replaced by what came before it`)
     }
+  }
+
+  /** Whether `by` must win against another retained message of its topic. */
+  #isReplaced(publication: Publication, by: Publication): boolean {
+    if (publication.sends > 1 || publication.isWill) return false
+    // A change replaces what its node has, whatever the clocks say.
+    if (by.sends === 1 && by.replaces === publication) return true
+    // Kind 4: the clocks decide between concurrent changes. Any node may have taken its time from the fastest clock.
+    const lagMs = Math.max(...[...by.nodes].map((node) => this.#simulation.clockLagMs(node)))
+    return by.sentSeq > publication.ackedSeq && by.sentMs > publication.sentMs + lagMs + 5
   }
 
   /** Kind 4: the packet equals one whose id another session of the publisher may still hold. Only empty messages do. */

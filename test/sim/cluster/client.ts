@@ -514,6 +514,7 @@ export class SimulatedClient implements WireEvents {
     const { topic, qos, retain, payload, expirySeconds } = publication
     this.#addressed(publication)
     publication.packetId = packetId
+    if (retain) publication.replaces = this.simulation.retainedAt(this.node, topic)
     publication.lastMs = this.simulation.time.now()
     if (packetId > 0) wire.expectAck(qos === 1 ? 'puback' : 'pubrec', packetId)
     wire.send({

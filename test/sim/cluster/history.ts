@@ -30,6 +30,8 @@ export interface Publication extends PublicationOptions {
   /** The nodes that it was sent to. */
   readonly nodes: Set<NodeId>
   sends: number
+  /** The message that its node retained on the topic when it was last sent. */
+  replaces?: Publication | undefined
   packetId: number
   ackedSeq: number
   /** The broker refused it, so no delivery is required. */

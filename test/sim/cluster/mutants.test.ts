@@ -3,6 +3,7 @@ import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { SessionMerger } from '../../../src/cluster/handover/merger.ts'
 import { RetainedCorrections } from '../../../src/cluster/retained/corrections.ts'
 import { Link } from '../../../src/cluster/transport/link.ts'
+import { HybridClock } from '../../../src/collections/hybrid-clock.ts'
 import { DiskStore } from '../../../src/store/disk-store.ts'
 import { patch, searchFailure, skipSyncs } from '../patch.ts'
 import type { LoadProfile } from './fleet.ts'
@@ -84,6 +85,25 @@ const mutants: readonly (readonly [
     /retained twice|exactly once/,
     { retains: 60, subscribe: 25, partition: 4 },
     () => patch(RetainedCorrections.prototype, 'forwarded', () => () => {}),
+  ],
+  [
+    'a retained message is stamped with the wall clock alone',
+    /stale retained/,
+    { retains: 60 },
+    () => {
+      const restore = [
+        patch(HybridClock.prototype, 'observe', () => () => {}),
+        patch(
+          HybridClock.prototype,
+          'next',
+          (next) =>
+            function (this: HybridClock) {
+              return next.call(this, undefined)
+            },
+        ),
+      ]
+      return () => restore.forEach((undo) => undo())
+    },
   ],
   [
     'an eviction does not report discarded messages',

@@ -8,6 +8,7 @@ import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { SimulationRandom } from '../random.ts'
+import { idOf } from '../publication.ts'
 import { Link } from '../link.ts'
 import type { RecoveredSession } from '../../../src/store/port.ts'
 import type { SimulatedClock } from '../clock.ts'
@@ -62,8 +63,6 @@ export class ClusterSimulation {
   readonly nodes: readonly NodeId[]
   readonly barrierMs: number
   readonly mayBeginAfresh: boolean
-  /** The number of crashed machines. */
-  crashes = 0
   /** The event numbers of the last crash and the last power failure. */
   crashedSeq = -1
   powerSeq = -1
@@ -76,7 +75,6 @@ export class ClusterSimulation {
   isQuiet = false
   /** All nodes agree, so each subscription must work on each of them. */
   isSettled = false
-  readonly hasSkew: boolean
   readonly #classes: readonly DurabilityRule[]
   readonly #print: ((line: string) => void) | undefined
   readonly #links = new Map<NodeId, Link[]>()
@@ -95,7 +93,6 @@ export class ClusterSimulation {
     const all = { ...defaultClusterSettings, ...settings }
     this.barrierMs = all.barrierMs * 0.9
     this.mayBeginAfresh = all.absentOwner === 'fresh'
-    this.hasSkew = options.skewMs !== undefined
     let cluster: TestCluster | undefined = undefined as TestCluster | undefined
     cluster = new TestCluster(
       this.nodes,
@@ -173,7 +170,6 @@ export class ClusterSimulation {
     if (!this.machine(node).isUp) return
     this.print(`${node} crashes: ${how}`)
     this.#outages.push({ node, fromMs: this.time.now(), toMs: Infinity })
-    this.crashes++
     this.crashedSeq = this.time.seq
     if (!isEmpty) this.crashSeq = this.time.seq
     if (how === 'power') {
@@ -289,6 +285,23 @@ export class ClusterSimulation {
   wasApart(fromMs: number, toMs: number): boolean {
     const overlaps = (outage: Period): boolean => outage.fromMs <= toMs && fromMs <= outage.toMs + catchUpMs
     return this.wasPaused(fromMs, toMs) || this.#outages.some(overlaps)
+  }
+
+  /** The nodes that crashed during this period. */
+  crashedBetween(fromMs: number, toMs: number): NodeId[] {
+    return this.#outages.filter((outage) => fromMs <= outage.fromMs && outage.fromMs <= toMs).map(({ node }) => node)
+  }
+
+  /** How far the wall clock of this node is behind the fastest one. */
+  clockLagMs(node: NodeId): number {
+    const wallMs = (one: NodeId): number => this.machine(one).process.wall()
+    return Math.max(...this.nodes.map(wallMs)) - wallMs(node)
+  }
+
+  /** The message that this node retains on a topic. */
+  retainedAt(node: NodeId, topic: string): Publication | undefined {
+    const message = this.machine(node).broker.retained.get(topic)
+    return message && this.history.find(idOf(message.payload()))
   }
 
   #stands(): void {
