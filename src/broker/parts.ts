@@ -134,7 +134,7 @@ export function createParts(
     memoryLimitBytes: () => memory.limitBytes,
     isClustered: !cluster.alone,
   })
-  sessions.messageRoom.onReleased = (bytes) => memory.countGarbage(bytes)
+  sessions.messageMemory.onReleased = (bytes) => memory.countGarbage(bytes)
   sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
   retained.share(sessions.quotas, limits)
   const activity = new TopicActivity(clock)

@@ -120,7 +120,7 @@ export class Destinations {
       },
       announced: (node, key, value) => this.directory.announced(node, key, value),
     }))
-    const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now, parts.sessions.messageRoom.limitBytes)
+    const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now, parts.sessions.messageMemory.limitBytes)
     this.self = channel.self
     this.directory = new Directory(channel, parts.fullQueues)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))

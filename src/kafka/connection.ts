@@ -5,7 +5,7 @@ import type { Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Output } from '../mqtt/output.ts'
-import { largeMessageBytes, RoomAccount } from '../sessions/message-room.ts'
+import { largeMessageBytes, MemoryAccount } from '../sessions/message-memory.ts'
 import type { Durability } from '../store/port.ts'
 import { RequestFrames } from './wire/request-frames.ts'
 import type { RefusalFacts } from '../message/reason.ts'
@@ -82,7 +82,7 @@ export class KafkaConnection implements Peer, StreamEvents {
       this.#continue(true)
     },
   }
-  #room: RoomAccount | undefined
+  #memoryAccount: MemoryAccount | undefined
   #openBytes = 0
   #holds = 0
   #isPaused = false
@@ -98,7 +98,7 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.output = new Output(stream, parts.turn, parts.limits.unsentBytes)
     this.output.listener = {
       drained: () => {
-        this.#room?.reached(this.output.writes)
+        this.#memoryAccount?.reached(this.output.writes)
         this.#continueLater()
       },
     }
@@ -146,7 +146,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   closed(): void {
     this.ended = true
     this.output.close()
-    this.#room?.close()
+    this.#memoryAccount?.close()
     this.endedWhileHeld?.()
     this.#continue()
   }
@@ -170,12 +170,12 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#continueLater()
   }
 
-  /** Whether the answers that sockets have not taken leave room for records. After false, `onRoom` is called when they do. */
-  hasRoom(onRoom: () => void): boolean {
+  /** Whether the answers that sockets have not taken leave room for records. After false, `onAvailable` is called when they do. */
+  hasRoom(onAvailable: () => void): boolean {
     if (this.ended) return false
-    this.#room ??= new RoomAccount(this.#parts.sessions.messageRoom, this.session!.owner, ignore)
-    this.#room.onRoom = onRoom
-    return this.#room.admits()
+    this.#memoryAccount ??= new MemoryAccount(this.#parts.sessions.messageMemory, this.session!.owner, ignore)
+    this.#memoryAccount.onAvailable = onAvailable
+    return this.#memoryAccount.admits()
   }
 
   authenticate(_reason: number, data: Uint8Array | undefined): void {
@@ -198,11 +198,11 @@ export class KafkaConnection implements Peer, StreamEvents {
 
   #send(pieces: readonly Uint8Array[]): void {
     for (const piece of pieces) this.output.frame(piece)
-    if (this.#room === undefined) return
+    if (this.#memoryAccount === undefined) return
     // It refers to the records of the request.
-    this.#room.onRoom = ignore
+    this.#memoryAccount.onAvailable = ignore
     const bytes = pieces.reduce((sum, { length }) => sum + length, 0)
-    if (bytes >= largeMessageBytes) this.#room.holdCopy(bytes, this.output.lastWrite)
+    if (bytes >= largeMessageBytes) this.#memoryAccount.holdCopy(bytes, this.output.lastWrite)
   }
 
   get #mustWait(): boolean {

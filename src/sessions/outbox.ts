@@ -6,7 +6,7 @@ import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'
 import type { QueueLimit } from './queue-limits.ts'
 import { packetIdOf, packetIdCount } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
-import { largeMessageBytes } from './message-room.ts'
+import { largeMessageBytes } from './message-memory.ts'
 
 /**
  * Result of `push`, unless it is the sequence number (0 or above) of a message to be stored. `kept`: sent or queued

@@ -15,7 +15,7 @@ import type { StoredConditions } from './stored-conditions.ts'
 import type { StoredFeeds } from './stored-feeds.ts'
 import type { Tenant } from './tenant.ts'
 import type { TimingWheel } from './wheel.ts'
-import type { MessageRoom } from './message-room.ts'
+import type { MessageMemory } from './message-memory.ts'
 
 export interface SessionLimits extends OutboxLimits, QueueTotals {
   readonly inflightMessages: number
@@ -53,7 +53,7 @@ export interface SessionContext extends OutboxContext {
   readonly limits: SessionLimits
   readonly wheel: TimingWheel
   readonly backpressure: Backpressure
-  readonly messageRoom: MessageRoom
+  readonly messageMemory: MessageMemory
   /** `dropsAll` is true while a message is routed whose origin cannot be refused, such as a will. */
   readonly fullQueues: { readonly dropsAll: boolean }
   readonly effects: SessionEffects

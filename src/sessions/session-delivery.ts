@@ -13,7 +13,7 @@ import type { RetainedFeeds } from './retained-feeds.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
 import { SlowStart, slowStartBytes } from './slow-start.ts'
-import { largeMessageBytes, RoomAccount } from './message-room.ts'
+import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 
 const noRoom = -1_000_000_000
 
@@ -40,7 +40,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   #fetchingLsn: Lsn = 0
   #window = 0
   #slowStart: SlowStart | undefined = undefined
-  #roomAccount: RoomAccount | undefined = undefined
+  #memoryAccount: MemoryAccount | undefined = undefined
   abstract readonly owner: string
   abstract readonly clientId: string
   abstract readonly persistent: boolean
@@ -209,27 +209,27 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** The client's socket has room again. This follows each write, and usually nothing waits for it. */
   drained(): void {
-    this.#roomAccount?.reached(this.connection?.output.writes ?? Infinity)
+    this.#memoryAccount?.reached(this.connection?.output.writes ?? Infinity)
     if (this.context.backpressure.full > 0) this.pump()
     else this.#pumpIfBehind()
   }
 
-  /** Whether there is memory for a large message from the disk. @param onRoom replaces `pump` as what follows false */
-  admitsLarge(onRoom?: () => void): boolean {
-    this.#roomAccount ??= new RoomAccount(this.context.messageRoom, this.owner, () => this.pump())
-    if (onRoom !== undefined) this.#roomAccount.onRoom = onRoom
-    return this.#roomAccount.admits()
+  /** Whether there is memory for a large message from the disk. @param onAvailable replaces `pump` as what follows false */
+  admitsLarge(onAvailable?: () => void): boolean {
+    this.#memoryAccount ??= new MemoryAccount(this.context.messageMemory, this.owner, () => this.pump())
+    if (onAvailable !== undefined) this.#memoryAccount.onAvailable = onAvailable
+    return this.#memoryAccount.admits()
   }
 
   /** Counts a message that was admitted, until the socket has taken it. */
   sentLarge(message: Message): void {
-    this.#roomAccount?.hold(message, this.connection!.output.lastWrite)
+    this.#memoryAccount?.hold(message, this.connection!.output.lastWrite)
   }
 
   /** The connection has ended, perhaps during a delivery. */
-  closeRoomAccount(): void {
-    const account = this.#roomAccount
-    this.#roomAccount = undefined
+  closeMemoryAccount(): void {
+    const account = this.#memoryAccount
+    this.#memoryAccount = undefined
     if (account !== undefined) this.context.atEndOfTurn(() => account.close())
   }
 
@@ -267,15 +267,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   #fetch(lsn: Lsn, outbox: Outbox): void {
     if (this.#fetchingLsn !== 0) return
     this.#fetchingLsn = lsn
-    const { store, messageRoom } = this.context
-    const reserved = outbox.nextBytes < largeMessageBytes ? undefined : messageRoom.take(this.owner, outbox.nextBytes)
+    const { store, messageMemory } = this.context
+    const reserved = outbox.nextBytes < largeMessageBytes ? undefined : messageMemory.take(this.owner, outbox.nextBytes)
     store.fetch(lsn, (found) => {
-      if (reserved) messageRoom.release(reserved)
+      if (reserved) messageMemory.release(reserved)
       this.#fetchingLsn = 0
       // The lsn can be read, but has no copy for this session: it is damaged.
       if (!found || !outbox.readable(lsn)) outbox.dropDamaged(lsn)
       this.pump()
-      if (reserved) messageRoom.wake()
+      if (reserved) messageMemory.wake()
     })
   }
 

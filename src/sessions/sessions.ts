@@ -27,7 +27,7 @@ import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
 import { TenantShares } from './tenant-shares.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
-import { MessageRoom } from './message-room.ts'
+import { MessageMemory } from './message-memory.ts'
 
 export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' | 'store' | 'limits' | 'effects'> {
   readonly clock: Clock
@@ -74,7 +74,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   onMerge = (_session: Session): void => {}
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
-  readonly messageRoom: MessageRoom
+  readonly messageMemory: MessageMemory
   readonly fullQueues: SessionContext['fullQueues']
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
@@ -120,7 +120,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.seconds = Math.floor(clock.now() / 1000)
     this.atEndOfTurn = (run) => clock.endOfTurn(run)
     this.wheel = wheel
-    this.messageRoom = new MessageRoom(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
+    this.messageMemory = new MessageMemory(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
     this.backpressure = new Backpressure(wheel, this.now)
     this.fullQueues = options.fullQueues ?? { dropsAll: false }
     this.effects = effects
@@ -358,7 +358,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   attach(session: Session, connection: Connection<Session>): void {
     if (++this.online > this.mostOnline) this.mostOnline = this.online
-    session.closeRoomAccount()
+    session.closeMemoryAccount()
     session.connection = connection
     this.#charge(session, this.#ownerByName(session))
     this.changed(session)
@@ -421,7 +421,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** The session's connection is closed. `withWill`: false after a DISCONNECT that discards the will. */
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
-    session.closeRoomAccount()
+    session.closeMemoryAccount()
     if (!withWill) session.will = undefined
     this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())

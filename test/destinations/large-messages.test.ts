@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { MessageRoom, RoomAccount } from '../../src/sessions/message-room.ts'
+import { MessageMemory, MemoryAccount } from '../../src/sessions/message-memory.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
 import { DestinationBroker, numbers } from './kit.ts'
@@ -9,13 +9,13 @@ const large = 'x'.repeat(20_000)
 const limitBytes = 8 * 4 * large.length
 
 test('an owner leaves half of the room to others, and its recipients take turns', () => {
-  const room = new MessageRoom(() => 4)
+  const room = new MessageMemory(() => 4)
   const served: number[] = []
   const send = (at: number): void => {
     served.push(at)
     accounts[at]!.holdCopy(1, 1)
   }
-  const accounts = ['a', 'a', 'a', 'a', 'a', 'b'].map((owner, at) => new RoomAccount(room, owner, () => send(at)))
+  const accounts = ['a', 'a', 'a', 'a', 'a', 'b'].map((owner, at) => new MemoryAccount(room, owner, () => send(at)))
   for (const [at, account] of accounts.entries()) if (account.admits()) send(at)
   expect(served).toEqual([0, 1, 5])
   accounts[2]!.close()
@@ -36,7 +36,7 @@ test.for([0, 1] as const)('readers with QoS %i that do not read delay only large
   expect(other.drain()).toEqual(['small'])
   stuck.client.close()
   expect(other.drain()).toHaveLength(3)
-  expect(sessions.messageRoom.bytes).toBe(0)
+  expect(sessions.messageMemory.bytes).toBe(0)
 })
 
 test.for(['sessions', 'remote readers'])('%s get large messages in turns, without acknowledging them', (kind) => {
@@ -50,9 +50,9 @@ test.for(['sessions', 'remote readers'])('%s get large messages in turns, withou
   cluster.powerCycle('a')
   cluster.machine('a').broker.parts.memory.setLimit(limitBytes)
   let mostBytes = 0
-  const take = vi.spyOn(MessageRoom.prototype, 'take')
-  const isOfB = (room: MessageRoom) => room === cluster.machine('b').broker.sessions.messageRoom
-  const rooms = () => (take.mock.contexts as MessageRoom[]).filter((room) => !isOfB(room))
+  const take = vi.spyOn(MessageMemory.prototype, 'take')
+  const isOfB = (room: MessageMemory) => room === cluster.machine('b').broker.sessions.messageMemory
+  const rooms = () => (take.mock.contexts as MessageMemory[]).filter((room) => !isOfB(room))
   let count = 0
   for (const id of ids) {
     const client = cluster.client(kind === 'sessions' ? 'a' : 'b', id, {
@@ -127,9 +127,9 @@ test('remote readers that do not acknowledge leave another user its prefetch', (
 test('the buffers of sent messages are collected only near the memory limit', () => {
   const use = { residentBytes: 2 ** 26, usefulBytes: 0, heapShare: 0 }
   const gauge = { read: () => use, collect: vi.fn<() => void>() }
-  const { messageRoom } = new InProcessBroker({ memory: { limitBytes: 2 ** 28, gauge } }).broker.sessions
+  const { messageMemory } = new InProcessBroker({ memory: { limitBytes: 2 ** 28, gauge } }).broker.sessions
   for (const collections of [0, 2]) {
-    for (const _ of numbers(0, 64)) messageRoom.release(messageRoom.take('a', 2 ** 20))
+    for (const _ of numbers(0, 64)) messageMemory.release(messageMemory.take('a', 2 ** 20))
     expect(gauge.collect).toHaveBeenCalledTimes(collections)
     use.residentBytes *= 2
   }

@@ -195,7 +195,7 @@ test('a user whose sockets take nothing gets no more records than its share of t
   stalled.close()
   expect(fetched(eve).records).toHaveLength(1)
   cluster.run(300)
-  expect(broker.sessions.messageRoom.bytes).toBe(0)
+  expect(broker.sessions.messageMemory.bytes).toBe(0)
 })
 
 test('idle producers are forgotten early only while their user is short of memory', () => {

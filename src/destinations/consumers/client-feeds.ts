@@ -15,7 +15,7 @@ import type { ConsumePort } from './consume-port.ts'
 import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from './peer-feeds.ts'
 import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { largeMessageBytes } from '../../sessions/message-room.ts'
+import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
 export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate' | 'warnings'>
 

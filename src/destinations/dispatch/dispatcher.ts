@@ -13,7 +13,7 @@ import { Member } from './member.ts'
 import { Members } from './members.ts'
 import type { LogEntry } from '../log/tail.ts'
 import { isBacklogged, type Store } from '../../store/port.ts'
-import { largeMessageBytes } from '../../sessions/message-room.ts'
+import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
 /** Why a message is removed without an acknowledgement. */
 export type DiscardReason = 'expired' | 'too-many-attempts' | 'not-allowed' | 'too-large'

@@ -3,7 +3,7 @@ import type { AttachRequest, Consumer } from '../consumer.ts'
 import { hashOf } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import { PrefetchWindow } from './prefetch.ts'
-import { largeMessageBytes } from '../../sessions/message-room.ts'
+import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
 /**
  * A consumer, as its dispatcher knows it. Only its oldest message has a deadline, because the others may wait behind it.

@@ -5,7 +5,7 @@ import { type Attachment, type AttachRequest, type Consumer, type Detached, Outc
 import type { RecordReader } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import { type Attach, Frame, frameSender, type SendFrame } from './frames.ts'
-import { largeMessageBytes, MessageRoom, RoomAccount } from '../../sessions/message-room.ts'
+import { largeMessageBytes, MessageMemory, MemoryAccount } from '../../sessions/message-memory.ts'
 import { anonymous } from '../../store/quotas.ts'
 import type { Tasks } from '../../util/tasks.ts'
 
@@ -30,8 +30,8 @@ class ConsumersOfNode {
   readonly bytesByOwner = new Map<string, number>()
   bytes = 0
 
-  /** @param room for large messages that are on the link, or wait at the node for their client */
-  constructor(readonly room: MessageRoom) {}
+  /** @param memory for large messages that are on the link, or wait at the node for their client */
+  constructor(readonly memory: MessageMemory) {}
 }
 
 class ConsumersOfClient {
@@ -106,7 +106,7 @@ export class RemoteConsumers {
   }
 
   #add(from: string, id: number, request: AttachRequest): void {
-    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageRoom(this.#roomBytes))
+    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageMemory(this.#roomBytes))
     const client = node.clients.get(request.client) ?? new ConsumersOfClient(node, request.owner ?? anonymous)
     const send = frameSender(this.#channel, from, id)
     // After a restart of the other node, the number may belong to another attachment.
@@ -126,7 +126,7 @@ class RemoteConsumer implements Consumer {
   attachment: Attachment | undefined = undefined
   /** Of the consumers of a client, that with the lowest gets free room first. */
   lastTurn = 0
-  account: RoomAccount | undefined = undefined
+  account: MemoryAccount | undefined = undefined
   /** A large message has found no room, and none was sent since. */
   #needsRoom = false
   readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly bytes: number }>()
@@ -152,7 +152,7 @@ class RemoteConsumer implements Consumer {
   }
 
   admitsLarge(): boolean {
-    this.account ??= new RoomAccount(this.client.node.room, this.client.owner, () => this.attachment?.wake())
+    this.account ??= new MemoryAccount(this.client.node.memory, this.client.owner, () => this.attachment?.wake())
     const hasRoom = this.account.admits()
     this.#needsRoom ||= !hasRoom
     return hasRoom

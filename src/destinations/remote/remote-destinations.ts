@@ -6,7 +6,7 @@ import type { DestinationContext } from '../destination.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import { type Attached, Frame, frameSender, type SendFrame } from './frames.ts'
-import { largeMessageBytes } from '../../sessions/message-room.ts'
+import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
 interface RemoteTicket extends Ticket {
   readonly tag: number

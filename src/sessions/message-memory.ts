@@ -1,6 +1,6 @@
 import type { Message } from '../message/message.ts'
 
-/** Smaller messages never wait for a `MessageRoom`. */
+/** Smaller messages never wait for a `MessageMemory`. */
 export const largeMessageBytes = 16 * 1024
 
 /** Memory that one or more recipients need. It counts for the owner of the first. */
@@ -14,29 +14,29 @@ interface HeldBuffer {
  * Limits the memory of large messages on their way from the disk to clients. An owner may use as much as is free, so one
  * whose clients do not read leaves half of it to the others. The last message can exceed that.
  */
-export class MessageRoom {
+export class MessageMemory {
   bytes = 0
   /** Told of each buffer that has lost its last holder. */
   onReleased: ((bytes: number) => void) | undefined = undefined
   readonly limitBytes: () => number
   readonly #owned = new Map<string, number>()
   /** By owner, in the order of arrival. */
-  readonly #waiting = new Map<string, Set<RoomAccount>>()
+  readonly #waiting = new Map<string, Set<MemoryAccount>>()
   readonly #buffers = new WeakMap<Uint8Array, HeldBuffer>()
 
   constructor(limitBytes: () => number) {
     this.limitBytes = limitBytes
   }
 
-  /** After false, the account is told when there is room. */
-  admits(account: RoomAccount): boolean {
+  /** After false, the account is told when memory is available. */
+  admits(account: MemoryAccount): boolean {
     const { owner } = account
-    if (this.#hasRoom(owner)) return true
-    this.#waiting.set(owner, (this.#waiting.get(owner) ?? new Set<RoomAccount>()).add(account))
+    if (this.#isAvailableTo(owner)) return true
+    this.#waiting.set(owner, (this.#waiting.get(owner) ?? new Set<MemoryAccount>()).add(account))
     return false
   }
 
-  stopWaiting(account: RoomAccount): void {
+  stopWaiting(account: MemoryAccount): void {
     const accounts = this.#waiting.get(account.owner)
     if (accounts?.delete(account) && accounts.size === 0) this.#waiting.delete(account.owner)
   }
@@ -65,14 +65,14 @@ export class MessageRoom {
     for (const [owner, accounts] of this.#waiting) {
       if (this.bytes >= this.limitBytes()) return
       for (const account of accounts) {
-        if (!this.#hasRoom(owner)) break
+        if (!this.#isAvailableTo(owner)) break
         this.stopWaiting(account)
-        account.onRoom()
+        account.onAvailable()
       }
     }
   }
 
-  #hasRoom(owner: string): boolean {
+  #isAvailableTo(owner: string): boolean {
     return (this.#owned.get(owner) ?? 0) < this.limitBytes() - this.bytes
   }
 
@@ -84,40 +84,40 @@ export class MessageRoom {
   }
 }
 
-/** What one recipient holds in a `MessageRoom`. It takes its messages in order, and a position says how far it is. */
-export class RoomAccount {
+/** What one recipient holds in a `MessageMemory`. It takes its messages in order, and a position says how far it is. */
+export class MemoryAccount {
   readonly #held: { readonly buffer: HeldBuffer; readonly position: number }[] = []
 
   constructor(
-    readonly room: MessageRoom,
+    readonly memory: MessageMemory,
     readonly owner: string,
-    public onRoom: () => void,
+    public onAvailable: () => void,
   ) {}
 
   admits(): boolean {
-    return this.room.admits(this)
+    return this.memory.admits(this)
   }
 
   /** Counts a copy of its own until `position` is reached. */
   holdCopy(bytes: number, position: number): void {
-    this.#held.push({ buffer: this.room.take(this.owner, bytes), position })
+    this.#held.push({ buffer: this.memory.take(this.owner, bytes), position })
   }
 
   /** Counts a message whose payload other recipients may share. */
   hold({ bytes, payloadLength, source }: Message, position: number): void {
     if (payloadLength < largeMessageBytes) return this.holdCopy(bytes, position)
     if (bytes - payloadLength >= largeMessageBytes) this.holdCopy(bytes - payloadLength, position)
-    this.#held.push({ buffer: this.room.take(this.owner, source.length, source), position })
+    this.#held.push({ buffer: this.memory.take(this.owner, source.length, source), position })
   }
 
   reached(position: number): void {
     if (this.#held.length === 0 || this.#held[0]!.position > position) return
-    while (this.#held.length > 0 && this.#held[0]!.position <= position) this.room.release(this.#held.shift()!.buffer)
-    this.room.wake()
+    while (this.#held.length > 0 && this.#held[0]!.position <= position) this.memory.release(this.#held.shift()!.buffer)
+    this.memory.wake()
   }
 
   close(): void {
-    this.room.stopWaiting(this)
+    this.memory.stopWaiting(this)
     this.reached(Infinity)
   }
 }
