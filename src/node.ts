@@ -355,7 +355,7 @@ export class RunningNode {
       })
     } catch (error) {
       // Mosquitto may still have the port, and writes its file again when it stops.
-      if (this.broker.sessions.mostOnline === 0) this.#parts.discardImport?.()
+      if (this.broker.sessions.counts.mostOnline === 0) this.#parts.discardImport?.()
       await this.close()
       throw error
     }

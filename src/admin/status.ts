@@ -21,7 +21,7 @@ export function overviewOf({ broker, version, sockets, replica, outputs, alarms 
     uptimeSeconds: broker.uptimeSeconds,
     clients: sessions.online,
     sessions: sessions.size,
-    subscriptions: sessions.subscriptions,
+    subscriptions: sessions.charges.subscriptions,
     retainedMessages: retained.userMessages,
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),

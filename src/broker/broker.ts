@@ -117,7 +117,7 @@ export class Broker implements BrokerSide {
     store.setStateSource(stateSourceOf(parts))
     parts.cluster.setBroker(this)
     // After the listener of the gate: acknowledgements that waited for the store leave before messages that did.
-    store.onProgress(() => sessions.pumpDurable())
+    store.onProgress(() => sessions.scheduler.pumpDurable())
     this.#reportLosses()
     this.#stopTicking = clock.every(wheel.resolutionMs, () => this.#tick())
   }

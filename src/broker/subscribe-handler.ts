@@ -231,7 +231,7 @@ export class SubscribeHandler {
   #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
     if (session.persistent && this.#parts.store.full) return errorOf(fullStore(this.#parts.store), 'MQTT-3.9.3')
     const noRoom = (): MqttError | undefined => {
-      const why = this.#parts.sessions.refuseSubscription(session, filter, conditions)
+      const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
       return why === undefined ? undefined : tooMany(why)
     }
     if (session.subscriptions.has(filter)) return noRoom()
@@ -243,7 +243,7 @@ export class SubscribeHandler {
       warnings.subscriptionLimit(session, filter, 'subscriptionsPerSession')
       return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
     }
-    const why = this.#parts.sessions.tenantShares.subscriptionRefusal(session)
+    const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session)
     if (why === undefined) return noRoom()
     return tooMany(why, raiseLimit(warnings.subscriptionLimit(session, filter, 'subscriptions')))
   }

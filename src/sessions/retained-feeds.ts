@@ -135,7 +135,7 @@ export class RetainedFeeds {
     if (isDurable) this.#durableFeeds++
     this.#lastId = id
     this.#endSeq = undefined
-    this.#context.resized(this.#session)
+    this.#context.charges.resized(this.#session)
   }
 
   /** A message was added to the session's queue. Call it while its record is open, so that both are stored atomically. */
@@ -146,7 +146,7 @@ export class RetainedFeeds {
     if (!message.retain || !this.#isAhead(topic)) return
     const noted = this.#updated?.get(topic)
     if (noted === undefined && qos === 1 && (this.#updated?.size ?? 0) >= maxQos1Updates) return
-    if (noted === undefined ? this.#context.mayGrow(this.#session, noteBytes(topic)) : noted < this.#lastId)
+    if (noted === undefined ? this.#context.charges.mayGrow(this.#session, noteBytes(topic)) : noted < this.#lastId)
       this.#note(topic, this.#lastId)
   }
 
@@ -176,7 +176,7 @@ export class RetainedFeeds {
     if (!this.#updated.has(topic)) this.#noteBytes += noteBytes(topic)
     this.#updated.set(topic, lastId)
     this.#context.feeds.saveUpdate(this.#session.number, topic, lastId)
-    this.#context.resized(this.#session)
+    this.#context.charges.resized(this.#session)
   }
 
   /** Deletes the rows of feeds that have ended. */
@@ -193,16 +193,16 @@ export class RetainedFeeds {
       this.#updated = undefined
       this.#noteBytes = 0
     }
-    this.#context.resized(this.#session)
+    this.#context.charges.resized(this.#session)
   }
 
   /** @returns false if too many wait */
   addMarker(marker: EndMarker): boolean {
     if (this.#markers[0]?.connection !== marker.connection) this.#markers = []
     if (this.#markers.length >= maxMarkers) return false
-    if (this.#markers.length > 0 && !this.#context.mayGrow(this.#session, retainedFeedSize)) return false
+    if (this.#markers.length > 0 && !this.#context.charges.mayGrow(this.#session, retainedFeedSize)) return false
     this.#markers.push(marker)
-    this.#context.resized(this.#session)
+    this.#context.charges.resized(this.#session)
     return true
   }
 
@@ -222,7 +222,7 @@ export class RetainedFeeds {
       const feed = this.#feeds[0]
       if (feed === undefined) return this.#sendMarkers()
       // Each session gets a record of its own, which is in memory until it is written.
-      if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.pumpWhenDurable(session)
+      if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.scheduler.pumpWhenDurable(session)
       // Messages that are not sent (too large, expired, the client's own) take time as well.
       if (++steps > stepsPerTurn) return this.#continueLater()
       const next = feed.messages.next()
@@ -287,7 +287,7 @@ export class RetainedFeeds {
     if (isInFlight && this.#markers.some(({ followsQos2 }) => followsQos2)) return
     for (const { connection, message, subscriptionIds } of this.#markers.splice(0))
       connection.sender.send(message, 0, false, false, 0, subscriptionIds)
-    this.#context.resized(this.#session)
+    this.#context.charges.resized(this.#session)
   }
 
   #deliver(retained: Message, feed: RetainedFeed): void {
@@ -305,7 +305,7 @@ export class RetainedFeeds {
   #continueLater(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#context.atEndOfTurn(() => {
+    this.#context.scheduler.atEndOfTurn(() => {
       this.#isScheduled = false
       this.#session.pump()
     })

@@ -9,7 +9,9 @@ import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './o
 import type { QueueTotals } from './queue-limits.ts'
 import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
-import type { SessionDelivery } from './session-delivery.ts'
+import type { QueueScheduler } from './queue-scheduler.ts'
+import type { SessionCharges } from './session-charges.ts'
+import type { SessionListeners } from './session-listeners.ts'
 import type { Session } from './session.ts'
 import type { StoredConditions } from './stored-conditions.ts'
 import type { StoredFeeds } from './stored-feeds.ts'
@@ -59,25 +61,16 @@ export interface SessionContext extends OutboxContext {
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
+  readonly charges: SessionCharges
+  readonly scheduler: QueueScheduler
+  readonly listeners: SessionListeners
   now(): number
   /** The time in seconds, as of the last tick. */
   readonly seconds: number
   /** Changes with each reload of the rules; above 0. */
   readonly rulesVersion: number
-  /** Calls `dropExpired` of the session when this time has come, in seconds of the store's clock. */
-  scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void
-  countSubscriptions(session: Session, change: number): void
   /** The session has other subscriptions, or a new outbox. */
   changed(session: Session): void
-  /** Whether the share of the session's owner in `limits.sessionBytes` has room. A refusal is counted. */
-  mayGrow(session: Session, bytes: number): boolean
-  /** Counts the session's present size for its owner. */
-  resized(session: Session): void
-  /** With `overflow: reject`: the queue of the session has grown or shrunk. Also called for each queued message of a shared subscription. */
-  queueChanged(session: LocalSubscriber): void
-  /** Calls `pump` of the session once more records are durable. */
-  pumpWhenDurable(session: SessionDelivery): void
-  atEndOfTurn(run: () => void): void
   /** The session's will or its end may be due. */
   timerDue(session: Session, nowMs: number): void
 }

@@ -75,7 +75,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const outbox = this.outbox
     if (outbox === undefined) return
     outbox.dropExpired(nowSeconds)
-    if (outbox.nextExpiry !== 0) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
+    if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
   /** Whether the queue is full and the overflow policy is to refuse the publish. */
@@ -146,7 +146,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
     store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
     this.retainedFeeds?.queued(message, qos)
-    if (qos === 2 && connection !== undefined) this.context.pumpWhenDurable(this)
+    if (qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
     return true
   }
 
@@ -165,8 +165,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       !this.#exceeds(outbox, message)
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
-    if (outbox.nextExpiry !== expiry) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
-    if (this.context.limits.overflow === 'reject' || delivery.group !== undefined) this.context.queueChanged(this)
+    if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
+    if (this.context.limits.overflow === 'reject' || delivery.group !== undefined)
+      this.context.listeners.queueChanged(this)
     return seq
   }
 
@@ -230,7 +231,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   closeMemoryAccount(): void {
     const account = this.#memoryAccount
     this.#memoryAccount = undefined
-    if (account !== undefined) this.context.atEndOfTurn(() => account.close())
+    if (account !== undefined) this.context.scheduler.atEndOfTurn(() => account.close())
   }
 
   /** Sends as many messages as the client's receive maximum and its socket allow. */
@@ -244,10 +245,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       if (this.#slowStart !== undefined) this.#widen(outbox, this.#slowStart.window())
       const missing = outbox.pump(connection.sender, nowMs)
       if (missing > 0) this.#fetch(missing, outbox)
-      if (this.context.limits.overflow === 'reject') this.context.queueChanged(this)
+      if (this.context.limits.overflow === 'reject') this.context.listeners.queueChanged(this)
       if (outbox.waitsForStore) {
         outbox.waitsForStore = false
-        this.context.pumpWhenDurable(this)
+        this.context.scheduler.pumpWhenDurable(this)
       }
     }
     const { waitingBytes, limitBytes } = connection.output

@@ -106,12 +106,12 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   #count(filter: string, change: 1 | -1): void {
     this.filterBytes += change * filterSize(filter)
-    this.context.countSubscriptions(this, change)
+    this.context.charges.countSubscriptions(this, change)
   }
 
   /** For a session that ends. `propertyFilters` stays, as its rows are deleted last. */
   unsubscribeAll(): void {
-    this.context.countSubscriptions(this, -this.#subscriptions.size)
+    this.context.charges.countSubscriptions(this, -this.#subscriptions.size)
     this.resetDeliveryRights()
     this.#subscriptions.clear()
     this.filterBytes = 0
@@ -142,7 +142,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     const outbox = this.openOutbox()
     outbox.restore(recovered.queue, sent, recovered.sentTo)
     recovered.queue.release()
-    if (outbox.nextExpiry !== 0) this.context.scheduleQueueExpiry(this, outbox.nextExpiry)
+    if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
   /** The store has copied message `seq` of the queue to another lsn. */

@@ -6,27 +6,18 @@ import { Reason } from '../message/reason.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
-import { ownerOf, type Quota, Quotas } from '../store/quotas.ts'
+import { type Quota, Quotas } from '../store/quotas.ts'
 import { Backpressure } from './backpressure.ts'
-import { tenantOf } from './client-key.ts'
 import type { Ledger } from './ledger.ts'
-import type { Conditions } from './property-filters.ts'
+import { QueueScheduler } from './queue-scheduler.ts'
 import { QueueQuotas } from './queue-limits.ts'
 import { Session } from './session.ts'
 import { type RetainedSource, type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
-import type { SessionDelivery } from './session-delivery.ts'
-import {
-  conditionsSize,
-  filterSize,
-  matrixSize,
-  retainedFeedSize,
-  sessionSize,
-  subscriptionsSize,
-} from './session-size.ts'
+import { SessionCharges } from './session-charges.ts'
+import { SessionListeners } from './session-listeners.ts'
 import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
-import { TenantShares } from './tenant-shares.ts'
-import { Timer, type TimingWheel } from './wheel.ts'
+import type { TimingWheel } from './wheel.ts'
 import { MessageMemory } from './message-memory.ts'
 
 export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' | 'store' | 'limits' | 'effects'> {
@@ -43,14 +34,15 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
 const willRetryMs = 100
 
-/** A known session gets a will of this size also when its owner's share is used up. */
-const smallWillBytes = 1000
-
-/** Below this, a session can repeat a subscription also when its owner's share is used up. */
-const smallFeedBytes = 32 * retainedFeedSize
-
-/** Shortest interval between two searches of one queue for expired messages. */
-const minExpiryIntervalMs = 1000
+/** Statistics since the start. */
+interface SessionCounts {
+  /** The most that `Sessions.online` has been. */
+  mostOnline: number
+  /** Sessions that ended because their expiry interval was over. */
+  expired: number
+  /** Connections that were closed because another client connected with the same client id. */
+  takenOver: number
+}
 
 /** All sessions of a broker by client id. Each client id has one session, and each session one connection at most. */
 export class Sessions implements SessionContext, Pick<StateSource, 'session' | 'moved'> {
@@ -62,16 +54,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly quotas: Quotas
   /** Sessions with their subscriptions and wills, and the offsets in streams. */
   readonly sessionQuota: Quota
-  readonly tenantShares: TenantShares
   /** The queues of clients. */
   readonly queueQuotas: QueueQuotas
+  readonly charges: SessionCharges
   readsLost = false
-  /** Set by a cluster, whose other nodes must know which queues are full. */
-  queueChanged: SessionContext['queueChanged'] = () => {}
-  /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
-  onEnd = (_session: Session): void => {}
-  /** Another session of its client was merged into this one. */
-  onMerge = (_session: Session): void => {}
+  readonly listeners = new SessionListeners()
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly messageMemory: MessageMemory
@@ -80,14 +67,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
   readonly now: () => number
-  readonly atEndOfTurn: (run: () => void) => void
-  readonly #isClustered: boolean
+  readonly scheduler: QueueScheduler
   readonly #byId = new Map<string, Session>()
   readonly #byNumber = new PagedArray<Session>()
-  /** For the next message that expires in each queue. */
-  readonly #expiries = new Map<SessionDelivery, Timer>()
-  #awaitingStore = new Set<SessionDelivery>()
-  readonly #changeListeners: ((key: string) => void)[] = []
   readonly wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
@@ -95,18 +77,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   seconds: number
   /** Sessions with a connection. */
   online = 0
-  /** Of the sessions of clients. The subscription tree also has those of queues and streams, and lacks their consumers. */
-  subscriptions = 0
-  /** The most that `online` has been. */
-  mostOnline = 0
-  /** Sessions that ended because their expiry interval was over. */
-  expired = 0
-  /** Connections that were closed because another client connected with the same client id. */
-  takenOver = 0
+  readonly counts: SessionCounts = { mostOnline: 0, expired: 0, takenOver: 0 }
 
   constructor(options: SessionsOptions) {
     const { ledger, slab, store, limits, clock, wheel, effects, entryPages = new QueueEntryPages() } = options
-    this.#isClustered = options.isClustered === true
     this.entryPages = entryPages
     this.ledger = ledger
     this.slab = slab
@@ -114,11 +88,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.limits = limits
     this.quotas = new Quotas(limits)
     this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
-    this.tenantShares = new TenantShares(this.quotas)
     this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes ?? (() => Infinity))
+    this.charges = new SessionCharges(this, options.isClustered === true)
     this.now = () => clock.now()
     this.seconds = Math.floor(clock.now() / 1000)
-    this.atEndOfTurn = (run) => clock.endOfTurn(run)
+    this.scheduler = new QueueScheduler(clock, wheel, store)
     this.wheel = wheel
     this.messageMemory = new MessageMemory(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
     this.backpressure = new Backpressure(wheel, this.now)
@@ -128,44 +102,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.feeds = new StoredFeeds(store)
   }
 
-  scheduleQueueExpiry(session: SessionDelivery, atSeconds: number): void {
-    let expiry = this.#expiries.get(session)
-    if (expiry === undefined) {
-      const due = (nowMs: number) => {
-        this.#expiries.delete(session)
-        session.dropExpired(Math.floor((nowMs + this.store.offsetMs) / 1000))
-      }
-      this.#expiries.set(session, (expiry = new Timer(due)))
-    }
-    const atMs = Math.max(atSeconds * 1000 - this.store.offsetMs, this.now() + minExpiryIntervalMs)
-    if (atMs < expiry.dueMs) this.wheel.schedule(expiry, atMs)
-  }
-
-  /**
-   * Reports sessions that begin or end, connect or disconnect, change their subscriptions or get an outbox. The change may
-   * not be complete during the call.
-   */
-  onChange(listener: (key: string) => void): void {
-    this.#changeListeners.push(listener)
-  }
-
-  countSubscriptions({ keptBytes, tenant, owner }: Session, change: number): void {
-    if (keptBytes !== 0) this.tenantShares.count(tenant, owner, 0, change)
-    if (keptBytes !== 0) this.subscriptions += change
-    if (tenant !== undefined) tenant.subscriptions += change
-  }
-
   changed(session: Session): void {
-    this.resized(session)
-    for (const listener of this.#changeListeners) listener(session.clientId)
-  }
-
-  mayGrow({ owner }: Session, bytes: number): boolean {
-    return this.sessionQuota.refuse(owner, bytes) === undefined
-  }
-
-  resized(session: Session): void {
-    if (session.keptBytes !== 0) this.#charge(session, session.owner)
+    this.charges.resized(session)
+    this.listeners.changed(session.clientId)
   }
 
   /** Whose quotas the session with this key uses. Undefined: there is none. */
@@ -173,38 +112,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     return (this.#ending?.clientId === key ? this.#ending : this.#byId.get(key))?.owner
   }
 
-  #ownerByName({ clientId, username }: Pick<Session, 'clientId' | 'username'>): string {
-    return ownerOf(tenantOf(clientId), this.quotas.verifiesUsers() ? username : undefined)
-  }
-
   /** Why a client cannot have its session and will. A session that does not grow is always accepted. */
   refuseSession(key: string, username: string | undefined, will: WillPacket | undefined): string | undefined {
-    const known = this.#byId.get(key)
-    const owner = this.#ownerByName({ clientId: key, username })
-    const ofTenant = known !== undefined ? undefined : this.tenantShares.refuseSession(owner)
-    if (ofTenant !== undefined) return ofTenant
-    const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
-    // The will of a client that reconnects was published when it left, and its room may have been taken since.
-    return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.sessionQuota.refuse(owner, more)
-  }
-
-  /** Why a session cannot have a further subscription, larger conditions, or a further search for retained messages. */
-  refuseSubscription(session: Session, filter: string, conditions: Conditions | undefined): string | undefined {
-    const { subscriptions, filterBytes, propertyFilters } = session
-    const added = subscriptions.has(filter) ? 0 : 1
-    const hasMatrix = propertyFilters !== undefined
-    const size = (count: number, bytes: number, withMatrix: boolean): number =>
-      subscriptionsSize(count, bytes, this.#isClustered) + (withMatrix ? matrixSize(bytes) : 0)
-    const before =
-      size(subscriptions.size, filterBytes, hasMatrix) + conditionsSize(propertyFilters?.conditions.get(filter))
-    const after =
-      size(
-        subscriptions.size + added,
-        filterBytes + added * filterSize(filter),
-        hasMatrix || conditions !== undefined,
-      ) + conditionsSize(conditions)
-    const more = after - before + (session.retainedFeedBytes < smallFeedBytes ? 0 : retainedFeedSize)
-    return more > 0 ? this.sessionQuota.refuse(session.owner, more) : undefined
+    return this.charges.refuseSession(key, username, will, this.#byId.get(key))
   }
 
   /** Writes that a subscription was added, replaced or removed, atomically with its conditions. */
@@ -218,43 +128,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
       const grant = subscriptions.get(filter)
       return grant === undefined ? store.unsubscribed(number, filter) : store.subscribed(number, filter, grant)
     })
-  }
-
-  /** Counts the present size of a session for an owner. */
-  #charge(session: Session, owner: string): void {
-    const { subscriptions, filterBytes, propertyFilters } = session
-    const bytes =
-      sessionSize(session.clientId, session.will) +
-      subscriptionsSize(subscriptions.size, filterBytes, this.#isClustered) +
-      (propertyFilters === undefined ? 0 : matrixSize(filterBytes) + propertyFilters.bytes) +
-      session.retainedFeedBytes
-    if (session.keptBytes !== 0 && owner !== session.owner) {
-      this.#countInTenant(session, session.owner, -1)
-      this.#countInTenant(session, owner, 1)
-    }
-    if (bytes !== session.keptBytes || owner !== session.owner) {
-      const share = this.sessionQuota.take(owner, bytes)
-      if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
-      session.owner = share.owner
-      session.keptBytes = bytes
-    }
-    session.outbox?.chargeTo(this.queueQuotas, session.owner)
-  }
-
-  #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {
-    this.tenantShares.count(tenant, owner, sessions, sessions * subscriptions.size)
-  }
-
-  pumpWhenDurable(session: SessionDelivery): void {
-    this.#awaitingStore.add(session)
-  }
-
-  /** Sends the messages that waited for records to become durable. */
-  pumpDurable(): void {
-    if (this.#awaitingStore.size === 0) return
-    const waiting = this.#awaitingStore
-    this.#awaitingStore = new Set()
-    for (const session of waiting) session.pump()
   }
 
   /** The session with this number in the store. */
@@ -352,15 +225,15 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   #close(holder: Connection<Session>): void {
-    this.takenOver++
+    this.counts.takenOver++
     holder.close(Reason.sessionTakenOver, 'another client connected with this client id')
   }
 
   attach(session: Session, connection: Connection<Session>): void {
-    if (++this.online > this.mostOnline) this.mostOnline = this.online
+    if (++this.online > this.counts.mostOnline) this.counts.mostOnline = this.online
     session.closeMemoryAccount()
     session.connection = connection
-    this.#charge(session, this.#ownerByName(session))
+    this.charges.charge(session)
     this.changed(session)
     session.sinceSeconds = wholeSeconds(this.now())
     if (session.tenant === undefined) return
@@ -399,7 +272,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     if (session.number !== 0) this.#byNumber.set(session.number, session)
     this.resumeTimers(session)
     const expiry = session.outbox?.nextExpiry ?? 0
-    if (expiry !== 0) this.scheduleQueueExpiry(session, expiry)
+    if (expiry !== 0) this.scheduler.scheduleExpiry(session, expiry)
     return this.store.atomically(() => {
       this.conditions.saveAll(session)
       return this.record(session)
@@ -454,7 +327,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   due(session: Session, nowMs: number): void {
     if (session.connection) return
     if (session.endDueMs <= nowMs) {
-      this.expired++
+      this.counts.expired++
       return void this.end(session)
     }
     if (session.willDueMs <= nowMs) {
@@ -469,7 +342,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
    * record.
    */
   end(session: Session): Lsn {
-    this.onEnd(session)
+    this.listeners.onEnd(session)
     this.#remove(session)
     this.#fireWill(session)
     this.#ending = session
@@ -497,28 +370,18 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #add(session: Session): void {
     this.#byId.set(session.clientId, session)
-    this.#charge(session, this.#ownerByName(session))
+    this.charges.charge(session)
     this.changed(session)
-    this.subscriptions += session.subscriptions.size
     const tenant = this.effects.joinTenant(session.clientId)
-    if (tenant === undefined) return
-    session.tenant = tenant
-    tenant.subscriptions += session.subscriptions.size
-    this.#countInTenant(session, session.owner, 1)
+    if (tenant !== undefined) this.charges.joinTenant(session, tenant)
   }
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
-    if (session.keptBytes !== 0) this.subscriptions -= session.subscriptions.size
-    if (session.keptBytes !== 0) this.sessionQuota.release(session.owner, session.keptBytes)
-    if (session.keptBytes !== 0) this.#countInTenant(session, session.owner, -1)
-    session.keptBytes = 0
-    session.outbox?.chargeTo(this.queueQuotas, undefined)
+    this.charges.release(session)
     this.changed(session)
     this.wheel.cancel(session)
-    const expiry = this.#expiries.get(session)
-    if (expiry) this.wheel.cancel(expiry)
-    this.#expiries.delete(session)
+    this.scheduler.cancelExpiry(session)
     this.effects.sessionEnded(session)
     if (session.tenant !== undefined) this.effects.leaveTenant(session.tenant)
   }
@@ -528,7 +391,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.will = undefined
     session.willDueMs = Infinity
     if (will === undefined) return
-    this.resized(session)
+    this.charges.resized(session)
     this.effects.publishWill(session, will)
   }
 

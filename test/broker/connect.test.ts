@@ -53,7 +53,7 @@ test('logs two clients with one client id from the third takeover on, once a min
     ['twin', 3],
     ['twin', 10],
   ])
-  expect(broker.node.broker.sessions.takenOver).toBe(10)
+  expect(broker.node.broker.sessions.counts.takenOver).toBe(10)
 })
 
 test('does not report a client that reconnects occasionally, or after its connection closed', async () => {
@@ -63,7 +63,7 @@ test('does not report a client that reconnects occasionally, or after its connec
     advanceClock(61)
   }
   for (let time = 0; time < 5; time++) await (await join(broker, 'other')).disconnect()
-  expect(broker.node.broker.sessions.takenOver).toBe(4)
+  expect(broker.node.broker.sessions.counts.takenOver).toBe(4)
   expect(broker.log.filter(({ level }) => level === 'warn')).toEqual([])
 })
 

@@ -102,7 +102,7 @@ test(
     ])
     times(users, (at) => fleet.connect(`u${at}`))
     await fleet.round()
-    expect([fleet.server.broker.sessions.takenOver, fleet.hashes]).toEqual([users, users])
+    expect([fleet.server.broker.sessions.counts.takenOver, fleet.hashes]).toEqual([users, users])
   },
 )
 

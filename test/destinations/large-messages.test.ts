@@ -83,7 +83,7 @@ test('retained messages for persistent sessions wait for the disk', () => {
   vi.spyOn(store, 'written', 'get').mockReturnValue(1)
   expect(client.subscribe('t', 1).takePackets()).toMatchObject([{ cmd: 'suback' }])
   behind.mockReturnValue(false)
-  sessions.pumpDurable()
+  sessions.scheduler.pumpDurable()
   broker.runTurns()
   expect(client.takePackets()).toMatchObject([{ cmd: 'publish' }])
 })

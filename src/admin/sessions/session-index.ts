@@ -73,7 +73,7 @@ export class SessionIndex {
   *#build(): Steps<void> {
     const { sessions, wheel } = this.#parts
     this.#blocks.push(new SessionBlock())
-    sessions.onChange((key) => {
+    sessions.listeners.onChange((key) => {
       if (this.#changedKeys.size === 0) wheel.schedule(this.#timer, 0)
       this.#changedKeys.add(key)
     })

@@ -42,12 +42,12 @@ export class TransientSession extends SessionRights implements PeerSession {
   begin(): void {
     this.tenant = this.#parts.tenants.join(this.clientId)
     if (this.tenant) this.tenant.connections++
-    this.#parts.sessions.tenantShares.count(this.tenant, this.owner, 1, 0)
+    this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, 1, 0)
   }
 
   countFeeds(change: number): void {
     if (this.tenant) this.tenant.subscriptions += change
-    this.#parts.sessions.tenantShares.count(this.tenant, this.owner, 0, change)
+    this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, 0, change)
   }
 
   end(): void {
@@ -55,7 +55,7 @@ export class TransientSession extends SessionRights implements PeerSession {
     this.connection = undefined
     if (this.tenant === undefined) return
     this.tenant.connections--
-    this.#parts.sessions.tenantShares.count(this.tenant, this.owner, -1, 0)
+    this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, -1, 0)
     this.#parts.tenants.leave(this.tenant)
   }
 

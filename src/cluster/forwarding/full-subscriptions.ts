@@ -61,10 +61,10 @@ export class LocalFullSubscriptions {
     this.#broker = broker
     this.#soon = soon
     const { sessions } = broker
-    sessions.onChange((key) => {
+    sessions.listeners.onChange((key) => {
       if (sessions.limits.overflow === 'reject' || this.#sessions.has(key)) this.#updateSoon(key)
     })
-    sessions.queueChanged = (session) => {
+    sessions.listeners.queueChanged = (session) => {
       if (this.#rejectsOf(session) !== (this.#sessions.get(session.clientId)?.rejects ?? 0))
         this.#updateSoon(session.clientId)
     }

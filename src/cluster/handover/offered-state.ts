@@ -58,7 +58,7 @@ export function mergeOfferedState(session: Session, state: OfferedState, context
     if (added.length > 0) context.duplicates.subscriptionsMerged(session, parts.forwarding.serial)
     for (const epoch of state.epochs) context.duplicates.inherit(session, epoch)
     heldIds.merge(session, state.heldIds)
-    sessions.onMerge(session)
+    sessions.listeners.onMerge(session)
     if (!session.online && now + state.endLeftMs > session.endDueMs) {
       session.setExpiry(Math.max(session.expirySeconds, state.expirySeconds))
       session.endDueMs = now + state.endLeftMs

@@ -76,7 +76,7 @@ export class ConsumePort {
     const { feeds } = this.feedsOf(peer)
     const why =
       feeds.size < limits.subscriptionsPerSession
-        ? (sessions.tenantShares.subscriptionRefusal(peer.session!) ??
+        ? (sessions.charges.tenantShares.subscriptionRefusal(peer.session!) ??
           sessions.sessionQuota.refusal(peer.session!.owner, feedSize))
         : 'limits.subscriptionsPerSession is reached'
     return why === undefined || feeds.has(filter) ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)

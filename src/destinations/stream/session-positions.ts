@@ -32,8 +32,8 @@ export class SessionPositions {
     this.#parts = parts
     this.#destinations = destinations
     this.#starts = starts
-    parts.sessions.onEnd = (session) => this.#ended(session)
-    parts.sessions.onMerge = (session) => {
+    parts.sessions.listeners.onEnd = (session) => this.#ended(session)
+    parts.sessions.listeners.onMerge = (session) => {
       if (streamsOf(session).length > 0)
         starts.setMerged(session.clientId, parts.cluster.handover.birthOf(session), true)
     }

@@ -29,7 +29,7 @@ export class SessionLog {
     const { broker, cluster } = this.#simulation.machine(node)
     const { sessions } = broker
     for (const { options } of this.#simulation.clients) this.#update(node, options.id)
-    sessions.onChange((id) => this.#update(node, id))
+    sessions.listeners.onChange((id) => this.#update(node, id))
     const locate = cluster.locateSession.bind(cluster)
     cluster.locateSession = (request, then) =>
       locate(request, (decision) => {

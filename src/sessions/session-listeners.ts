@@ -1,0 +1,28 @@
+import type { LocalSubscriber } from './local-subscriber.ts'
+import type { Session } from './session.ts'
+
+/** How the layers above learn what happens to sessions. */
+export class SessionListeners {
+  /**
+   * With `overflow: reject`: the queue of a session has grown or shrunk. Also called for each queued message of a shared
+   * subscription. Set by a cluster, whose other nodes must know which queues are full.
+   */
+  queueChanged = (_session: LocalSubscriber): void => {}
+  /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
+  onEnd = (_session: Session): void => {}
+  /** Another session of its client was merged into this one. */
+  onMerge = (_session: Session): void => {}
+  readonly #changeListeners: ((key: string) => void)[] = []
+
+  /**
+   * Reports sessions that begin or end, connect or disconnect, change their subscriptions or get an outbox. The change may
+   * not be complete during the call.
+   */
+  onChange(listener: (key: string) => void): void {
+    this.#changeListeners.push(listener)
+  }
+
+  changed(key: string): void {
+    for (const listener of this.#changeListeners) listener(key)
+  }
+}
