@@ -151,7 +151,10 @@ export class SimulatedClient implements WireEvents {
       ...(version === 5 && { properties: { sessionExpiryInterval: expirySeconds } }),
       ...(will && {
         will: {
-          ...{ topic: will.topic, qos: will.qos, retain: will.retain, payload: this.#will!.payload },
+          topic: will.topic,
+          qos: will.qos,
+          retain: will.retain,
+          payload: this.#will!.payload,
           ...(version === 5 && { properties: { willDelayInterval: will.delaySeconds } }),
         },
       }),
@@ -175,8 +178,17 @@ export class SimulatedClient implements WireEvents {
     this.#leaves(name)
     const [, group, filter] = /^\$share\/([^/]+)\/(.+)$/.exec(name) ?? []
     const subscription: SubscriptionHistory = {
-      ...{ session, name, filter: filter ?? name, group, qos, home: node, informed: new Set<NodeId>() },
-      ...{ maybeFrom: simulation.time.seq, certainFrom: Infinity, certainTo: Infinity, overFrom: Infinity },
+      session,
+      name,
+      filter: filter ?? name,
+      group,
+      qos,
+      home: node,
+      informed: new Set<NodeId>(),
+      maybeFrom: simulation.time.seq,
+      certainFrom: Infinity,
+      certainTo: Infinity,
+      overFrom: Infinity,
       asksRetained: bringsRetained || this.options.version < 5,
       wire: this.wire,
     }
@@ -518,7 +530,12 @@ export class SimulatedClient implements WireEvents {
     publication.lastMs = this.simulation.time.now()
     if (packetId > 0) wire.expectAck(qos === 1 ? 'puback' : 'pubrec', packetId)
     wire.send({
-      ...{ cmd: 'publish', topic, qos, retain, dup, payload },
+      cmd: 'publish',
+      topic,
+      qos,
+      retain,
+      dup,
+      payload,
       ...(packetId > 0 && { messageId: packetId }),
       ...(expirySeconds !== undefined && { properties: { messageExpiryInterval: expirySeconds } }),
     })

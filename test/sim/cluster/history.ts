@@ -117,14 +117,28 @@ export class ClusterHistory {
     const id = `m${number}`
     const { topic, qos, retain, isEmpty, expirySeconds } = wanted
     const publication: Publication = {
-      ...{ id, number, by, session: by.session, topic, qos, retain, isEmpty, isWill },
+      id,
+      number,
+      by,
+      session: by.session,
+      topic,
+      qos,
+      retain,
+      isEmpty,
+      isWill,
       payload: isEmpty ? Buffer.alloc(0) : payloadOf(id, 1 + ((number * 7) % 60)),
       sentSeq: this.#time.seq,
       sentMs: this.#time.now(),
       lastMs: this.#time.now(),
       nodes: new Set(),
       ...(expirySeconds !== undefined && { expirySeconds }),
-      ...{ sends: 0, packetId: 0, ackedSeq: Infinity, refused: false, must: [], isWithdrawn: false, isDue: false },
+      sends: 0,
+      packetId: 0,
+      ackedSeq: Infinity,
+      refused: false,
+      must: [],
+      isWithdrawn: false,
+      isDue: false,
     }
     this.publications.push(publication)
     if (!isEmpty) this.#byId.set(id, publication)

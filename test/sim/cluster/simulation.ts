@@ -1,5 +1,5 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
-import { DurabilityRules, type DurabilityRule } from '../../../src/durability/durability.ts'
+import { DurabilityRules, type DurabilityRule } from '../../../src/sessions/durability.ts'
 import { isLater } from '../../../src/cluster/handover/epochs.ts'
 import { unpackGrant } from '../../../src/routing/delivery.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
