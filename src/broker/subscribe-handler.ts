@@ -11,7 +11,7 @@ import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
 import { type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
-import { type Conditions, conditionsOf, partitionCondition, selectedPartition } from '../sessions/property-filters.ts'
+import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import { fullStore, type Lsn } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
@@ -148,7 +148,7 @@ export class SubscribeHandler {
     const denied =
       request.denied ??
       this.#limitRefusal(session, request) ??
-      (destination && this.#consuming.port.memoryRefusal(from, filter, selectedPartition(request.conditions)))
+      (destination && this.#consuming.port.memoryRefusal(from, filter, request.conditions?.partition))
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
@@ -311,7 +311,7 @@ function withOptions(
   if (starts?.length !== list?.length) return invalid(`stream-offsets must have for each partition ${startRule}`)
   const partition = userProperties.find(([name]) => name === 'stream-partition')?.[1]
   if (partition !== undefined && !/^\d{1,5}$/.test(partition)) return invalid('stream-partition must be a number')
-  if (partition !== undefined) conditions = [...(conditions ?? []), [partitionCondition, partition]]
+  if (partition !== undefined) conditions = { properties: conditions?.properties ?? [], partition: Number(partition) }
   const start = offset === undefined ? starts?.[0] : parseStart(offset)
   if (offset !== undefined && start === undefined) return invalid(`stream-offset must be ${startRule}`)
   const prefetch = userProperties.find(([name]) => name === 'consumer-prefetch')?.[1]

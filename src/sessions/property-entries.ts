@@ -1,20 +1,39 @@
-import type { Conditions } from './property-filters.ts'
+import type { Codec } from '../store/tables/table.ts'
+import type { Conditions, PropertyConditions } from './property-filters.ts'
 import type { Session } from './session.ts'
 
-// In a handover, and in stores of format 4, the conditions of a subscription are one more subscription:
-// `$match/` and [filter, conditions] as JSON in base64url.
+// The encodings of the conditions of a subscription.
+//
+//   in a row        pairs of name and value as JSON. The partition is a pair with a name that no client can send
+//   in a handover   one more subscription: `$match/` and [filter, pairs] as JSON in base64url. Stores of format 4 also have these
 
+const partitionName = '\0partition'
 const prefix = '$match/'
 export const maxEntryLength = 16_384
 
 type FilterGrant = readonly [filter: string, grant: number]
+
+function toPairs({ properties, partition }: Conditions): PropertyConditions {
+  return partition === undefined ? properties : [...properties, [partitionName, String(partition)]]
+}
+
+function fromPairs(pairs: PropertyConditions): Conditions {
+  const partition = pairs.find(([name]) => name === partitionName)
+  if (partition === undefined) return { properties: pairs }
+  return { properties: pairs.filter((pair) => pair !== partition), partition: Number(partition[1]) }
+}
+
+export const conditionsCodec: Codec<Conditions> = {
+  write: (writer, conditions) => writer.text(JSON.stringify(toPairs(conditions))),
+  read: (reader) => fromPairs(JSON.parse(reader.text()) as PropertyConditions),
+}
 
 export function isPropertyEntry(filter: string): boolean {
   return filter.startsWith(prefix)
 }
 
 export function propertyEntry(filter: string, conditions: Conditions): string {
-  return prefix + Buffer.from(JSON.stringify([filter, conditions])).toString('base64url')
+  return prefix + Buffer.from(JSON.stringify([filter, toPairs(conditions)])).toString('base64url')
 }
 
 /** Undefined for an ordinary filter. In earlier releases it could have the prefix, too. */
@@ -25,7 +44,7 @@ export function parsePropertyEntry(entry: string): readonly [filter: string, con
     const [filter, conditions] = JSON.parse(json) as [unknown, unknown[][]]
     const texts = [filter, ...conditions.flatMap(([name, value]) => [name, value])]
     return texts.every((text) => typeof text === 'string')
-      ? [filter as string, conditions as [string, string][]]
+      ? [filter as string, fromPairs(conditions as [string, string][])]
       : undefined
   } catch (error) {
     if (error instanceof SyntaxError || error instanceof TypeError) return undefined

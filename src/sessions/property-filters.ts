@@ -7,22 +7,21 @@ import { DecodedMessage, type PropertyValues, propertiesOf, SubscriptionMatrix }
 const conditionPrefix = 'match:'
 
 /** The user properties that a subscription asks for. A name may have several values. */
-export type Conditions = readonly (readonly [name: string, value: string])[]
+export type PropertyConditions = readonly (readonly [name: string, value: string])[]
 
-/** The conditions among the user properties of SUBSCRIBE. Undefined: there are none. */
-export function conditionsOf(userProperties: Conditions): Conditions | undefined {
-  const conditions = userProperties
-    .filter(([name]) => name.startsWith(conditionPrefix))
-    .map(([name, value]) => [name.slice(conditionPrefix.length), value] as const)
-  return conditions.length === 0 ? undefined : conditions
+/** What a subscription selects besides its filter. */
+export interface Conditions {
+  readonly properties: PropertyConditions
+  /** The one partition of a queue or stream that it reads. */
+  readonly partition?: number | undefined
 }
 
-/** The partition that a subscription selects is stored and moved with its conditions, under a name that no client can send. */
-export const partitionCondition = '\0partition'
-
-export function selectedPartition(conditions: Conditions | undefined): number | undefined {
-  const selection = conditions?.find(([name]) => name === partitionCondition)
-  return selection && Number(selection[1])
+/** The conditions among the user properties of SUBSCRIBE. Undefined: there are none. */
+export function conditionsOf(userProperties: PropertyConditions): Conditions | undefined {
+  const properties = userProperties
+    .filter(([name]) => name.startsWith(conditionPrefix))
+    .map(([name, value]) => [name.slice(conditionPrefix.length), value] as const)
+  return properties.length === 0 ? undefined : { properties }
 }
 
 /** The subscriptions of a session that has conditions on the user properties of messages. */
@@ -51,7 +50,7 @@ export class PropertyFilters {
     if (matrix === undefined) this.#matrices.push((matrix = new SubscriptionMatrix()))
     this.#removals.set(
       filter,
-      matrix.add(filter, () => valuesOf(conditions)),
+      matrix.add(filter, () => valuesOf(conditions?.properties)),
     )
     if (conditions !== undefined) this.#conditions.set(filter, conditions)
     this.bytes += conditionsSize(conditions)
@@ -66,7 +65,7 @@ export class PropertyFilters {
 
   /** The test of the conditions of one subscription, if it has any. */
   of(filter: string): ((message: Message) => boolean) | undefined {
-    return conditionTest(this.#conditions.get(filter))
+    return conditionTest(this.#conditions.get(filter)?.properties)
   }
 
   /** Whether a message is left out: all subscriptions that match its topic have a condition that it fails. */
@@ -84,17 +83,16 @@ export class PropertyFilters {
 }
 
 /** Undefined: all messages pass. */
-export function conditionTest(conditions: Conditions | undefined): ((message: Message) => boolean) | undefined {
+export function conditionTest(conditions: PropertyConditions | undefined): ((message: Message) => boolean) | undefined {
   const values = valuesOf(conditions)
   return values.size === 0 ? undefined : (message) => meets(DecodedMessage.of(message).properties, values)
 }
 
 const noValues: PropertyValues = new Map()
 
-function valuesOf(conditions: Conditions | undefined): PropertyValues {
+function valuesOf(conditions: PropertyConditions | undefined): PropertyValues {
   if (conditions === undefined) return noValues
-  const onProperties = conditions.filter(([name]) => name !== partitionCondition)
-  return propertiesOf(onProperties.map(([name, value]) => [rawText(name), rawText(value)] as const))
+  return propertiesOf(conditions.map(([name, value]) => [rawText(name), rawText(value)] as const))
 }
 
 /** Each name must have one of its values. */

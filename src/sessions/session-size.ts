@@ -33,8 +33,10 @@ export function matrixSize(filterBytes: number): number {
 
 export function conditionsSize(conditions: Conditions | undefined): number {
   if (conditions === undefined) return 0
-  const names = new Set(conditions.map(([name]) => name))
-  return conditions.reduce((sum, [name, value]) => sum + 250 + 4 * Buffer.byteLength(name + value), 450 * names.size)
+  const { properties, partition } = conditions
+  const names = new Set(properties.map(([name]) => name))
+  const fixedBytes = 450 * names.size + (partition === undefined ? 0 : 750)
+  return properties.reduce((sum, [name, value]) => sum + 250 + 4 * Buffer.byteLength(name + value), fixedBytes)
 }
 
 /** The search for the retained messages of a new subscription, or the marker of their end, until they are sent. */

@@ -1,8 +1,8 @@
 import type { Store } from '../store/port.ts'
-import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
 import type { Conditions } from './property-filters.ts'
 import type { Session } from './session.ts'
+import { conditionsCodec } from './property-entries.ts'
 
 /** The conditions of the subscriptions of persistent sessions. The key of a row is `SESSION NUMBER/FILTER`. */
 export class StoredConditions {
@@ -11,7 +11,7 @@ export class StoredConditions {
   readonly #recovered = new Map<number, string[]>()
 
   constructor(store: Store) {
-    this.#table = store.table('property-filters', jsonCodec<Conditions>())
+    this.#table = store.table('property-filters', conditionsCodec)
     for (const key of this.#table.keys()) {
       const number = parseInt(key, 10)
       if (!this.#recovered.has(number)) this.#recovered.set(number, [])

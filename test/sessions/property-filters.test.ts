@@ -77,7 +77,7 @@ test.each([
     model.delete(removed)
     if (!model.has(filter)) {
       model.set(filter, pairs(7))
-      filters.set(filter, model.get(filter)!.length > 0 ? model.get(filter) : undefined)
+      filters.set(filter, model.get(filter)!.length > 0 ? { properties: model.get(filter)! } : undefined)
     }
     const [topic, own] = [levels(['a', 'b', '$c']).join('/'), pairs(8)]
     const isMet = (conditions: readonly Pair[]): boolean =>
@@ -103,7 +103,7 @@ test('the properties of a message are decoded once for all subscribers and condi
   Object.defineProperty(message, 'properties', { get: () => (reads++, properties) })
   for (let subscriber = 0; subscriber < 10; subscriber++) {
     const filters = new PropertyFilters([])
-    for (const filter of ['a/b', 'a/+', '#']) filters.set(filter, [['region', filter]])
+    for (const filter of ['a/b', 'a/+', '#']) filters.set(filter, { properties: [['region', filter]] })
     expect(filters.excludes(message)).toBe(true)
   }
   expect(reads).toBe(1)

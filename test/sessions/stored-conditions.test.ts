@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
-import { splitPropertyEntries, withPropertyEntries } from '../../src/sessions/property-entries.ts'
-import { jsonCodec } from '../../src/store/tables/codecs.ts'
+import { conditionsCodec, splitPropertyEntries, withPropertyEntries } from '../../src/sessions/property-entries.ts'
+import { RecordReader, RecordWriter } from '../../src/store/records/codec.ts'
 import { DestinationBroker } from '../destinations/kit.ts'
 import { persistent, DestinationCluster } from '../destinations/destination-cluster.ts'
 
 /** `["t/#",[["region","eu"]]]`, as earlier releases store and send it. */
 const entry = '$match/WyJ0LyMiLFtbInJlZ2lvbiIsImV1Il1dXQ'
-const conditions = [['region', 'eu']]
+const conditions = { properties: [['region', 'eu']] } as const
 
 function setUp(nodes: string) {
   const cluster = new DestinationCluster(nodes)
   const reader = cluster.consume('a', 't/#', { id: 'reader', ...persistent, with: { 'match:region': 'eu' } })
-  const table = (node = 'a') => cluster.machine(node).store.table('property-filters', jsonCodec())
+  const table = (node = 'a') => cluster.machine(node).store.table('property-filters', conditionsCodec)
   const rows = (node = 'a') => Array.from(table(node), ([, value]) => value)
   const session = () => cluster.machine('a').broker.sessions.get('reader')!
   const restart = () => {
@@ -50,9 +50,20 @@ test('the row moves with its session', () => {
   expect([rows('a'), rows('b')]).toEqual([[], [conditions]])
 })
 
+test.each([
+  [conditions, '[["region","eu"]]'],
+  [{ properties: [], partition: 0 }, '[["\\u0000partition","0"]]'],
+  [{ ...conditions, partition: 2 }, '[["region","eu"],["\\u0000partition","2"]]'],
+])('the row of %j is %s', (value, text) => {
+  const writer = new RecordWriter()
+  conditionsCodec.write(writer, value)
+  const reader = () => new RecordReader().over(writer.view(), 0, writer.at)
+  expect([reader().text(), conditionsCodec.read(reader())]).toEqual([text, value])
+})
+
 test('a start deletes rows without a session or subscription', () => {
   const { table, rows, session, restart } = setUp('a')
-  for (const key of ['999/t/#', `${session().number}/other`]) table().set(key, [['a', 'b']])
+  for (const key of ['999/t/#', `${session().number}/other`]) table().set(key, { properties: [['a', 'b']] })
   restart()
   expect(rows()).toEqual([conditions])
 })
@@ -74,7 +85,10 @@ test('a start converts the entry of format 4, and keeps an ordinary filter with 
 test('a handover sends and accepts the entry of earlier releases', () => {
   const sent = withPropertyEntries(setUp('a').session())
   expect(sent.map(([filter]) => filter)).toEqual(['t/#', entry])
-  expect(splitPropertyEntries(sent)).toEqual({ subscriptions: [sent[0]], conditions: new Map([['t/#', conditions]]) })
+  expect(splitPropertyEntries(sent)).toEqual({
+    subscriptions: [sent[0]],
+    conditions: new Map([['t/#', conditions]]),
+  })
 })
 
 test('conditions for an existing subscription need room in limits.sessionBytes', () => {

@@ -236,7 +236,7 @@ function* deliveryChecks(
   if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
   const found = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
   yield { check: 'subscriptions', result: 'ok', found }
-  const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter) ?? [])
+  const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter)?.properties ?? [])
   if (session.excludes(message)) {
     const wanted = conditions.map(([name, value]) => `${name}=${value}`).join(', ')
     yield {

@@ -291,12 +291,12 @@ function disconnect(
 /** The options of a subscription of a session, without the tenant's prefix. */
 export function subscriptionOptions(session: Session, subscribed: string, packed: number): SubscriptionOptions {
   const { subscriptionId, ...options } = unpackGrant(packed)
-  const conditions = session.propertyFilters?.conditions.get(subscribed)?.map(([name, value]) => ({ name, value }))
+  const properties = session.propertyFilters?.conditions.get(subscribed)?.properties ?? []
   return {
     filter: shownFilter(subscribed),
     ...options,
     ...(subscriptionId > 0 && { subscriptionId }),
-    ...(conditions && { conditions }),
+    ...(properties.length > 0 && { conditions: properties.map(([name, value]) => ({ name, value })) }),
   }
 }
 

@@ -2,7 +2,6 @@ import type { QoS } from '../../message/topic.ts'
 import { destinationOf, isShared } from '../address.ts'
 import type { StreamStart } from '../consumer.ts'
 import { unpackGrant } from '../../routing/delivery.ts'
-import { selectedPartition } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Client } from '../../connections/mqtt-client.ts'
 import { ClientFeeds, ClientTarget, type ClientFeedParts } from './client-feeds.ts'
@@ -57,7 +56,7 @@ export class ConsumerRegistry {
     if (destination.routesByFilter)
       target.adapt = this.#destinations.consumerFilters.adapterFor(session.clientId, destination)
     const keepSeconds = session.persistent ? Math.min(session.expirySeconds, maxKeepSeconds) : undefined
-    const partition = selectedPartition(session.propertyFilters?.conditions.get(filter))
+    const partition = session.propertyFilters?.conditions.get(filter)?.partition
     const feed = this.port.open(
       client,
       filter,
