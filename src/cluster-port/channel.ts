@@ -27,6 +27,7 @@ export const ChannelKind = {
   sharedCommits: 29,
   absentSubscriptions: 30,
   wills: 33,
+  smallTables: 34,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 
@@ -56,6 +57,8 @@ export interface Channel {
   whenForwarded(then: () => void): void
   /** Calls `then` when the reachable nodes know the subscriptions and values of this one, or after some seconds with false. */
   whenKnown(then: (isKnown: boolean) => void): void
+  /** The wire version of the link to a node; 0: there is no link. */
+  wireVersion(node: string): number
   /** Sends a frame. Frames arrive in order until `unlinked`. False: there is no link to the node. */
   send(node: string, write: (writer: RecordWriter) => void): boolean
   /**
@@ -89,6 +92,7 @@ export const noChannel: Channel = {
   knowsAll: () => true,
   whenForwarded: (then) => then(),
   whenKnown: (then) => then(true),
+  wireVersion: () => 0,
   send: () => false,
   announce() {},
 }

@@ -6,8 +6,11 @@ export type NodeCallsContext = Pick<BrokerServices, 'cluster' | 'wheel' | 'clock
 
 interface CallListener extends Omit<ChannelListener, 'frame'> {
   /** The reader is valid during the call; the answer may be given later. */
-  called(reader: RecordReader, answer: (code: number, text?: string) => void): void
+  called(reader: RecordReader, answer: (code: number, text?: string) => void, from: string): void
 }
+
+/** Writes the content of a call to a node. */
+export type WriteCall = (writer: RecordWriter, node: string) => void
 
 /** Undefined: the node has not answered. It may have handled the call. */
 type Answered = (code: number | undefined, text?: string) => void
@@ -47,7 +50,7 @@ export class NodeCalls {
   }
 
   /** `then` is called exactly once, perhaps at once. */
-  call(node: string, timeoutMs: number, write: (writer: RecordWriter) => void, then: Answered): void {
+  call(node: string, timeoutMs: number, write: WriteCall, then: Answered): void {
     const { wheel, clock } = this.#context
     const open = this.#links.get(node)
     if (open === undefined) return then(undefined)
@@ -65,7 +68,7 @@ export class NodeCalls {
   callAll(
     nodes: readonly string[],
     timeoutMs: number,
-    write: (writer: RecordWriter) => void,
+    write: WriteCall,
     then: (codes: readonly (number | undefined)[]) => void,
   ): void {
     const codes: (number | undefined)[] = []
@@ -79,18 +82,18 @@ export class NodeCalls {
   }
 
   /** Calls all nodes with a link, and waits for the reachable ones. */
-  tellAll(timeoutMs: number, write: (writer: RecordWriter) => void, then: () => void): void {
+  tellAll(timeoutMs: number, write: WriteCall, then: () => void): void {
     const reachable = this.channel.nodes()
     // A node has a link some time before it counts as reachable.
     for (const node of this.linked()) if (!reachable.includes(node)) this.call(node, 0, write, () => {})
     this.callAll(reachable, timeoutMs, write, then)
   }
 
-  #send(node: string, type: number, number: number, write: (writer: RecordWriter) => void): boolean {
+  #send(node: string, type: number, number: number, write: WriteCall): boolean {
     return this.channel.send(node, (writer) => {
       writer.u8(type)
       writer.varint(number)
-      write(writer)
+      write(writer, node)
     })
   }
 
@@ -100,14 +103,18 @@ export class NodeCalls {
     const number = reader.varint()
     if (type === Frame.answer) link?.get(number)?.(reader.u8(), reader.left > 0 ? reader.text() : undefined)
     else if (type === Frame.call)
-      listener.called(reader, (code, text) => {
-        // A node that has restarted uses the numbers again.
-        if (this.#links.get(from) !== link) return
-        this.#send(from, Frame.answer, number, (writer) => {
-          writer.u8(code)
-          if (text !== undefined) writer.text(text)
-        })
-      })
+      listener.called(
+        reader,
+        (code, text) => {
+          // A node that has restarted uses the numbers again.
+          if (this.#links.get(from) !== link) return
+          this.#send(from, Frame.answer, number, (writer) => {
+            writer.u8(code)
+            if (text !== undefined) writer.text(text)
+          })
+        },
+        from,
+      )
   }
 
   #unlinked(node: string): void {

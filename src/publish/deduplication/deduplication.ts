@@ -2,14 +2,17 @@ import type { Message } from '../../message/message.ts'
 import { userPropertyOf } from '../../message/user-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn } from '../../store/port.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import { convertMessageIds } from '../format-4.ts'
-import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
+import { NodeCalls, type NodeCallsContext, type WriteCall } from '../../cluster-port/node-calls.ts'
 import { MovableKeys } from './movable-keys.ts'
+import { readPreviousFrame, writePreviousFrame } from '../../previous-release/deduplication.ts'
+import { runsPreviousRelease } from '../../previous-release/links.ts'
 import type { BridgeMesh, MeshKey } from './bridge-mesh.ts'
-import { ProducerMarks } from './producer-marks.ts'
+import { type DeduplicationFrame, readFrame, type SharedId, writeFrame } from './frames.ts'
+import { ProducerOffsets } from './producer-offsets.ts'
 import { type RecentKey, RecentKeys, type RecentKeysContext } from './recent-keys.ts'
 import type { ScopeAliases } from './scopes.ts'
 
@@ -36,15 +39,10 @@ const memberKey = 'member'
 /**
  * The ids of recent messages. An id is stored atomically with its message, and is not sent to another node before both
  * are durable: the producer's next attempt would be dropped although the message is lost.
- *
- *   message and row of its id ─ synced ─▶ other nodes: ( key (text) · seconds left (f64) )…
- *
- * With -Infinity seconds, the text is the scope (tenant and user) of the following keys. With NaN, it is for `ProducerMarks`, or
- * a list for `BridgeMesh`. Earlier releases take that for a request without a key.
  */
 export class Deduplication {
   readonly movable: MovableKeys
-  readonly marks: ProducerMarks
+  readonly offsets: ProducerOffsets
   readonly #context: DeduplicationContext
   readonly #known: RecentKeys
   readonly #calls: NodeCalls
@@ -57,7 +55,7 @@ export class Deduplication {
     // A node that is drained or evicted may not have reached all others, so its ids are passed on.
     this.movable = new MovableKeys(['message id', 'message ids'], this.#known, { arrived: (ids) => this.#share(ids) })
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
-      called: (reader, answer) => this.#receive(reader, () => answer(0)),
+      called: (reader, answer, from) => this.#receive(this.#read(reader, from), () => answer(0)),
       linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
       announced: (_node, key, value) => {
         if (key !== memberKey || value !== 0) return
@@ -65,7 +63,7 @@ export class Deduplication {
       },
     })
     this.#calls.channel.announce(memberKey, 1)
-    this.marks = new ProducerMarks(context.store, this.#calls, context.limits)
+    this.offsets = new ProducerOffsets(context.store, this.#calls, (frame) => this.#writerOf(frame), context.limits)
     if (this.#calls.channel.self !== '') context.mesh.share = (keys) => this.#shareMeshKeys(keys)
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
@@ -132,12 +130,11 @@ export class Deduplication {
   }
 
   #share(ids: readonly RecentKey[], then = (): void => {}): void {
-    if (ids.length > 0) this.#calls.tellAll(confirmMs, (writer) => this.#write(writer, ids), then)
+    if (ids.length > 0) this.#calls.tellAll(confirmMs, this.#writerOfIds(ids), then)
   }
 
   #shareMeshKeys(keys: readonly MeshKey[]): void {
-    const text = JSON.stringify(keys)
-    const write = (writer: RecordWriter): void => (writer.text(text), writer.f64(Number.NaN))
+    const write = this.#writerOf({ type: 'meshKeys', keys })
     for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
   }
 
@@ -151,35 +148,45 @@ export class Deduplication {
       if (!this.#pending.has(next.value[0])) ids.push(next.value)
     }
     if (ids.length === 0) return
-    const write = (writer: RecordWriter): void => this.#write(writer, ids)
-    this.#calls.call(node, Infinity, write, (code) => {
+    this.#calls.call(node, Infinity, this.#writerOfIds(ids), (code) => {
       if (code !== undefined) this.#sendAll(node, all, left - ids.length)
     })
   }
 
-  /** Times are relative, because the clocks of nodes differ. */
-  #write(writer: RecordWriter, ids: readonly RecentKey[]): void {
+  #writerOfIds(keys: readonly RecentKey[]): WriteCall {
     const { nowSeconds } = this.#known
-    for (const [at, [key, expirySeconds, scope]] of ids.entries()) {
-      if (scope !== ids[at - 1]?.[2]) {
-        writer.text(scope)
-        writer.f64(-Infinity)
-      }
-      writer.text(key)
-      writer.f64(expirySeconds - nowSeconds)
-    }
+    const ids = keys.map(([key, expirySeconds, scope]): SharedId => [key, expirySeconds - nowSeconds, scope])
+    return this.#writerOf({ type: 'messageIds', ids })
   }
 
-  #receive(reader: RecordReader, answer: () => void): void {
-    const { nowSeconds } = this.#known
-    for (let scope = ''; reader.left > 0;) {
-      const key = reader.text()
-      const seconds = Math.min(reader.f64(), this.#context.limits.deduplicationSeconds)
-      if (Number.isNaN(seconds) && !key.startsWith('[')) return this.marks.called(key, answer)
-      if (Number.isNaN(seconds)) this.#context.mesh.learn(JSON.parse(key) as MeshKey[])
-      else if (seconds === -Infinity) scope = key
-      else if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
+  #writerOf(frame: DeduplicationFrame): WriteCall {
+    const { channel } = this.#calls
+    return (writer, node) => (runsPreviousRelease(channel, node) ? writePreviousFrame : writeFrame)(writer, frame)
+  }
+
+  #read(reader: RecordReader, from: string): DeduplicationFrame {
+    return runsPreviousRelease(this.#calls.channel, from) ? readPreviousFrame(reader) : readFrame(reader)
+  }
+
+  #receive(frame: DeduplicationFrame, answer: () => void): void {
+    switch (frame.type) {
+      case 'offset':
+      case 'offsetRequest':
+        return this.offsets.called(frame, answer)
+      case 'meshKeys':
+        this.#context.mesh.learn(frame.keys)
+        break
+      case 'messageIds':
+        this.#learn(frame.ids)
     }
     answer()
+  }
+
+  #learn(ids: readonly SharedId[]): void {
+    const { nowSeconds } = this.#known
+    for (const [key, secondsLeft, scope] of ids) {
+      const seconds = Math.min(secondsLeft, this.#context.limits.deduplicationSeconds)
+      if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
+    }
   }
 }

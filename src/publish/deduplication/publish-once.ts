@@ -56,7 +56,7 @@ export class PublishOnce {
   /** Delivers an authorized message, unless it is a duplicate. */
   publish(from: Peer, message: Message, id: number, key: string): void {
     if (this.answerDuplicate(from, message, id, key)) return
-    if (this.#hasRoom(from, message, id)) this.accept(from, message, id, key, () => this.#route(from, message, id))
+    if (this.#admit(from, message, id)) this.accept(from, message, id, key, () => this.#route(from, message, id))
   }
 
   /** The first step for each message of a peer that numbers them. False: it is refused, or is handled from the start later. */
@@ -66,11 +66,11 @@ export class PublishOnce {
     else if (!state.isNumbered) return true
     else if (state.hasGap) this.#steps.receipts.reject(from, message, id, afterRefusal)
     else if (state.key !== undefined) return true
-    else this.#fetchMark(from, message.keep(), id)
+    else this.#fetchOffset(from, message.keep(), id)
     return false
   }
 
-  #fetchMark(from: Peer, message: Message, id: number): void {
+  #fetchOffset(from: Peer, message: Message, id: number): void {
     const state = from.producer!
     state.scope = this.scopeOf(from)
     state.keys = [state.scope, ...this.aliases.of(state.scope)].map((scope) =>
@@ -79,22 +79,22 @@ export class PublishOnce {
     state.key = state.keys[0]
     holdWhileConnected<void>(
       from,
-      (answer) => this.deduplication.marks.fetch(state.keys, () => answer()),
+      (answer) => this.deduplication.offsets.fetch(state.keys, () => answer()),
       () => this.#steps.publish(from, message, id),
     )
   }
 
   /** Delivers an authorized message with an offset, unless it is a repeat. */
   publishNumbered(from: Peer, message: Message, id: number): void {
-    const { marks } = this.deduplication
+    const { offsets } = this.deduplication
     const state = from.producer!
     // The original may still wait for the disk.
-    if (marks.covers(state.keys, state))
+    if (offsets.covers(state.keys, state))
       return this.#steps.receipts.accept(from, message, id, this.#durability, this.#parts.store.sync())
     const key = this.keyOf(from, message)
     if (key !== undefined) return this.publish(from, message, id, key)
-    if (!this.#hasRoom(from, message, id)) return
-    const lsn = marks.advance(state.key!, state.scope, state, () => this.#route(from, message, id))
+    if (!this.#admit(from, message, id)) return
+    const lsn = offsets.advance(state.key!, state.scope, state, () => this.#route(from, message, id))
     this.#steps.receipts.accept(from, message, id, this.#durability, lsn)
   }
 
@@ -103,7 +103,7 @@ export class PublishOnce {
   }
 
   /** Counts the message as published, or refuses it. */
-  #hasRoom(from: Peer, message: Message, id: number): boolean {
+  #admit(from: Peer, message: Message, id: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
     const why = store.full ? fullStore(store) : this.#steps.router.refusal(message, session, this.#durability)

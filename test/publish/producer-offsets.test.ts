@@ -82,7 +82,7 @@ describe('on one node', () => {
   })
 })
 
-test('users have separate marks, and one with many loses only its own', () => {
+test('users have separate offsets, and one with many loses only its own', () => {
   const cluster = new TestCluster(['a'], { logIns: true, limits: { deduplicationIds: 10 } })
   const subscriber = cluster.client('a', 'subscriber', { username: 'ann' })
   cluster.subscribe(subscriber, '#', 0)
@@ -134,7 +134,7 @@ describe.each(seeds)('each message arrives once and in order, seed %i', (seed) =
   })
 })
 
-test.each(['disk', 'memory'] as const)('other nodes know the mark of a node that is down (%s)', (stores) => {
+test.each(['disk', 'memory'] as const)('other nodes know the offset of a node that is down (%s)', (stores) => {
   const cluster = new TestCluster(['a', 'b'], { stores })
   const received = offlineSubscriber(cluster, 'a')
   new Producer(cluster, 'b', undefined, numbering).send('t/a', '1', at(1))

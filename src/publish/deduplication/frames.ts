@@ -1,0 +1,46 @@
+import { CorruptRecordError, type RecordReader, type RecordWriter } from '../../store/records/codec.ts'
+import type { MeshKey } from './bridge-mesh.ts'
+import type { OffsetFrame } from './producer-offsets.ts'
+
+// The content of a call between nodes:
+//
+//   message ids   0 (u8) · count (varint) · ( the scope changes (u8) · [scope (text)] · key (text) · seconds left (f64) )…
+//   the others    1 (u8) · the frame as JSON (text)
+
+/** The time is relative, because the clocks of nodes differ. The scope is the tenant and the user. */
+export type SharedId = readonly [key: string, secondsLeft: number, scope: string]
+
+export type DeduplicationFrame =
+  | { readonly type: 'messageIds'; readonly ids: readonly SharedId[] }
+  | { readonly type: 'meshKeys'; readonly keys: readonly MeshKey[] }
+  | OffsetFrame
+
+const Encoding = { messageIds: 0, json: 1 } as const
+
+export function writeFrame(writer: RecordWriter, frame: DeduplicationFrame): void {
+  if (frame.type !== 'messageIds') {
+    writer.u8(Encoding.json)
+    return writer.text(JSON.stringify(frame))
+  }
+  writer.u8(Encoding.messageIds)
+  let lastScope = ''
+  writer.list(frame.ids, ([key, secondsLeft, scope]) => {
+    writer.u8(scope === lastScope ? 0 : 1)
+    if (scope !== lastScope) writer.text((lastScope = scope))
+    writer.text(key)
+    writer.f64(secondsLeft)
+  })
+}
+
+/** @throws CorruptRecordError */
+export function readFrame(reader: RecordReader): DeduplicationFrame {
+  const encoding = reader.u8()
+  if (encoding === Encoding.json) return JSON.parse(reader.text()) as DeduplicationFrame
+  if (encoding !== Encoding.messageIds) throw new CorruptRecordError(`unknown deduplication frame ${encoding}`)
+  let scope = ''
+  const ids = reader.list((): SharedId => {
+    if (reader.u8() === 1) scope = reader.text()
+    return [reader.text(), reader.f64(), scope]
+  })
+  return { type: 'messageIds', ids }
+}
