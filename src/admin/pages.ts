@@ -1,8 +1,8 @@
 import { z } from 'zod'
 import { finish, type Steps } from '../util/steps.ts'
-import { naturalOrder } from '../api/natural-order.ts'
 import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from '../api/pages.ts'
 import { KeyedHash } from '../util/keyed-hash.ts'
+import { type Compare, comparisonOf, PageSelection } from './page-selection.ts'
 import { AdminProblem } from './http/problem.ts'
 
 /** A cursor contains two keys of a list, and must fit into a URL. */
@@ -43,7 +43,7 @@ export interface PageOrder<Source> {
   readonly where?: ((item: Source) => boolean) | undefined
 }
 
-/** Selects one page of a list that is not sorted. For lists of all sessions see `SessionIndex`. */
+/** One page of a short list that is not sorted. */
 export function selectPage<Source, Item>(
   source: Iterable<Source>,
   request: PageRequest,
@@ -53,7 +53,7 @@ export function selectPage<Source, Item>(
   return finish(pageSteps(source, request, order, show))
 }
 
-/** Items that `pageSteps` visits one after the other. */
+/** Items that `offerAll` visits one after the other. */
 const blockLength = 64
 
 /**
@@ -67,43 +67,35 @@ export function* scattered(count: number): Generator<number, void> {
   for (let step = 0, at = 0; step < range; step++, at = (at + stride) % range) if (at < count) yield at
 }
 
-/** `selectPage` in steps, for long lists. It visits each item once, of the list as it was at the first step. */
+/** `selectPage` in steps, for long lists. */
 export function* pageSteps<Source, Item>(
   source: Iterable<Source>,
-  { limit, cursor, natural }: PageRequest,
-  { value, id, where, descending = false }: PageOrder<Source>,
+  request: PageRequest,
+  order: PageOrder<Source>,
   show: (item: Source) => Item,
 ): Steps<Page<Item>> {
+  const selection = new PageSelection<Source>({ ...request, descending: order.descending })
+  yield* offerAll(selection, source, order)
+  return showPage(yield* selection.page(), show)
+}
+
+/** Offers and counts each item once, of the list as it was at the first step. */
+export function* offerAll<Item, Source extends Item>(
+  selection: PageSelection<Item>,
+  source: Iterable<Source>,
+  { value, id, where }: Omit<PageOrder<Source>, 'descending'>,
+): Steps<void> {
   const items = [...source]
-  const sign = descending ? -1 : 1
-  const compare = comparisonOf(natural)
-  let total = 0
-  /** Invariant: it is sorted and cut to `limit` when it has `2 * limit` entries. */
-  let best: { readonly key: SortKey; readonly item: Source }[] = []
-  /** The last key of a full page, as far as it is known. */
-  let worst: SortKey | undefined
-  const cut = (): void => {
-    best = best.sort((a, b) => sign * compareKeys(a.key, b.key, compare)).slice(0, limit)
-    worst = best[limit - 1]?.key
-  }
-  const visit = (item: Source): void => {
-    if (where !== undefined && !where(item)) return
-    total++
-    const found = value(item)
-    // Most items end here, without an allocation.
-    if (worst !== undefined && sign * (compare(found, worst[0]) || compare(id(item), worst[1])) > 0) return
-    if (cursor !== undefined && sign * compare(found, cursor[0]) < 0) return
-    const key = [found, id(item)] as const
-    if (cursor !== undefined && sign * compareKeys(key, cursor, compare) <= 0) return
-    if (best.push({ key, item }) >= 2 * limit) cut()
-  }
   for (const block of scattered(items.length / blockLength)) {
-    const end = Math.min((block + 1) * blockLength, items.length)
-    for (let at = block * blockLength; at < end; at++) visit(items[at]!)
+    for (const item of items.slice(block * blockLength, (block + 1) * blockLength)) {
+      if (where !== undefined && !where(item)) continue
+      selection.total++
+      const found = value(item)
+      if (selection.mayInclude(found)) selection.offer(found, id(item), item)
+    }
+    if (selection.isOverfull) yield* selection.trim()
     yield
   }
-  cut()
-  return showPage({ items: best.map(({ item }) => item), keys: best.map(({ key }) => key), total, descending }, show)
 }
 
 /**
@@ -142,18 +134,6 @@ export function mergePages(
   return { items: shown.map(({ item }) => item), total, ...partial, ...(last && { next: cursorOf(last) }) }
 }
 
-/** One page of two lists of this node that have the same order. */
-export function joinPages<Item>(pages: readonly Page<Item>[], { limit, natural }: PageRequest): Page<Item> {
-  const { descending } = pages[0]!
-  const compare = comparisonOf(natural)
-  const rows = pages
-    .flatMap(({ items, keys }) => items.map((item, at) => ({ item, key: keys[at]! })))
-    .sort((a, b) => (descending ? -1 : 1) * compareKeys(a.key, b.key, compare))
-    .slice(0, limit)
-  const total = pages.reduce((sum, page) => sum + page.total, 0)
-  return { items: rows.map(({ item }) => item), keys: rows.map(({ key }) => key), total, descending }
-}
-
 interface Movable {
   readonly state?: string
   readonly since?: string
@@ -164,16 +144,6 @@ function isLater(a: unknown, b: unknown): boolean {
   const [one, other] = [a as Movable, b as Movable]
   if (one.state !== other.state) return one.state === 'online'
   return (one.since ?? '') > (other.since ?? '')
-}
-
-export type Compare = (a: SortKey[0], b: SortKey[0]) => number
-
-const plainly: Compare = (a, b) => (a === b ? 0 : a < b ? -1 : 1)
-const naturally: Compare = (a, b) =>
-  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainly(a, b)
-
-export function comparisonOf(natural: boolean | undefined): Compare {
-  return natural ? naturally : plainly
 }
 
 function compareKeys([a, aId]: SortKey, [b, bId]: SortKey, compare: Compare): number {

@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
-import { NamePages } from '../../src/admin/access/name-pages.ts'
+import { AccessLists } from '../../src/admin/access/lists.ts'
 import { adminMethods } from '../../src/admin/methods.ts'
+import type { AccessInUse } from '../../src/admin/routes/access.ts'
 import { naturalOrder } from '../../src/api/natural-order.ts'
+import type { ListPage } from '../../src/api/pages.ts'
 import { SeededRandom } from '../support/random.ts'
 import { hash, storingBroker } from '../support/stored-access.ts'
 
@@ -12,15 +14,16 @@ async function start() {
 
 test('sorted pages have each name once, and need few scans', async () => {
   const random = new SeededRandom(1)
-  const names = [...new Set(Array.from({ length: 5000 }, () => `dev-${random.below(1e6)}`))]
+  const names = [...new Set(Array.from({ length: 10_000 }, () => `dev-${random.below(1e6)}`))]
   let scans = 0
-  const list = { id: '', names: () => (scans++, names) }
-  const pages = new NamePages({ now: () => 0, endOfTurn: queueMicrotask })
+  const users = { keys: () => (scans++, names), has: () => true, get: () => ({}) }
+  const access = { stored: { users } } as unknown as AccessInUse
+  const lists = new AccessLists(() => access, { now: () => 0, endOfTurn: queueMicrotask })
   const read: string[] = []
-  for (let hasMore = true; hasMore;) {
-    const page = await pages.page(list, { after: read.at(-1), position: read.length, limit: 10 })
-    read.push(...page.names)
-    hasMore = page.hasMore
+  for (let cursor: string | undefined = '0'; cursor !== undefined;) {
+    const { items, next }: ListPage<{ name: string }> = await lists.usersWithHashes({ cursor, limit: 10 })
+    read.push(...items.map(({ name }) => name))
+    cursor = next
   }
   expect(read).toEqual(names.toSorted(naturalOrder))
   expect(scans).toBeLessThan(8)

@@ -1,11 +1,14 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import type { SessionBlock } from '../../src/admin/sessions/session-block.ts'
 import { positionOf, SessionIndex } from '../../src/admin/sessions/session-index.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import { SubscriptionAdmin } from '../../src/admin/sessions/subscriptions.ts'
+import { PageSelection } from '../../src/admin/page-selection.ts'
 import type { Page, SortKey } from '../../src/api/pages.ts'
 import { type SessionFilter, type SessionOrder, sessionOrders } from '../../src/api/sessions.ts'
 import { sessionKey } from '../../src/sessions/client-key.ts'
 import type { Session } from '../../src/sessions/session.ts'
+import { finish } from '../../src/util/steps.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { SeededRandom } from '../support/random.ts'
 
@@ -117,12 +120,31 @@ test('sessions that change between the slices of the first lists are in the next
     queueMicrotask(run)
   }
   const index = new SessionIndex({ ...parts, clock: { ...parts.clock, now: () => (nowMs += 2), endOfTurn } }, 4)
-  const list = () => index.page({ where: [], descending: false, limit: 1000, after: undefined })
+  const list = async () => {
+    const selection = new PageSelection<Session>({ limit: 1000, cursor: undefined })
+    await index.offerTo(selection, { where: [] })
+    return finish(selection.page())
+  }
   const ids = ({ items }: Page<Session>) => items.map(({ clientId }) => clientId)
   for (const page of await Promise.all([list(), list()]))
     expect(ids(page).filter((id) => id.endsWith('stays'))).toEqual(staying.sort())
   expect(changes).toBeLessThan(0)
   expect(ids(await list())).toEqual([...parts.sessions.values()].map(({ clientId }) => clientId).sort())
+})
+
+test('the index offers only the rows near the page, also where all values are equal', async () => {
+  const { parts } = new InProcessBroker().broker
+  for (let at = 10_000; at < 15_000; at++) parts.sessions.open(`c${at}`, true, 0)
+  const index = new SessionIndex(parts, 16)
+  for (const sortBy of [undefined, (block: SessionBlock) => block.positions.map(() => 0)])
+    for (const descending of [false, true]) {
+      const selection = new PageSelection<Session>({ limit: 10, cursor: [0, 'c12500'], descending })
+      const offer = vi.spyOn(selection, 'offer')
+      await index.offerTo(selection, { where: [], sortBy })
+      const { keys, total } = finish(selection.page())
+      expect([total, keys.at(-1)]).toEqual([5000, [0, descending ? 'c12490' : 'c12510']])
+      expect(offer.mock.calls.length).toBeLessThan(sortBy ? 300 : 50)
+    }
 })
 
 test('sessions of tenants and users are sorted by their client id', () => {

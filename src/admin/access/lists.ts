@@ -1,7 +1,7 @@
 import { parseHash } from '../../access/login/password-hash.ts'
 import { ruleText, type Statement, whoText, statementFields } from '../../access/rules/rules.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
-import { type SliceClock, Slices } from '../../util/steps.ts'
+import { inSlices, itemsPerStep, type SliceClock, Slices, type Steps } from '../../util/steps.ts'
 import type { StoredRule, StoredUser } from '../../access/stored-access.ts'
 import { userSummary } from '../../access/login/user-summary.ts'
 import {
@@ -16,7 +16,7 @@ import {
 import type { ListPage } from '../../api/pages.ts'
 import type { DeepReadonly } from '../../api/route.ts'
 import type { AccessInUse } from '../routes/access.ts'
-import { type NameList, NamePages } from './name-pages.ts'
+import { type PageEntry, PageSelection } from '../page-selection.ts'
 
 type UserItem = UserPage['items'][number]
 type RuleItem = DeepReadonly<RulePage['items'][number]>
@@ -30,10 +30,27 @@ interface FilePart<Key, Item> {
   item(key: Key): Item
 }
 
-interface SortedPart<Item> extends NameList {
+/** The stored entries, which are in no order. */
+interface SortedPart<Item> {
+  /** Differs between lists, and between searches. */
+  readonly id: string
+  /** Undefined stands for a name that the search leaves out, so that the scan can pause there. */
+  names(): Iterable<string | undefined>
   /** Undefined: it was removed during the scan. */
   item(name: string): Item | undefined
 }
+
+/** The result of a scan, of which the entries from `start` on were not read yet. */
+interface Scan {
+  readonly entries: readonly PageEntry<string>[]
+  readonly start: number
+  /** No name follows the entries. */
+  readonly isComplete: boolean
+  readonly total: number
+}
+
+const maxKeptScans = 8
+const keptMs = 10_000
 
 /**
  * Pages of users, groups and rules: first the entries of files in their order, then the stored ones, sorted.
@@ -42,12 +59,12 @@ interface SortedPart<Item> extends NameList {
 export class AccessLists {
   readonly #access: () => AccessInUse
   readonly #clock: SliceClock
-  readonly #pages: NamePages
+  /** By list and cursor of the next page. */
+  readonly #keptScans = new Map<string, Scan & { readonly untilMs: number }>()
 
   constructor(access: () => AccessInUse, clock: SliceClock) {
     this.#access = access
     this.#clock = clock
-    this.#pages = new NamePages(clock)
   }
 
   async users(query: UserSearch): Promise<DeepReadonly<UserPage>> {
@@ -145,8 +162,7 @@ export class AccessLists {
       }
       if (!where) inFiles = end
     }
-    const range = { after, position: Math.max(0, position - inFiles), limit: limit - items.length }
-    const { names, total, hasMore } = await this.#pages.page(sorted, range)
+    const { names, total, hasMore } = await this.#storedPage(sorted, after, position - inFiles, limit - items.length)
     const next = `${position + limit}${names.length > 0 ? `:${names.at(-1)}` : ''}`
     return {
       items: [...items, ...names.flatMap((name) => sorted.item(name) ?? [])],
@@ -154,6 +170,54 @@ export class AccessLists {
       ...((hasMore || first + limit < inFiles) && { next }),
     }
   }
+
+  /**
+   * A scan selects three times as many names as the caller has read so far, and the rest is kept for its next requests. So the first
+   * page takes one scan, and all pages of a million names take seven.
+   */
+  async #storedPage(
+    part: SortedPart<unknown>,
+    after: string | undefined,
+    readSoFar: number,
+    limit: number,
+  ): Promise<{ names: string[]; total: number; hasMore: boolean }> {
+    let scan = this.#takeScan(`${part.id}\n${after}`)
+    // One entry beyond the page shows that another page follows.
+    if (scan === undefined || (!scan.isComplete && scan.start + limit >= scan.entries.length))
+      scan = await inSlices(scanOf(part, after, Math.max(limit, 3 * readSoFar) + 1), this.#clock)
+    const names = scan.entries.slice(scan.start, scan.start + limit).map(({ item }) => item)
+    const start = scan.start + names.length
+    const hasMore = start < scan.entries.length
+    if (hasMore && names.length > 0)
+      this.#keptScans.set(`${part.id}\n${names.at(-1)}`, { ...scan, start, untilMs: this.#clock.now() + keptMs })
+    return { names, total: scan.total, hasMore }
+  }
+
+  #takeScan(key: string): Scan | undefined {
+    const kept = this.#keptScans
+    for (const [old, { untilMs }] of kept) if (untilMs < this.#clock.now() || kept.size > maxKeptScans) kept.delete(old)
+    const scan = kept.get(key)
+    kept.delete(key)
+    return scan
+  }
+}
+
+function* scanOf(part: SortedPart<unknown>, after: string | undefined, limit: number): Steps<Scan> {
+  const selection = new PageSelection<string>({
+    limit,
+    cursor: after === undefined ? after : [after, ''],
+    natural: true,
+  })
+  let steps = 0
+  for (const name of part.names()) {
+    if (++steps % itemsPerStep === 0) yield
+    if (name === undefined) continue
+    selection.total++
+    selection.offer(name, '', name)
+    if (selection.isOverfull) yield* selection.trim()
+  }
+  const entries = yield* selection.trim()
+  return { entries, start: 0, isComplete: entries.length < limit, total: selection.total }
 }
 
 function searchFor(search: string): ((text: string) => boolean) | undefined {

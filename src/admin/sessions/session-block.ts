@@ -1,6 +1,6 @@
 import type { TransientSession } from '../../broker/connect/transient-session.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { Compare } from '../pages.ts'
+import type { Compare } from '../page-selection.ts'
 import { partitionPoint } from '../../util/search.ts'
 
 export type ListedSession = Session | TransientSession

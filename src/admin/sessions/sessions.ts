@@ -28,7 +28,8 @@ import type { ListedSession } from './session-block.ts'
 import { columns } from './session-columns.ts'
 import { sessionConditions, sessionTest } from './session-filter.ts'
 import { positionOf, SessionIndex, type SessionQuery } from './session-index.ts'
-import { joinPages, pageSteps, showPage } from '../pages.ts'
+import { PageSelection } from '../page-selection.ts'
+import { offerAll, showPage } from '../pages.ts'
 import { refuseStalled } from '../full-disk.ts'
 import { remedies } from '../../message/remedies.ts'
 
@@ -48,30 +49,28 @@ export class SessionAdmin {
   async list(
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
   ): Promise<Page<SessionSummary>> {
-    const { sort, descending, limit, cursor } = request
+    const { sort, cursor } = request
+    const { peers, parts } = this.#broker
+    const { clock } = parts
     // Keys are compared with those of other nodes, so they have the wall clock's time.
     const offset = sort === 'since' ? this.#wallSeconds(0) : 0
-    const where = sessionConditions(request, this.#broker.parts.clock.now())
-    const after = cursor && ([Number(cursor[0]) - offset, cursor[1]] as const)
-    const index = request.natural
-      ? (this.#naturalIndex ??= new SessionIndex(this.#broker.parts, undefined, true))
-      : this.index
-    const page = await index.page({ where, sortBy: sortBy[sort], descending, limit, after })
-    const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
-    const { peers, parts } = this.#broker
-    const order = {
-      value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds + offset : 0),
+    const selection = new PageSelection<ListedSession>({
+      ...request,
+      cursor: cursor && [Number(cursor[0]) - offset, cursor[1]],
+    })
+    const index = request.natural ? (this.#naturalIndex ??= new SessionIndex(parts, undefined, true)) : this.index
+    await index.offerTo(selection, { where: sessionConditions(request, clock.now()), sortBy: sortBy[sort] })
+    const transientOrder = {
+      value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds : 0),
       // Many connections can have one client id.
       id: ({ clientId, connection }: TransientSession) =>
         `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
-      where: sessionTest(request, parts.clock.now()),
-      descending,
+      where: sessionTest(request, clock.now()),
     }
-    const others = await inSlices(
-      pageSteps(peers.transient, request, order, (session) => session),
-      parts.clock,
-    )
-    return showPage(joinPages<ListedSession>([{ ...page, keys }, others], request), (session) => this.#summary(session))
+    await inSlices(offerAll(selection, peers.transient, transientOrder), clock)
+    const page = await inSlices(selection.page(), clock)
+    const keys = page.keys.map(([value, position]) => [Number(value) + offset, position] as const)
+    return showPage({ ...page, keys }, (session) => this.#summary(session))
   }
 
   /** @throws AdminProblem when there is none */

@@ -9,6 +9,7 @@ import type { Delivery, Match } from '../../routing/delivery.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
+import { PageSelection } from '../page-selection.ts'
 import { pageSteps, shortKey, showPage } from '../pages.ts'
 import { malformed, parseField } from '../http/problem.ts'
 import { sessionConditions } from './session-filter.ts'
@@ -45,7 +46,9 @@ export class SubscriptionAdmin {
     const where = [...sessionConditions({ client, tenant }, 0), { column: search.count.column, evaluate }]
     const after = cursor && ([0, String(cursor[0])] as const)
     // The session of the cursor may have no subscription behind it, so there is one session more.
-    const found = await this.#index.page({ where, after, inclusive: true, descending: false, limit: limit + 1 })
+    const sessions = new PageSelection<Session>({ cursor: after, inclusive: true, limit: limit + 1 })
+    await this.#index.offerTo(sessions, { where })
+    const found = await inSlices(sessions.page(), this.#broker.parts.clock)
     const items: SubscriptionSummary[] = []
     const keys: SortKey[] = []
     for (const session of found.items)

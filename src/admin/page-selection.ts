@@ -1,0 +1,116 @@
+import { naturalOrder } from '../api/natural-order.ts'
+import type { Page, PageRequest, SortKey } from '../api/pages.ts'
+import type { Steps } from '../util/steps.ts'
+
+export type Compare = (a: SortKey[0], b: SortKey[0]) => number
+
+const plainly: Compare = (a, b) => (a === b ? 0 : a < b ? -1 : 1)
+const naturally: Compare = (a, b) =>
+  typeof a === 'string' && typeof b === 'string' ? naturalOrder(a, b) : plainly(a, b)
+
+export function comparisonOf(natural: boolean | undefined): Compare {
+  return natural ? naturally : plainly
+}
+
+export interface PageRange extends PageRequest {
+  readonly descending?: boolean | undefined
+  /** The page begins at the cursor instead of after it. */
+  readonly inclusive?: boolean
+}
+
+/** An item with the two parts of its `SortKey`. */
+export interface PageEntry<Item> {
+  readonly value: SortKey[0]
+  readonly id: string
+  readonly item: Item
+}
+
+/**
+ * Selects one page of a list, whose items are offered in any order: the first `limit` items after the cursor, by value and then by id.
+ * It keeps about two pages, so its memory does not depend on the length of the list.
+ *
+ *   offer ─▶ before the cursor, or after `last`: dropped
+ *            otherwise kept ─▶ `trim` sorts the entries, cuts them to one page, and lowers `last`
+ */
+export class PageSelection<Item> {
+  readonly range: PageRange
+  /** 1, or -1 for a descending list. */
+  readonly sign: number
+  /** Items on all pages. The caller counts them, because it need not offer those that cannot be on the page. */
+  total = 0
+  readonly #compare: Compare
+  #entries: PageEntry<Item>[] = []
+  #last: PageEntry<Item> | undefined = undefined
+
+  constructor(range: PageRange) {
+    this.range = range
+    this.sign = range.descending ? -1 : 1
+    this.#compare = comparisonOf(range.natural)
+  }
+
+  /** The end of a full page among the items so far. No later item can be on the page. */
+  get last(): PageEntry<Item> | undefined {
+    return this.#last
+  }
+
+  /** Negative if the value or id `a` comes before `b` in this list. */
+  order(a: SortKey[0], b: SortKey[0]): number {
+    return this.sign * this.#compare(a, b)
+  }
+
+  /** False: no item with this value is on the page, so the caller need not compute its id. */
+  mayInclude(value: SortKey[0]): boolean {
+    const { cursor } = this.range
+    if (this.#last !== undefined && this.order(value, this.#last.value) > 0) return false
+    return cursor === undefined || this.order(value, cursor[0]) >= 0
+  }
+
+  offer(value: SortKey[0], id: string, item: Item): void {
+    const { cursor, inclusive } = this.range
+    const last = this.#last
+    if (last !== undefined && (this.order(value, last.value) || this.order(id, last.id)) > 0) return
+    const fromCursor = cursor === undefined ? 1 : this.order(value, cursor[0]) || this.order(id, cursor[1])
+    if (fromCursor > 0 || (inclusive && fromCursor === 0)) this.#entries.push({ value, id, item })
+  }
+
+  /** Call `trim` when this is true, after some offers. */
+  get isOverfull(): boolean {
+    return this.#entries.length >= 2 * this.range.limit
+  }
+
+  /** @returns the page among the items so far */
+  *trim(): Steps<readonly PageEntry<Item>[]> {
+    const { limit } = this.range
+    const entries = yield* sorted(this.#entries, (a, b) => this.order(a.value, b.value) || this.order(a.id, b.id))
+    this.#entries = entries.slice(0, limit)
+    this.#last = entries[limit - 1]
+    return this.#entries
+  }
+
+  *page(): Steps<Page<Item>> {
+    const entries = yield* this.trim()
+    return {
+      items: entries.map(({ item }) => item),
+      keys: entries.map(({ value, id }) => [value, id]),
+      total: this.total,
+      descending: this.sign < 0,
+    }
+  }
+}
+
+/** Entries that are sorted or merged in one step. */
+const entriesPerStep = 2048
+
+/** A merge sort, because `Array.sort` cannot pause. */
+function* sorted<Entry>(entries: Entry[], order: (a: Entry, b: Entry) => number): Steps<Entry[]> {
+  yield
+  if (entries.length <= entriesPerStep) return entries.sort(order)
+  const half = entries.length >> 1
+  const a = yield* sorted(entries.slice(0, half), order)
+  const b = yield* sorted(entries.slice(half), order)
+  for (let i = 0, j = 0, at = 0; at < entries.length; at++) {
+    if (at % entriesPerStep === 0) yield
+    entries[at] = j === b.length || (i < a.length && order(a[i]!, b[j]!) <= 0) ? a[i++]! : b[j++]!
+  }
+  return entries
+}
