@@ -20,7 +20,7 @@ export type AuditOutcome = 'done' | 'partial' | 'failed' | 'dry-run' | 'unknown'
 
 interface AdminRequest {
   readonly party: Party
-  /** Of the token or cookie. */
+  /** The scope of the token or cookie. */
   readonly scope?: string | undefined
   readonly action: string
   /** The parameters of the request, without the content of messages. */

@@ -6,7 +6,7 @@ import { fingerprint } from '../platform/fingerprint.ts'
 //          │     id · value · a stamp for each field · removals from its list
 //          └─ the ids of ended incarnations. A deletion ends those that its node knows, with all their concurrent changes
 
-/** Of each entry. When there are so many, all older incarnations count as ended. */
+/** The most ended incarnations of one entry. When there are so many, all older incarnations count as ended. */
 const maxEnded = 32
 const predecessorMark = '<'
 
@@ -26,7 +26,7 @@ export interface Incarnation {
   /** Begins with the stamp of its creation. Empty: an earlier release has created it. */
   readonly id: string
   readonly value: object
-  /** Of the last change of each field. Empty or missing: it has not changed. */
+  /** The stamp of the last change of each field. Empty or missing: it has not changed. */
   readonly stamps: readonly string[]
   /** How often each text was removed from the list. */
   readonly removals: readonly (readonly [text: string, count: number])[]

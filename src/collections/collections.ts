@@ -51,7 +51,7 @@ export class Collections {
   copier: CollectionCopier | undefined = undefined
   /** False: the node has started, and has yet to get the changes that it has missed. */
   isCurrent = true
-  /** Of the last change. */
+  /** The position in the log of the last change. */
   lsn: Lsn = 0
   readonly clock: HybridClock
   readonly #store: Store

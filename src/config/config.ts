@@ -61,7 +61,7 @@ export interface Config {
   readonly logTo?: readonly LogDestination[] | undefined
   /** User of the system for a process that root has started. */
   readonly user?: string | undefined
-  /** Of all listeners together; undefined: no limit. */
+  /** The limit for all listeners together; undefined: no limit. */
   readonly maxConnections?: number | undefined
   readonly limits: Limits
   /** Listeners without log-in may accept other machines. */

@@ -7,7 +7,7 @@ export interface HostPort {
 
 const shape = /^(\[[0-9a-f:.]+\]|[a-z0-9._-]+):([0-9]{1,5})$/i
 
-/** The URLs that godwit prints for listeners without encryption. That of the dashboard has a path. */
+/** The URLs that godwit prints for listeners without encryption. The URL of the dashboard has a path. */
 const printedUrl = /^(?:http|tcp|mqtt):\/\/([^/]*)(?:\/.*)?$/i
 
 /** Parses `127.0.0.1:7001`, `[::1]:7001` or `http://127.0.0.1:18083`. @returns an error message for an invalid address */

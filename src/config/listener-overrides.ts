@@ -10,7 +10,7 @@ export interface GivenAddress {
 }
 
 export interface ConfiguredListeners {
-  /** Those of the file. */
+  /** The listeners of the file. */
   readonly listeners: readonly RequestedListener[]
   /** False: a mosquitto.conf has further listeners, with restrictions that godwit cannot apply. */
   readonly isComplete: boolean

@@ -55,7 +55,7 @@ export const replicaSchema = z.preprocess(
 )
 
 interface RequestedReplica {
-  /** Of an option or variable. */
+  /** The URL that an option or variable gives. */
   readonly override: { readonly url: string | undefined; readonly source: string }
   readonly file: ParsedFile | undefined
   readonly node: string | undefined

@@ -177,6 +177,6 @@ function shownValue(key: string, value: unknown): unknown {
     )
   // Some platforms take a token as the user name.
   if (key.endsWith('.username') && mayBeSecret(value)) return hidden
-  // The other keys name files. That of an admin token is created, even if the token was given in place of its name.
+  // The other keys name files. The file of an admin token is created, even if the token was given in place of its name.
   return isSecretName(key) && (/(token|password)$/i.test(key) || mayBeSecret(value)) ? hidden : value
 }

@@ -34,7 +34,7 @@ export class AckGate {
   readonly #lower = new AckRingBuffer()
   readonly #highest = new AckRingBuffer()
   readonly #queues = new Map<AckRecipient, AckQueue>()
-  /** Those of `#queues` whose first acknowledgement waits for the store. */
+  /** The members of `#queues` whose first acknowledgement waits for the store. */
   #blocked: AckQueue[] = []
 
   /** @param changeDurability as in the store: a change that is only written is never synced for a waiting client */

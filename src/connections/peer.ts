@@ -20,7 +20,7 @@ export interface Peer {
   /** The scheme of its listener, if that is not the protocol of `transport`. */
   readonly scheme?: string
   readonly listener: ListenerRules
-  /** Of the messages that no rule covers. */
+  /** The class of the messages that no rule covers. */
   readonly durability: Durability
   /** The version of MQTT. Other protocols have 5: below that, a receipt cannot carry a refusal. */
   readonly version: ClientInfo['version']
@@ -32,7 +32,7 @@ export interface Peer {
   username: string | undefined
   /** Its log-in is accepted, or it needs none. */
   isIdentified?: boolean
-  /** That of its `PeerLogIn`. */
+  /** The method of its `PeerLogIn`. */
   readonly authenticationMethod: string | undefined
   /** Undefined: it has no tenant. */
   topicPrefix: TenantTopicPrefix | undefined

@@ -37,7 +37,7 @@ interface CommonDefinition extends Redelivery {
   /** The key of a message: `topic`, `level:N` (from 1) or `property:NAME`. Without such a part it is the topic. */
   readonly key: string
   readonly maxMessages?: number | undefined
-  /** Of topics, properties and payloads, before compression. */
+  /** The most bytes of topics, properties and payloads, before compression. */
   readonly maxBytes?: number | undefined
   /** Compresses closed segments. */
   readonly compress: boolean
@@ -55,7 +55,7 @@ export interface QueueDefinition extends CommonDefinition {
 
 export interface StreamDefinition extends CommonDefinition {
   readonly kind: 'stream'
-  /** Of the Kafka client that has created it. See `Accounts`. */
+  /** The account of the Kafka client that has created it. See `Accounts`. */
   readonly account?: string | undefined
   readonly maxAgeSeconds?: number | undefined
   /** A message removes earlier ones with the same key, once it is `compactAfterSeconds` old. */
@@ -79,7 +79,7 @@ export interface BufferStreamDefinition extends Pick<CommonDefinition, 'node' | 
   readonly keepSeconds?: number | undefined
 }
 
-/** Of a destination that clients can use. */
+/** The definition of a destination that clients can use. */
 export type ClientDefinition = QueueDefinition | StreamDefinition
 
 export type Definition = ClientDefinition | BufferStreamDefinition

@@ -72,7 +72,7 @@ export type DestinationOrigin = 'configuration' | 'api' | 'client'
 export interface DestinationState {
   readonly definition: Definition
   readonly origin: DestinationOrigin
-  /** Of the client that has created it. Earlier releases did not store it. */
+  /** The user of the client that has created it. Earlier releases did not store it. */
   readonly owner?: string | undefined
   /** Unix time. */
   readonly createdSeconds: number
@@ -80,14 +80,14 @@ export interface DestinationState {
   readonly isRetired: boolean
   /** Differs from that of an earlier destination with the same address. A move keeps it. */
   readonly id?: string | undefined
-  /** Of a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
+  /** For a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
   readonly generation?: number | undefined
   readonly first?: number | undefined
-  /** Of a stream: see `gaps.ts`. */
+  /** For a stream: see `gaps.ts`. */
   readonly gaps?: readonly OffsetRange[] | undefined
   /** It is from a backup, and may have moved to another node since. See `RestoredDestinations`. */
   readonly isRestored?: true | undefined
-  /** Of a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
+  /** For a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
   readonly passedOn?: readonly number[] | undefined
   /** See `MessageStream.trimmedTo`. */
   readonly trimmedTo?: number | undefined
@@ -97,14 +97,14 @@ export interface DestinationState {
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
-  /** Of a partition: the revision of its first layout. It tells it from the partitions of a later destination with this address. */
+  /** For a partition: the revision of its first layout. It tells it from the partitions of a later destination with this address. */
   readonly layoutRevision?: number | undefined
-  /** Of partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
+  /** For partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
   readonly takesUnrouted?: true | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
-  /** Of the buffer of a stored output: see `BufferDefinition.lineage`. */
+  /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
   readonly lineage?: string | undefined
-  /** Of a buffer: see `HostedDestination.beginRun`. */
+  /** For a buffer: see `HostedDestination.beginRun`. */
   readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
   readonly arrival?: ArrivalState | undefined
   /** It belongs to that node, which has not confirmed it yet. */
@@ -113,7 +113,7 @@ export interface DestinationState {
 
 /** What a Kafka client has last committed for a group. */
 export interface OffsetCommit {
-  /** Of the group at its coordinator. Commits with a lower one are refused. */
+  /** The epoch of the group at its coordinator. Commits with a lower one are refused. */
   readonly epoch: number
   readonly metadata: string
   /** The committed offset, if it is negative or the stream had not reached it. */
@@ -178,7 +178,7 @@ export interface SegmentSummary {
   /** The offsets [first, end). */
   readonly first: number
   readonly end: number
-  /** Of the messages that are not removed. */
+  /** The number of the messages that are not removed. */
   messages: number
   bytes: number
   /** Arrival time of the last message. */

@@ -42,7 +42,7 @@ export type JsonGoal = 'value' | 'json' | 'jsonb'
 interface OpenContainer {
   /** The code of `]` or `}`. */
   readonly closer: number
-  /** Of a map. */
+  /** The members that were read, if it is a map. */
   value: Record<string, Value> | LargeObject | undefined
   /** Where its elements or keys begin in `#members`. */
   readonly start: number

@@ -4,7 +4,7 @@ import { addWork, canPause } from './pausable.ts'
 /** An object of V8 that is much larger takes up to 100 ms to grow, or to list its keys. */
 export const manyKeys = 2000
 const shardCount = 64
-/** Of a key, to choose its shard. */
+/** So many characters of a key choose its shard. */
 const hashedCharacters = 16
 
 /** Most members, at all levels, of a value that is handled in one step. */

@@ -15,7 +15,7 @@ export interface OutputRecord {
   /** Client id and user name of the publisher; empty if there is none. */
   readonly client: string
   readonly user: string
-  /** Of a replayed dead letter: the offset that its message had first. */
+  /** For a replayed dead letter: the offset that its message had first. */
   readonly firstOffset?: number | undefined
   /** When it has entered the buffer. For a replayed dead letter, that is later than `atMs`. */
   readonly storedMs?: number | undefined

@@ -23,7 +23,7 @@ import { heapCost } from './heap-cost.ts'
 const Initial = { byteChunks: 0x5f, textChunks: 0x7f, float32: 0xfa, end: 0xff } as const
 const Tag = { timeText: 0, unixTime: 1, bignum: 2, negativeBignum: 3, decimal: 4, selfDescribed: 55_799 } as const
 const maxBignumBytes = 64
-/** Of an integer with 64 bits. */
+/** The most digits of an integer with 64 bits. */
 const maxIntegerDigits = 20
 
 /** Loads the library. */

@@ -17,7 +17,7 @@ export interface PayloadFormat {
   readonly name: (typeof formatNames)[number]
   /** What else the nodes of a cluster must agree on. */
   readonly settings?: unknown
-  /** Of its schema. */
+  /** The fields of its schema. */
   readonly fields?: SchemaField[]
   /** The most bytes that a payload stands for, if that can be more than its length. */
   contentBytes?(bytes: Uint8Array, birthNote?: string): number
@@ -78,7 +78,7 @@ export class Formats {
     this.rules = rules
   }
 
-  /** That of the first filter that matches, with or without the prefix of the tenant. */
+  /** The format of the first filter that matches, with or without the prefix of the tenant. */
   ofTopic(name: string): PayloadFormat | undefined {
     if (this.rules.length === 0) return undefined
     const tenantEnd = hiddenPrefixLength(name)

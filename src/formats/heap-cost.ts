@@ -20,7 +20,7 @@ export const heapCost = {
   newKey: 160,
 } as const
 
-/** Of a value as a member. A list or map is counted where it is made. */
+/** The heap bytes of a value as a member. A list or map is counted where it is made. */
 export function memberBytes(value: unknown): number {
   if (typeof value === 'number') return heapCost.member + (Object.is(value, value | 0) ? 0 : 16)
   if (typeof value === 'string') return heapCost.member + 24 + 2 * value.length

@@ -1,5 +1,5 @@
 // APIs that are not advertised. A client that sends one nevertheless gets UNSUPPORTED_VERSION. Each API has its own place for an
-// error, so each needs a table. That of a request ends with the last field that the response repeats.
+// error, so each needs a table. The table of a request ends with the last field that the response repeats.
 
 import { type Api, type Handler, handler } from './api.ts'
 import { ErrorCode } from './wire/errors.ts'

@@ -37,7 +37,7 @@ interface Exchange {
   readonly mechanism: string
   /** After version 0 of the handshake, the messages have a size but no header. */
   readonly isBare: boolean
-  /** Of the message that waits for its answer. */
+  /** Answers the message that waits. */
   respond?: ((answer: Answer) => void) | undefined
 }
 

@@ -27,7 +27,7 @@ export class AddedProperties {
   readonly #views = new Array<Uint8Array | undefined>(this.#buffer.length + 1).fill(undefined)
   #length = 0
 
-  /** Of the properties that were added since the last `to`. */
+  /** The size of the properties that were added since the last `to`. */
   get bytes(): number {
     return this.#length
   }

@@ -29,7 +29,7 @@ const propertyName = Buffer.from(producerOffsetProperty)
 /** What one connection has told about its messages. */
 export class ProducerState {
   producer = ''
-  /** Of the producer's mark; undefined: not computed yet. */
+  /** The key of the producer's last offset; undefined: not computed yet. */
   key: string | undefined = undefined
   /** `key`, and the keys that the mark has had on other sides of a partition. */
   keys: readonly string[] = []

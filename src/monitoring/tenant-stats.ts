@@ -25,7 +25,7 @@ export interface TenantReport {
   readonly tenants: readonly TenantStats[]
 }
 
-/** Of all tenants that the configuration names or that have had sessions or retained messages here. */
+/** The figures of all tenants that the configuration names or that have had sessions or retained messages here. */
 export function tenantStats(tenants: Tenants, retained: RetainedStore): TenantReport {
   const known = new Map([...tenants.known()].map((tenant) => [tenant.name, tenant]))
   const names = new Set([
@@ -37,7 +37,7 @@ export function tenantStats(tenants: Tenants, retained: RetainedStore): TenantRe
   return { forgotten: tenants.forgotten, tenants: rows }
 }
 
-/** Of up to `maxTenants` tenants: those with the most messages since the start. */
+/** The figures of up to `maxTenants` tenants: those with the most messages since the start. */
 export function busiestTenants(tenants: Tenants, retained: RetainedStore, maxTenants: number): readonly TenantStats[] {
   const known = [...tenants.known()]
   const messages = ({ traffic }: Tenant): number => traffic.messagesIn + traffic.messagesOut

@@ -11,7 +11,7 @@ interface TopicCount {
   children: number
   /** It has had a message of its own, possibly from another node. */
   isTopic: boolean
-  /** Of the messages that were published on this node. */
+  /** The latest of the messages that were published on this node. */
   latest: SeenValue | undefined
   /** On this topic and below it. */
   messages: number

@@ -29,7 +29,7 @@ export interface OpenCluster {
   readonly tunnels: Tunnels | undefined
   /** When the certificate of this node expires, in Unix time. It is renewed before. */
   certificateExpiresMs(): number
-  /** Of that certificate and of its authority. */
+  /** The expiry of that certificate and of its authority. */
   expiries(): readonly Expiry[]
   /** Connects to the other nodes. Resolves when their subscriptions are known, or none has answered for some seconds. */
   start(): Promise<void>

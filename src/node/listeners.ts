@@ -129,7 +129,7 @@ export class ClientListeners {
     for (const { url, settings } of this.#servers) if (settings.tls) yield [url, settings.tls.expiresMs]
   }
 
-  /** Of all certificates in use, also those of chains and authorities. */
+  /** The expiry of all certificates in use, also of chains and authorities. */
   get expiries(): readonly Expiry[] {
     return this.#servers.flatMap(({ expiries = [] }) => expiries)
   }

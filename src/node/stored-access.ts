@@ -25,7 +25,7 @@ import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 import { untilStored } from '../admin/full-disk.ts'
 
-/** Of a list of a user or rule, as JSON. */
+/** The longest list of a user or rule, as JSON. */
 const maxListChars = 65_536
 const maxSecretChars = 1024
 const maxTopicChars = 4096

@@ -45,7 +45,7 @@ export class NodeStoredOutputs implements OutputStore {
   #inFile: readonly LoadedOutput[] = []
   #connectors: Connectors | undefined = undefined
   #loaded = new Map<string, LoadedRow>()
-  /** Of the rows from which `#loaded` was made. */
+  /** The hash of the rows from which `#loaded` was made. */
   #hash = revisionsHash([])
   #outputs: Outputs | undefined = undefined
   #channel = noChannel

@@ -60,7 +60,7 @@ export interface Copy extends CopyState {
   /** When it was read, by the clock of the database. */
   readonly readMs: number
   readonly files: readonly CopyFile[]
-  /** Of these files. Undefined: there are none, or an earlier version has claimed the copy. */
+  /** The history of these files. Undefined: there are none, or an earlier version has claimed the copy. */
   readonly history?: readonly LogBranch[] | undefined
 }
 

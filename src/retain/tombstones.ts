@@ -17,7 +17,7 @@ export class Tombstone implements HeapItem {
     readonly name: string,
     readonly stamp: Stamp,
     readonly expired: boolean,
-    /** Of the message that was removed. Undefined: there was none. */
+    /** The owner of the message that was removed. Undefined: there was none. */
     readonly owner: string | undefined,
   ) {}
 

@@ -50,7 +50,7 @@ export interface LosingSubscriber {
 export class Ledger {
   /** Published messages without a subscriber. */
   unmatched = 0
-  /** Those of `unmatched` that the broker has published to its `$SYS` topics. */
+  /** The part of `unmatched` that the broker has published to its `$SYS` topics. */
   unmatchedSys = 0
   /** Published messages with at least one subscriber. */
   matched = 0

@@ -46,7 +46,7 @@ type OwnLimits = Pick<OutboxLimits, 'queueMessages' | 'queueBytes'>
 
 /** The messages of a queue. */
 export interface QueueContents {
-  /** Of all messages, in memory or on disk. */
+  /** The size of all messages, in memory or on disk. */
   readonly bytes: number
   readonly storedBytes: number
   readonly storedMessages: number

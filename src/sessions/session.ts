@@ -24,7 +24,7 @@ const noSubscriptions = new PackedSubscriptions()
 export class Session extends SessionDelivery implements Timed, SessionState {
   /** Messages that the client has published, with refused ones. */
   published = 0
-  /** Those of `published` that were refused. */
+  /** The part of `published` that was refused. */
   refused = 0
   /** `published` and `copies` when the busiest clients were last looked for. */
   sampledPublished = 0

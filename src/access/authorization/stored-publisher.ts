@@ -13,16 +13,16 @@ export interface StoredPublisher {
   readonly account?: string | undefined
   /** Empty for a will, as hooks get it. */
   readonly remote: string
-  /** Of the connection that has left the will. */
+  /** The address of the connection that has left the will. */
   readonly willRemote?: string | undefined
   /** See `PastBans.leftMs`. Undefined: an earlier release has stored it. */
   readonly leftMs?: number | undefined
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
   readonly verifiedBy?: 'file' | 'other' | undefined
-  /** Of its listener, if that has its own rules. */
+  /** The name of the log-in settings of its listener, if the listener has its own rules. */
   readonly authName?: string | undefined
-  /** Those of a user who is in no file. */
+  /** The groups of a user who is in no file. */
   readonly groups?: readonly string[] | undefined
   /** The actions that the rules of its token allowed on the topic; undefined: it had no rules of its own. */
   readonly granted?: number | undefined

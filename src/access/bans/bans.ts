@@ -52,7 +52,7 @@ export function isActiveBan({ expiresMs = Infinity }: Ban, wallMs: number): bool
 /** Which fields a ban has. */
 interface BanShape {
   readonly example: Ban
-  /** Of its network, counted as in an IPv6 address. */
+  /** The prefix length of its network, counted as in an IPv6 address. */
   readonly bits: number
   count: number
 }

@@ -16,7 +16,7 @@ interface ReconnectLoop {
   /** Since the loop began. */
   connections: number
   lastMs: number
-  /** Of the last connection. */
+  /** The address of the last connection. */
   remote: string
   reason: string
 }

@@ -6,7 +6,7 @@ import { tokenIn } from './jwt.ts'
 export interface Claim {
   /** Without the port. */
   readonly address: string
-  /** That of the listener. */
+  /** The name of the listener's log-in settings. */
   readonly authName: string | undefined
   readonly user: string
   /** As the client has sent it, so it may be empty. */

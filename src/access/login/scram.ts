@@ -200,7 +200,7 @@ export class ScramExchange {
 interface ScramState {
   readonly user: string
   readonly verifier: ScramVerifier
-  /** That of the client. */
+  /** The nonce of the client. */
   readonly nonce: string
   readonly fullNonce: string
   /** `n,,` */

@@ -16,7 +16,7 @@ export class RequestAudit {
   #action: string
   #route: Route | undefined
   #target: Fields = {}
-  /** Of the token or cookie. */
+  /** The scope of the token or cookie. */
   scope: Scope | undefined
 
   /** @param request its query is left out: a parameter that the route does not have may be a token */

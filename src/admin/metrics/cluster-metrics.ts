@@ -51,7 +51,7 @@ export const clusterMetrics: readonly Metric<ClusterStats>[] = [
   ),
 ]
 
-/** Of all other nodes, except those that have left. */
+/** One sample for each other node, except those that have left. */
 function perNode(
   define: typeof gauge,
   name: string,

@@ -15,7 +15,7 @@ interface DestinationStats {
   readonly lags: readonly (readonly [group: string, lag: number, partition: number | undefined])[]
 }
 
-/** Of the queues and streams with the most messages, and their groups with the largest lag. */
+/** The figures of the queues and streams with the most messages, and their groups with the largest lag. */
 export function destinationStats(hosted: Iterable<HostedDestination>, all: Destinations): DestinationStats {
   const largest = [...hosted]
     .sort((a, b) => b.destination.messages - a.destination.messages)

@@ -13,7 +13,7 @@ import { AdminProblem, malformed } from '../http/problem.ts'
 import { Preview, sampleRecord } from './preview.ts'
 import type { OutputStore } from './store.ts'
 
-/** Of one message in a preview. */
+/** The most that a preview shows for one message. */
 const shown = { rows: 100, characters: 128 * 1024 }
 /** Each has a connection to a database. */
 const maxTableRequests = 4

@@ -19,7 +19,7 @@ export interface OutputStore {
   compile(name: string, definition: StoredDefinition): OutputDefinition | string
   /** Why a bridge must not run beside the others. */
   loopProblemOf(output: OutputDefinition): string | undefined
-  /** Of the output with this name, or else for a new one. See `BufferDefinition.lineage`. */
+  /** The lineage of the output with this name, or else for a new one. See `BufferDefinition.lineage`. */
   lineageOf(name: string): string
   /** Gives an output a buffer without filters during `work`. It is deleted unless the output is stored by then. */
   withBuffer(output: OutputDefinition, work: () => Promise<void>): Promise<void>

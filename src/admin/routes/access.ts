@@ -21,7 +21,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
   readonly methods: readonly string[]
   readonly scram: boolean
   readonly policies: readonly Policy[]
-  /** Rules of the configuration file. Those of an acl_file follow. */
+  /** Rules of the configuration file. The rules of an acl_file follow. */
   readonly numbered: number
   readonly stored: StoredAccess
   readonly tenants: ConfiguredTenants

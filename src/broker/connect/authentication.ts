@@ -55,7 +55,7 @@ export function requiresLogIn({ logIns, byListener }: Access): boolean {
 
 export interface LogInSources {
   readonly chain: Pick<Chain, 'authenticate'>
-  /** Those of `chain`. Default: all. */
+  /** The methods of `chain`. Default: all. */
   readonly methods?: readonly CredentialSource[]
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined

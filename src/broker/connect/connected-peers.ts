@@ -23,7 +23,7 @@ import type { RefusalReport } from '../../monitoring/events.ts'
  */
 export class ConnectedPeers {
   readonly authentication: ClientAuthentication
-  /** Of the peers that `logIn` has accepted. */
+  /** The sessions of the peers that `logIn` has accepted. */
   readonly transient = new Set<TransientSession>()
   readonly #parts: BrokerParts
   readonly #bans: ClientBans

@@ -13,7 +13,7 @@ type QuotaOwner = readonly [Quota, owner: string]
  * other sockets have no owner, and would take the room that the shares leave.
  */
 export class ConnectionShares {
-  /** Of the whole node. */
+  /** The limits of the whole node. */
   readonly limits = { maxConnections: Infinity, maxSockets: Infinity }
   onConnected = (_client: Peer): void => {}
   /** The broker has ended a connection. Its socket may still be open. */

@@ -8,7 +8,7 @@ export interface TransferBatch {
   readonly to: string
   readonly kind: number
   readonly count: number
-  /** Of the items that have one. */
+  /** The keys of the items that have one. */
   readonly keys: ReadonlySet<string>
   readonly bytes: Uint8Array
 }

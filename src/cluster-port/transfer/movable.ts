@@ -25,7 +25,7 @@ export interface MovableItem {
 }
 
 export interface ArrivingItems {
-  /** Of items that will be published: their number, and their keys for `StateTransfer.isMoving`. */
+  /** For items that will be published: their number, and their keys for `StateTransfer.isMoving`. */
   readonly unpublished?: { readonly count: number; readonly keys?: readonly string[] }
   /** Whether the limits of this node allow all of them. */
   fit(): boolean

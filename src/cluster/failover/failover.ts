@@ -9,7 +9,7 @@ import type { Tunnels } from './tunnels.ts'
 /** What is needed to run a failed node inside this process. */
 export interface StandInRequest {
   readonly node: NodeId
-  /** That of the failed node, so that the others find it when it returns. */
+  /** The address of the failed node, so that the others find it when it returns. */
   readonly address: string
   readonly join: readonly string[]
   readonly net: Net

@@ -22,7 +22,7 @@ import { FrameType } from '../transport/wire.ts'
 
 /** Which messages the queue of a subscription rejects. */
 export const Rejects = {
-  /** Those of the class `memory`. */
+  /** It rejects messages of the class `memory`. */
   memory: 1,
   stored: 2,
   /** The session is persistent, so it is still full while its node is unreachable. */
@@ -50,7 +50,7 @@ export class LocalFullSubscriptions {
   readonly #sessions = new Map<string, FullSession>()
   /** By filter: the number of full sessions for each bit of `Rejects`. */
   readonly #counts = new Map<string, number[]>()
-  /** Those of `#counts` that are shared subscriptions. They also depend on the members that have room. */
+  /** The filters in `#counts` that are shared subscriptions. They also depend on the members that have room. */
   readonly #groups = new Set<string>()
   readonly #announced = new Map<string, number>()
   /** Sessions to look at when the turn ends. */

@@ -54,7 +54,7 @@ const maxPauseMs = 2000
  *               └─ storing   the node still receives messages that were stored here, or cannot write to its disk
  *   unreachable ── storing   all messages are stored here; publishers wait for that only
  *
- * There is one stream for each start of this node. Those of earlier starts are sent first and end when they are empty.
+ * There is one stream for each start of this node. The streams of earlier starts are sent first and end when they are empty.
  */
 export class NodeQueue implements StreamLink {
   // Required by `Subscriber`, but unused: `RemoteGroup` selects the node for a shared subscription.

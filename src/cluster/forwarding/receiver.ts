@@ -41,7 +41,7 @@ class IncomingStream {
   readonly #tables: ClusterTables
 
   constructor(
-    /** Of its row in the store. */
+    /** The key of its row in the store. */
     readonly key: string,
     { store, storedTables }: StreamReceiverContext,
   ) {

@@ -14,7 +14,7 @@ export interface ReplicaView extends TableVersion {
   /** False while a snapshot is being received, or after it was interrupted. */
   readonly isComplete: boolean
   readonly size: number
-  /** Of the whole table, as 16 hex digits. */
+  /** The hash of the whole table, as 16 hex digits. */
   readonly hash: string
   get(key: string): number
   entries(): IterableIterator<[key: string, value: number]>

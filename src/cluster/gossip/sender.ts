@@ -8,7 +8,7 @@ import type { TimeSlice } from '../../util/time-slice.ts'
 
 /** A node asks for the changes that follow the version that it has. */
 export interface TableRequest extends TableDigest {
-  /** Of an interrupted snapshot: keys below this position are complete, with all changes up to `changes`. 0: there is none. */
+  /** For an interrupted snapshot: keys below this position are complete, with all changes up to `changes`. 0: there is none. */
   readonly position: number
   readonly changes: number
 }

@@ -4,7 +4,7 @@ import { parseRowKey, rowKey } from '../tables.ts'
 
 /** Facts about one session that must survive a crash. Each is a row, so adding or removing one costs one small record. */
 export class SessionNotes<T> {
-  /** Of the last note that was added. */
+  /** The position in the log of the last row that was added. */
   lsn: Lsn = 0
   /** The oldest first. */
   readonly #indexes: Set<number>

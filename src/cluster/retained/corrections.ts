@@ -35,7 +35,7 @@ interface OwedCopy {
 /** The sessions whose last message on a topic is not the retained one. */
 interface Correction {
   readonly topic: Topic
-  /** Of the retained message or the tombstone. */
+  /** The stamp of the retained message or the tombstone. */
   readonly stamp: Stamp
   readonly sinceMs: number
   readonly sessions: Map<Session, OwedCopy>

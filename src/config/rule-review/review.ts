@@ -16,9 +16,9 @@ import { type Mistake, spellingMistakes } from './spelling.ts'
 export interface ReviewContext extends NameSources {
   /** The rules of the file, the stored rules and the acl_file. */
   readonly policies: readonly Policy[]
-  /** That of `permissions`, whose rules can have priorities. */
+  /** The policy of `permissions`, whose rules can have priorities. */
   readonly ofFile?: Policy
-  /** Those of `policies` that apply to some listeners only. */
+  /** The members of `policies` that apply to some listeners only. */
   readonly ofListeners?: readonly Policy[]
   /** Further rules, such as those in tokens, may allow an action that these rules lack. */
   readonly hasOtherRules: boolean

@@ -227,7 +227,7 @@ export function checked(
   }
 }
 
-/** Those of a bridge can be maps. */
+/** The filters of a bridge can be maps. */
 export function filtersOf(definition: StoredDefinition): unknown[] {
   return [definition.filter, definition.out, definition.both, definition.in].flatMap((filters) => filters ?? [])
 }

@@ -45,7 +45,7 @@ function Rows({ kind, texts }: { kind: string; texts: readonly string[] }): VNod
 
 interface DraftRowsProps extends DraftPreview {
   readonly kind: string
-  /** Of the table, as it is or will be created. */
+  /** The columns of the table, as it is or will be created. */
   readonly columns: readonly { name: string; type: string }[]
 }
 

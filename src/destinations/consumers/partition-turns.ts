@@ -13,7 +13,7 @@ export interface TurnTaker {
  */
 export class PartitionTurns {
   readonly window = new PrefetchWindow()
-  /** Of all partitions. */
+  /** The unsettled messages of all partitions. */
   unsettled = 0
   /** False: there is only one partition, whose dispatcher applies the prefetch. */
   isActive = false

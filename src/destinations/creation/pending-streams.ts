@@ -26,7 +26,7 @@ const overlapMs = 5000
  * keeps the messages (`AbsentDestinations`). The stream is created as soon as possible, unless the other side has done that.
  */
 export class PendingStreams {
-  /** Those of this node, by address. */
+  /** The pending streams of this node, by address. */
   readonly own: Table<PendingStream>
   /** Grows with each change of `filters`. */
   version = 0
@@ -57,7 +57,7 @@ export class PendingStreams {
     })
   }
 
-  /** Those of all nodes. */
+  /** The filters of the pending streams of all nodes. */
   get filters(): PendingFilter[] {
     return [...this.#filters.values()]
   }

@@ -3,7 +3,7 @@ import type { DestinationState } from '../tables.ts'
 
 /** The offsets that the streams with one address may have used. */
 export interface StreamRange {
-  /** Of the newest stream. It grows by one when the stream is created again. */
+  /** The generation of the newest stream. It grows by one when the stream is created again. */
   readonly generation: number
   /** No offset from this one on was used. */
   readonly end: number

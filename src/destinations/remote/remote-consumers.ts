@@ -124,7 +124,7 @@ export class RemoteConsumers {
 
 class RemoteConsumer implements Consumer {
   attachment: Attachment | undefined = undefined
-  /** Of the consumers of a client, that with the lowest gets free room first. */
+  /** Among the consumers of a client, the one with the lowest turn gets free room first. */
   lastTurn = 0
   account: MemoryAccount | undefined = undefined
   /** A large message has found no room, and none was sent since. */

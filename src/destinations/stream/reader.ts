@@ -18,7 +18,7 @@ export class StreamReader implements DispatchPolicy {
   /** The key of its stored offset. Undefined: it ends with its consumer. */
   key: string | undefined = undefined
   keepSeconds: number | undefined = undefined
-  /** Of the session whose position it is. Undefined: any session with the client id may continue it. */
+  /** Identifies the session whose position it is. Undefined: any session with the client id may continue it. */
   birth: number | undefined = undefined
   /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
   owner: string | undefined = undefined

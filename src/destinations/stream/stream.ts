@@ -53,7 +53,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   partition: number | undefined = undefined
   /** Called when a stored offset is added or removed, but not when the stream is deleted. */
   storedChanged = (_key: string, _isStored: boolean): void => {}
-  /** Of a compacted stream: retention or a user has deleted the messages before this offset. Later gaps come from compaction. */
+  /** For a compacted stream: retention or a user has deleted the messages before this offset. Later gaps come from compaction. */
   trimmedTo = 0
   saveTrimmed = (_offset: number): void => {}
   /** A Kafka client has read it since the start or move. */
@@ -189,7 +189,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     const reader = this.group(name) ?? this.#newReader(this.#groupPrefix + name, 0, owner)
     reader.seek(this.offsetOf(start))
     // The higher epoch makes Kafka members join again and read this offset, instead of overwriting it.
-    // That of members without a commit is not stored, but it is the time of their first join in microseconds.
+    // The epoch of members without a commit is not stored, but it is the time of their first join in microseconds.
     const epoch = Math.max((reader.commit?.epoch ?? 0) + 1, 1000 * Math.floor(this.context.clock.wall() + 1))
     if (reader.commit ?? this.isFetched) this.setCommit(reader, { epoch, metadata: '' })
     this.#context.groupStarts.begin(this, name, start)

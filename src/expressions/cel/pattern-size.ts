@@ -7,7 +7,7 @@ export function expandedSize(pattern: string): number {
   /** The size at the start of each open group. */
   const starts: number[] = []
   let size = 0
-  /** Of what a repetition applies to. */
+  /** The size of what a repetition applies to. */
   let last = 0
   for (const [token, least, most] of pattern.matchAll(tokens)) {
     if (least !== undefined) {

@@ -6,7 +6,7 @@ export const Wire = { varint: 0, fixed64: 1, block: 2, group: 3, groupEnd: 4, fi
 export class ProtobufReader {
   readonly buffer: Buffer
   at = 0
-  /** Of the current message. */
+  /** The end of the current message. */
   end: number
   /** The upper half of the last varint. */
   #high = 0

@@ -74,7 +74,7 @@ export class Coordinator {
     return this.nodeOf(peer, name) === undefined ? tryAgain.error : undefined
   }
 
-  /** Those of all users. */
+  /** The groups of all users. */
   groups(peer: Peer, name: string): Group[] {
     return this.#groups.get(keyOf(peer, name))?.filter(isOccupied) ?? []
   }

@@ -13,7 +13,7 @@ import {
 
 const magic = 0xfd2fb528
 const Flag = { dictionary: 3, checksum: 4, reserved: 8, singleSegment: 32 } as const
-/** Of a block, of its literals and of its tables. A table that is `raw` is the predefined one. */
+/** The modes of a block, of its literals and of its tables. A table that is `raw` is the predefined one. */
 const Mode = { raw: 0, oneSymbol: 1, compressed: 2, asBefore: 3 } as const
 const maxBlockBytes = 128 * 1024
 /** Building the tables of a block takes about as long as this much output. */

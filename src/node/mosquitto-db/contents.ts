@@ -57,7 +57,7 @@ export class MosquittoSession implements Subscriber {
   inFlight: Set<number> | undefined = undefined
   hasWaiting = false
   qos0Messages = 0
-  /** Of what is imported. */
+  /** The size of what is imported. */
   messages = 0
   bytes = 0
 

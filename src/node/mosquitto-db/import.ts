@@ -14,7 +14,7 @@ export interface ImportOptions {
   readonly config: Config
   readonly host: Host
   readonly storeId: number
-  /** Of a damaged file, import what can be read. */
+  /** Import what can be read from a damaged file. */
   readonly importsDamaged: boolean
 }
 

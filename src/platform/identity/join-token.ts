@@ -11,7 +11,7 @@ export interface JoinToken {
   /** Unique. */
   readonly number: string
   readonly expiresMs: number
-  /** Of the authority's certificate: SHA-256. */
+  /** The SHA-256 of the authority's certificate. */
   readonly fingerprint: Buffer
   readonly signed: Buffer
   readonly mac: Buffer

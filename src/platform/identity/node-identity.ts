@@ -92,7 +92,7 @@ export function expiryOf({ certificate }: NodeIdentity): number {
   return Date.parse(new X509Certificate(certificate).validTo)
 }
 
-/** Of the certificate of the node and of its authority. @param data undefined: they are only in memory */
+/** The expiry of the certificate of the node and of its authority. @param data undefined: they are only in memory */
 export function identityExpiries({ certificate, authority }: NodeIdentity, data: string | undefined): Expiry[] {
   const place = (name: string): string => (data === undefined ? `${name} (in memory)` : join(folderOf(data), name))
   return [

@@ -9,7 +9,7 @@ import type { PendingConnection } from './pending-connections.ts'
 /** What a stream needs of its pending connection. */
 export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'>
 
-/** Internal to Node.js. That of TLS has the one of TCP as its parent. */
+/** Internal to Node.js. The handle of TLS has the handle of TCP as its parent. */
 interface SocketHandle {
   readonly writeQueueSize?: number
   readonly _parent?: SocketHandle

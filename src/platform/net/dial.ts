@@ -13,7 +13,7 @@ import { WebSocketStream } from './websocket-stream.ts'
 export interface DialTls {
   /** PEM texts. Without `ca`, the authorities of the system are trusted. */
   readonly ca: string[] | undefined
-  /** Those of the system are trusted beside `ca`. */
+  /** The authorities of the system are trusted beside `ca`. */
   readonly systemCa?: true
   readonly cert: string | undefined
   readonly key: string | undefined

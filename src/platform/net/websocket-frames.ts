@@ -21,7 +21,7 @@ export class WebSocketFrames {
   readonly #events: WebSocketFrameEvents
   readonly #header = Buffer.alloc(14)
   #headerBytes = 0
-  /** Of the current frame. */
+  /** The unread payload bytes of the current frame. */
   #payloadLeft = 0
   /** Rotated, so that its lowest byte belongs to the next byte of the payload. */
   #mask = 0

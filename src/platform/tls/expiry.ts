@@ -15,7 +15,7 @@ export interface Expiry {
 /** As in `godwit check cert` and `godwit doctor`. */
 const noticeMs = 21 * dayMs
 
-/** Of the certificates of a listener with their chains, and of the authorities for its clients. */
+/** The expiry of the certificates of a listener with their chains, and of the authorities for its clients. */
 export function expiriesOf(settings: TlsSettings): Expiry[] {
   const { ca, requestCert, sni = [] } = settings
   const own = [settings, ...sni].flatMap(({ cert }) => expiriesIn(cert))

@@ -58,7 +58,7 @@ export class DelayedMessages extends StoredMessages {
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
   readonly #notes: ScheduleNotes
-  /** Of the messages that do not belong to `anonymous`. */
+  /** The owners of the messages that do not belong to `anonymous`. */
   readonly #owners = new Map<number, string>()
 
   constructor(context: DelayedContext) {

@@ -20,7 +20,7 @@ const noteCodec: Codec<ScheduleNote> = {
 /** Notes by the number of their message. A message with a delay needs none until it is moved. */
 export class ScheduleNotes {
   readonly #stored: Table<ScheduleNote>
-  /** Of messages that are only in memory. */
+  /** For messages that are only in memory. */
   readonly #volatile = new Map<number, ScheduleNote>()
   /** The present numbers of moved messages, by their numbers of arrival. */
   readonly #moved = new Map<number, number>()

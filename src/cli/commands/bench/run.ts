@@ -22,7 +22,7 @@ type BenchStats = BenchOutcome['stats']
 /** One load: the warm-up, or the measurement. */
 interface Phase {
   readonly ending: RunEnd
-  /** Of all publishers. */
+  /** The messages of all publishers together. */
   readonly messages: number
   readonly seconds: number
   /** CPU time of this process as a share of the elapsed time. */

@@ -7,7 +7,7 @@ import { type ListedSession, listedSessions } from './sessions.ts'
 
 /** Figures of the queues that a start would restore. */
 export interface QueueStats {
-  /** Of clients. */
+  /** The sessions of clients, without the internal ones. */
   readonly sessions: number
   readonly queued: QueueSize
   readonly retained: QueueSize

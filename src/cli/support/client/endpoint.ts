@@ -4,7 +4,7 @@ import { attempt } from '../../../util/attempt.ts'
 /** A parsed broker URL. */
 export interface Endpoint extends Proxy {
   readonly protocol: 'mqtt' | 'mqtts' | 'ws' | 'wss'
-  /** Of a WebSocket; empty otherwise. */
+  /** The path of a WebSocket; empty otherwise. */
   readonly path: string
   /** The path of an `mqtt://` URL, as in mosquitto_pub. */
   readonly topic?: string

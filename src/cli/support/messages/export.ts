@@ -12,7 +12,7 @@ import { pagesOf } from '../../../api/index.ts'
 export interface ExportPage<Cursor> {
   readonly items: readonly object[]
   readonly next?: Cursor | undefined
-  /** Of all pages; only on the first one. */
+  /** The number of messages on all pages; only on the first one. */
   readonly total?: number | undefined
 }
 
