@@ -1,6 +1,6 @@
 import type { Host } from '../host.ts'
 import { Reason, reasonName } from '../message/reason.ts'
-import { fingerprint, shortKey } from '../platform/fingerprint.ts'
+import { fingerprint } from '../platform/fingerprint.ts'
 import type { SinkContext } from '../outputs/definition.ts'
 import type { Position } from '../outputs/sink.ts'
 import type { BridgeBatch, OutgoingMessage } from './batch.ts'
@@ -8,6 +8,7 @@ import type { AcceptedLink } from './connector.ts'
 import { InFlightMessages } from './in-flight.ts'
 import { type BridgeLinkEnd, First } from './link.ts'
 import { PacketIdMemory, RemotePacketIds } from './packet-ids.ts'
+import { BridgeProbes, type RefusalKind, topicOf } from './probes.ts'
 import type { BridgeSettings } from './settings.ts'
 
 /** Reason codes that concern the content of a message. */
@@ -28,33 +29,21 @@ export const batchWindow = 32
 const pauseMs = 1000
 /** A probe ends the back-off of the output, so the wait after a failed one grows up to this many pauses. */
 const maxPauses = 30
-/** Refusals that become dead letters after each accepted message. */
-const trustedRefusals = 100
-const maxDeniedTopics = 1000
-/** Disconnects after which a message is suspected, and the time within which one must follow the message. */
-const suspectDisconnects = 3
+/** A disconnect counts against a message if it follows within this time. */
 const disconnectWithinMs = 5000
 /** For so long after an accepted message, a disconnect at another one is no reason for a longer back-off. */
 const workingMs = 30_000
 /** The upload rate that is assumed at first, and after several timeouts. Buffers on the way hide the real one. */
 const bytesPerSecond = { first: 4096, least: 64 }
 
-/**
- * Sends the batches of a bridge in order, and decides what a refusal means.
- *
- * A refusal or a disconnect may concern one message, or all: a missing permission, a full disk, a broken link. So a message becomes
- * a dead letter only if the remote broker has accepted another one since it first refused this message or its topic. If there is
- * none, a later message is sent as a probe.
- *
- *   refused ─▶ probe ─┬─ accepted ─▶ the message again ─ refused ─▶ dead letter
- *                     └─ refused ─▶ pause, and start again
- */
+/** Sends the batches of a bridge in order. `BridgeProbes` tells whether a message that fails is bad. */
 export class BridgeOutgoing {
   /** Why messages wait. */
   warning: string | undefined = undefined
   readonly #settings: BridgeSettings
   readonly #host: Host
   readonly #context: SinkContext
+  readonly #probes: BridgeProbes
   readonly #idMemory = new PacketIdMemory()
   #flight: InFlightMessages | undefined = undefined
   #batches: BridgeBatch[] = []
@@ -65,22 +54,11 @@ export class BridgeOutgoing {
   #window = 1
   /** After a refusal, nothing is sent until all are answered and this time has come. */
   #resumeMs: number | undefined = undefined
-  #trust = 0
-  /** The last accepted message has overtaken a refused one. */
-  #isOvertaken = false
-  /** Topics that the remote broker has refused while it accepted others. */
-  readonly #denied = new Set<string>()
-  /** Topics that it has refused in this series of probes. */
-  readonly #probed = new Set<string>()
   /** The remote godwit has refused a message, so its next 0x97 only asks for a repetition. */
   #followsRefusal = false
   /** The last refusal was not a temporary one. */
   #isDenied = false
   #hasProgress = false
-  #needsProbe = false
-  #probe: OutgoingMessage | undefined = undefined
-  /** `topics`: those of the messages at which the remote broker has disconnected since this one is the first. */
-  #suspect = { offset: -1, disconnects: 0, probes: 0, topics: new Set<string>() }
   /** Outcomes in batches that were not answered when the connection ended, by offset. */
   readonly #outcomes = new Map<number, true | string>()
   /** By topic, the offset of the last retained message that has overtaken a refused one, which must not replace it. */
@@ -102,6 +80,7 @@ export class BridgeOutgoing {
     this.#settings = settings
     this.#host = context.host
     this.#context = context
+    this.#probes = new BridgeProbes(context.host.random)
   }
 
   get isIdle(): boolean {
@@ -120,14 +99,13 @@ export class BridgeOutgoing {
 
   attach(accepted: AcceptedLink): void {
     // The remote broker may have recovered since the last disconnect.
-    if (this.#host.clock.now() - this.#sentMs > disconnectWithinMs) this.#needsProbe = false
+    if (this.#host.clock.now() - this.#sentMs > disconnectWithinMs) this.#probes.isDue = false
     const packetIds = new RemotePacketIds(accepted, this.#context, this.#settings.urls, this.#idMemory)
     this.#flight = new InFlightMessages(accepted, this.#settings, packetIds, (message, reason) =>
       this.#answered(message, reason),
     )
     this.#window = 1
-    this.#trust = 0
-    this.#probed.clear()
+    this.#probes.connected()
   }
 
   detach(): void {
@@ -135,7 +113,7 @@ export class BridgeOutgoing {
       for (const { offset, outcome } of messages) if (outcome !== undefined) this.#outcomes.set(offset, outcome)
     this.#batches = []
     this.#batchIndex = this.#messageIndex = 0
-    this.#flight = this.#resumeMs = this.#probe = undefined
+    this.#flight = this.#resumeMs = this.#probes.sent = undefined
   }
 
   add(batch: BridgeBatch, { stream, generation }: Position): void {
@@ -166,7 +144,7 @@ export class BridgeOutgoing {
     this.#flight?.trim()
     if (this.isIdle) return
     // A new connection would begin the series again, and a long one would never reach an allowed topic.
-    const isProbing = this.#probed.size > 0 && (this.#needsProbe || this.#probe !== undefined)
+    const isProbing = this.#probes.isSeries
     if (
       nowMs - (isProbing ? this.#sentMs : this.#progressMs) >
       (!isProbing && this.#lacksProbes() ? pauseMs : timeoutMs)
@@ -178,7 +156,7 @@ export class BridgeOutgoing {
   /** Small batches with refused topics fill the window. A new connection gets fuller ones, with more candidates for a probe. */
   #lacksProbes(): boolean {
     const batches = this.#batches
-    if (this.warning === undefined || this.#probe !== undefined || batches.length < batchWindow) return false
+    if (this.warning === undefined || this.#probes.sent !== undefined || batches.length < batchWindow) return false
     return this.#isDenied && batches.filter(({ isFull, messages }) => !isFull && messages.length < 100).length > 1
   }
 
@@ -195,38 +173,24 @@ export class BridgeOutgoing {
     if (!isByRemote || isTemporary || nowMs - this.#sentMs >= disconnectWithinMs) return false
     if (invalidContent.has(reason)) {
       // Otherwise the next connection finds the message, because it begins with one at a time.
-      if (count === 1) this.#settle(this.#probe ?? first, why)
+      if (count === 1) this.#settle(this.#probes.sent ?? first, why)
       this.#batches[0]!.done({ type: 'retry', why, isBroken: true, isWorking: true })
       return true
     }
     if (first.qos === 2 && this.#flight!.link.version === 4) why += '; if it has no QoS 2, set `qos: 1`'
-    const wasProbe = this.#probe !== undefined
-    if (wasProbe) this.#suspect.topics.add(topicOf(this.#probe!))
-    if (count === 1 && !wasProbe) this.#disconnectedAt(first, why)
-    const lacksProbe = this.#needsProbe && this.#unsettled(2).length < 2
-    if (lacksProbe) this.#needsProbe = false
+    const probe = this.#probes.sent
+    const wasProbe = probe !== undefined
+    if (wasProbe) this.#probes.disconnectedAtProbe(probe)
+    else if (count === 1 && this.#probes.disconnectedAt(first, nowMs))
+      this.#settle(first, `the remote broker ends the connection when it gets this message (${why})`)
+    const lacksProbe = this.#probes.isDue && this.#unsettled(2).length < 2
+    if (lacksProbe) this.#probes.isDue = false
     // A probe follows at once. If the remote broker recovered in between, the probe would overtake the message.
     const isWorking = nowMs - this.#acceptedMs < workingMs
-    const pauses = wasProbe && !isWorking ? Math.min(this.#suspect.disconnects, maxPauses) : 1
+    const pauses = wasProbe && !isWorking ? Math.min(this.#probes.disconnects, maxPauses) : 1
     const afterMs = wasProbe || lacksProbe ? pauses * pauseMs : 0
-    this.#batches[0]!.done({ type: 'retry', why, isBroken: true, afterMs, isWorking: isWorking || this.#needsProbe })
+    this.#batches[0]!.done({ type: 'retry', why, isBroken: true, afterMs, isWorking: isWorking || this.#probes.isDue })
     return true
-  }
-
-  #disconnectedAt(message: OutgoingMessage, why: string): void {
-    const topic = topicOf(message)
-    const disconnects = ++this.#suspected(message).disconnects
-    this.#suspect.topics.add(topic)
-    const enough = this.#denied.has(topic) ? 1 : suspectDisconnects
-    if (disconnects > enough && this.#trust > 0) {
-      this.#deny(topic)
-      this.#settle(message, `the remote broker ends the connection when it gets this message (${why})`)
-    } else if (disconnects >= enough) this.#needsProbe = true
-  }
-
-  #deny(topic: string): void {
-    if (this.#denied.size >= maxDeniedTopics) this.#denied.clear()
-    this.#denied.add(topic)
   }
 
   #schedule(): void {
@@ -242,14 +206,14 @@ export class BridgeOutgoing {
   #send(): void {
     const flight = this.#flight
     const nowMs = this.#host.clock.now()
-    if (flight === undefined || this.#probe !== undefined || !this.#context.buffer!.mayRun()) return
+    if (flight === undefined || this.#probes.sent !== undefined || !this.#context.buffer!.mayRun()) return
     if (this.#resumeMs !== undefined) {
       if (flight.count > 0 || nowMs < this.#resumeMs) return
       this.#resumeMs = undefined
       this.#batchIndex = this.#messageIndex = 0
     }
     this.#refill(nowMs)
-    if (this.#needsProbe && this.#sendProbe(flight, nowMs)) return flight.requestConfirmation()
+    if (this.#probes.isDue && this.#sendProbe(flight, nowMs)) return flight.requestConfirmation()
     while (this.#batchIndex < this.#batches.length && flight.count < this.#window && this.#tokens >= 1) {
       const message = this.#batches[this.#batchIndex]!.messages[this.#messageIndex]
       if (message === undefined) {
@@ -284,40 +248,24 @@ export class BridgeOutgoing {
   /** False: there is no other message. */
   #sendProbe(flight: InFlightMessages, nowMs: number): boolean {
     if (this.isIdle) return true
-    const others = this.#unsettled(Infinity).slice(1)
-    // Each message that this one overtakes has a refused topic, so the order of the others is kept.
-    const refused = this.#probed.size > 0 ? this.#probed : this.#suspect.topics
-    let probe = others.find((other) => !refused.has(topicOf(other)))
-    if (probe !== undefined && refused === this.#suspect.topics && refused.size > 2) {
-      // Each try costs a connection, so a long series of bad topics is skipped. The order within each topic is kept.
-      const newest = topicOf(others.findLast((other) => !refused.has(topicOf(other)))!)
-      probe = others.find((other) => topicOf(other) === newest)
-    }
-    if (probe === undefined && others.length > 0) {
-      // The cause may be the content. The next message changes the order least, but it may be refused for the same reason.
-      const turn = this.#suspect.probes++
-      probe =
-        others[turn === 0 || this.#probed.size > 0 ? turn % others.length : this.#host.random.below(others.length)]
-    }
-    this.#needsProbe = false
+    const probe = this.#probes.choose(this.#unsettled(Infinity).slice(1))
     if (probe === undefined) return false
     this.#transmit(flight, probe, undefined, nowMs)
-    if (probe.outcome === undefined) this.#probe = probe
-    return this.#probe !== undefined
+    if (probe.outcome === undefined) this.#probes.sent = probe
+    return this.#probes.sent !== undefined
   }
 
   #answered(message: OutgoingMessage, reason: number): void {
-    const isProbe = message === this.#probe
-    if (isProbe) this.#probe = undefined
+    const isProbe = message === this.#probes.sent
+    if (isProbe) this.#probes.sent = undefined
     this.#schedule()
     if (reason >= 0x80) return this.#refused(message, reason, isProbe)
     this.#settle(message, true)
-    this.#trust = trustedRefusals
     this.#acceptedMs = this.#host.clock.now()
-    this.#isOvertaken = isProbe || this.#resumeMs !== undefined
-    if (this.#isOvertaken && message.retain)
+    const hasOvertaken = isProbe || this.#resumeMs !== undefined
+    this.#probes.accepted(message, hasOvertaken)
+    if (hasOvertaken && message.retain)
       this.#overtaking.set(topicOf(message), Math.max(message.offset, this.#overtaking.get(topicOf(message)) ?? 0))
-    if (this.#denied.size > 0) this.#denied.delete(topicOf(message))
     if (this.#resumeMs !== undefined) return
     if (!isProbe) this.#window++
     this.warning = undefined
@@ -326,11 +274,8 @@ export class BridgeOutgoing {
   #refused(message: OutgoingMessage, reason: number, isProbe: boolean): void {
     const nowMs = this.#host.clock.now()
     const why = `the remote broker refuses the message: ${reasonName(reason)}`
-    const topic = topicOf(message)
-    const isDenied = !temporary.has(reason) && this.#trust > 0 && (this.#isOvertaken || this.#denied.has(topic))
-    if (isDenied || invalidContent.has(reason)) {
-      if (isDenied) this.#deny(topic)
-      this.#trust = Math.max(0, this.#trust - 1)
+    const kind = kindOf(reason)
+    if (this.#probes.refused(message, kind, nowMs)) {
       this.#settle(message, why)
       this.#followsRefusal = this.#flight!.hasOffsets
       return
@@ -340,18 +285,9 @@ export class BridgeOutgoing {
     this.#resumeMs = nowMs
     if (this.#followsRefusal && reason === Reason.quotaExceeded) return void (this.#followsRefusal = false)
     this.warning = why
-    this.#isDenied = !temporary.has(reason)
-    if (!isProbe) this.#probed.clear()
-    const isNewTopic = !this.#probed.has(topic)
-    this.#probed.add(topic)
-    this.#needsProbe = !temporary.has(reason) && isNewTopic && this.#unsettled(2).length > 1
-    if (!this.#needsProbe) this.#resumeMs += pauseMs
-    else if (!isProbe) this.#suspected(message)
-  }
-
-  #suspected({ offset }: OutgoingMessage): { disconnects: number } {
-    if (this.#suspect.offset !== offset) this.#suspect = { offset, disconnects: 0, probes: 0, topics: new Set() }
-    return this.#suspect
+    this.#isDenied = kind === 'denied'
+    this.#probes.planAfterRefusal(message, isProbe, this.#isDenied && this.#unsettled(2).length > 1)
+    if (!this.#probes.isDue) this.#resumeMs += pauseMs
   }
 
   #settle(message: OutgoingMessage, outcome: true | string): void {
@@ -376,7 +312,7 @@ export class BridgeOutgoing {
       if (this.isIdle) {
         this.#bytesPerSecond = bytesPerSecond.first
         this.warning = undefined
-        this.#isOvertaken = false
+        this.#probes.forgetRefusals()
       }
       batch.done({ type: 'confirmed', rejected })
     }
@@ -400,6 +336,6 @@ export class BridgeOutgoing {
   }
 }
 
-function topicOf(message: OutgoingMessage): string {
-  return (message.topicText ??= shortKey(Buffer.from(message.topic).toString()))
+function kindOf(reason: number): RefusalKind {
+  return invalidContent.has(reason) ? 'invalid' : temporary.has(reason) ? 'temporary' : 'denied'
 }

@@ -45,7 +45,7 @@ export class LocalOutput implements HostedOutput {
   start(): void {
     const { buffer } = this
     const { tasks } = buffer.hosted.destination.context
-    const reader = new OutputReader({ host: this.#host, tasks, source: buffer, room: this.#buffers.conversionRoom })
+    const reader = new OutputReader({ host: this.#host, tasks, source: buffer, memory: this.#buffers.conversionMemory })
     this.#running = { reader, target: this.#newTarget() }
     buffer.onReadable = reader.wake
     buffer.isBusy = () => reader.isBusy

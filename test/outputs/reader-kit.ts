@@ -1,6 +1,6 @@
 import { silentLog } from '../../src/api/log-level.ts'
 import type { StreamStart } from '../../src/destinations/consumer.ts'
-import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import type { Expression } from '../../src/expressions/expression.ts'
 import { OutputReader, type Target } from '../../src/outputs/reader/reader.ts'
 import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
@@ -67,7 +67,7 @@ export class World {
       host: { clock, random, log },
       tasks: (this.#tasks = new Tasks(clock)),
       source,
-      room: new ConversionRoom(),
+      memory: new ConversionMemory(),
     })
     this.reader.use(this.target)
     return this

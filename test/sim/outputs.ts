@@ -2,7 +2,7 @@ import type { Broker } from '../../src/broker/broker.ts'
 import { Tasks } from '../../src/util/tasks.ts'
 import { OutputBuffers } from '../../src/outputs/buffer/buffers.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
-import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import { OutputReader } from '../../src/outputs/reader/reader.ts'
 import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
 import type { Position, Sink } from '../../src/outputs/sink.ts'
@@ -113,7 +113,7 @@ export class SimulatedOutputs {
     const readers = new Map<string, OutputReader>()
     const buffers = new OutputBuffers(broker, {
       start: (source) => {
-        const reader = new OutputReader({ host, tasks, source, room: new ConversionRoom() })
+        const reader = new OutputReader({ host, tasks, source, memory: new ConversionMemory() })
         readers.set(source.name, reader)
         source.onReadable = reader.wake
         source.isBusy = () => reader.isBusy

@@ -8,7 +8,7 @@ import { OutputClaim } from '../../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from '../../bridges/state.ts'
 import { StateTopics } from '../../bridges/state-topics.ts'
 import { type OtherSources, OutputBuffer } from './buffer.ts'
-import { ConversionRoom } from '../reader/conversion-room.ts'
+import { ConversionMemory } from '../reader/conversion-memory.ts'
 import type { BufferDefinition } from '../definition.ts'
 import { instanceName, instancesOf, streamOfAddress } from '../instances.ts'
 import { intakesKey, isGivenByOther } from './intakes.ts'
@@ -47,7 +47,7 @@ export interface BufferListener {
  * The same holds for a former source after a reload.
  */
 export class OutputBuffers {
-  readonly conversionRoom = new ConversionRoom()
+  readonly conversionMemory = new ConversionMemory()
   readonly stateTopics: StateTopics
   /** Why the outputs of this node are stopped. */
   stoppedBy: string | undefined = undefined

@@ -50,8 +50,8 @@ const silenceMs = 30_000
 const slowLinkCharactersPerMs = 32
 /** A dump can be restored without ending the connection. An idle output looks for that so often. */
 const checkMs = 10_000
-/** A larger message is not kept as a witness. */
-const witnessCharacters = 2 ** 16
+/** A larger message is not kept as `#lastTaken`. */
+const maxKeptCharacters = 2 ** 16
 const notNullViolation = '23502'
 const positionChanged = 'the position in the database has changed'
 const unorderedWarning =
@@ -95,8 +95,8 @@ export class PostgresSink implements Sink {
   readonly #shape: RowShape
   #session: SinkSession | undefined = undefined
   /** The latest message that the table has taken. Trying it again shows whether the table still takes any. */
-  #witness: { readonly table: TargetTable; message(): MessageRows } | undefined = undefined
-  /** That of the first message that has failed since the last commit. */
+  #lastTaken: { readonly table: TargetTable; message(): MessageRows } | undefined = undefined
+  /** `RowFault.neededWrite` of the first message that has failed since the last commit. */
   #neededWrite = 0
   /** Failures in a row that a trial could not repeat. */
   #unexplained = 0
@@ -192,7 +192,7 @@ export class PostgresSink implements Sink {
         batch.offsets.push(offset)
         batch.arrivalsMs.push(record.atMs)
         batch.counts.push(lines.length)
-        if (rows.characters - keptCharacters <= witnessCharacters) batch.sample = { offset, lines }
+        if (rows.characters - keptCharacters <= maxKeptCharacters) batch.sample = { offset, lines }
         keptCharacters = rows.characters
       },
     }
@@ -288,7 +288,7 @@ export class PostgresSink implements Sink {
     session.position = end
     this.#unexplained = this.#neededWrite = 0
     const { sample } = batch
-    if (sample !== undefined) this.#witness = { table, message: () => messageOf(sample.offset, sample.lines) }
+    if (sample !== undefined) this.#lastTaken = { table, message: () => messageOf(sample.offset, sample.lines) }
     return { type: 'confirmed' }
   }
 
@@ -298,7 +298,7 @@ export class PostgresSink implements Sink {
     if (found === undefined)
       return { type: 'retry', why: 'no later row fires the same triggers as the one that fails', symptom: 'refused' }
     if ('error' in found) return { type: 'retry', ...rejectionOf(found), symptom: 'refused' }
-    this.#witness = { table, message: () => found }
+    this.#lastTaken = { table, message: () => found }
     return { type: 'confirmed' }
   }
 
@@ -314,9 +314,9 @@ export class PostgresSink implements Sink {
       const isBad = isCausedByContent(error) && (await lackingPartition(target, [{ error, message }])).size === 0
       return { type: isBad ? 'rejected' : 'blocked', ...reason }
     }
-    const known = this.#witness && isSameTable(this.#witness.table, table) ? this.#witness.message() : undefined
+    const known = this.#lastTaken && isSameTable(this.#lastTaken.table, table) ? this.#lastTaken.message() : undefined
     const trial = new RowTrial(client, table, this.#settings.skipsConflicts, this.#clock)
-    const { faults, bad, lacksWitness } = await trial.findBad(messages, known)
+    const { faults, bad, lacksOther } = await trial.findBad(messages, known)
     this.#neededWrite = faults[0]?.neededWrite ?? 0
     const unpartitioned = await lackingPartition(target, faults)
     const named = bad.filter(({ message }) => !unpartitioned.has(message)).map(rejectionOf)
@@ -337,7 +337,7 @@ export class PostgresSink implements Sink {
         summary: `a partition is missing (SQLSTATE ${lacking.error.code})`,
       }
     }
-    const isLikelyBad = lacksWitness && isOfContent(first) && first.error.code?.startsWith('P0') !== true
+    const isLikelyBad = lacksOther && isOfContent(first) && first.error.code?.startsWith('P0') !== true
     return { type: 'retry', why, summary, symptom: 'refused', isLikelyBad }
   }
 

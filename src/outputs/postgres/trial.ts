@@ -1,13 +1,16 @@
 // Finds the bad messages of a batch that has failed, in a transaction that is rolled back. So no row overtakes another, and the dead
 // letters are durable before the position moves past them.
 //
-//   each message alone ─▶ a witness: a message that the table takes ─▶ the failed ones again ─▶ those that fail again are bad
+// The rule is that of `Suspect`. This file decides which accepted row is comparable with a failed one.
 //
-// With `onConflict`, a row with a stored key fires other triggers than a new one. So the trial also notes how each row was written.
+//   each message alone ─▶ a message that the table takes ─▶ the failed messages again
+//
+// With `onConflict`, a row with a stored key fires other triggers than a new one. So the trial also records how each row was written.
 
 import pg from 'pg'
 import type { SliceClock } from '../../util/steps.ts'
 import { acrossTurns, joinList, once } from '../../expressions/pausable.ts'
+import { proofs, Suspect } from '../bad-message.ts'
 import { arrayLiteral } from './array-literal.ts'
 import { isCausedByContent, passingCodes } from './failures.ts'
 import { begin } from './insert.ts'
@@ -31,7 +34,7 @@ export interface RowFault {
   readonly column: string | undefined
   /** What the row was about to do. */
   readonly write: number
-  /** What a witness must have done; 0 if any will do. */
+  /** What an accepted message must have done to be comparable; 0 if any will do. */
   readonly neededWrite: number
 }
 
@@ -46,7 +49,7 @@ export interface TrialResult {
   readonly faults: readonly RowFault[]
   readonly bad: readonly RowFault[]
   /** No message was at hand that could show whether the table takes any. */
-  readonly lacksWitness: boolean
+  readonly lacksOther: boolean
 }
 
 type ReportedFault = [
@@ -61,8 +64,8 @@ type ReportedFault = [
   isInFunction: boolean,
 ]
 
-/** The context of an error begins with the statement that has failed. Without this mark, it is one of a trigger or another function. */
-const ownMark = '/* godwit */'
+/** The context of an error begins with the statement that has failed. Without this comment in it, the statement is one of a trigger or another function. */
+const ownComment = '/* godwit */'
 const duplicate = /^(23505|23P01)$/
 /** These are checked before a duplicate key is found. Foreign keys and some triggers come later. */
 const beforeDuplicate = /^(22|23502|23514|23505|23P01|54)/
@@ -87,7 +90,7 @@ export class RowTrial {
 
   /**
    * The first message that the table takes, or else the first fault, if there is one.
-   * @param neededWrite of the fault that needs a witness
+   * @param neededWrite of the fault with which the message is compared
    */
   findGood(messages: readonly MessageRows[], neededWrite: number): Promise<MessageRows | RowFault | undefined> {
     return this.#rolledBack(async () => {
@@ -97,48 +100,64 @@ export class RowTrial {
     })
   }
 
-  /** @param known a message that the table has taken before; the witness if the batch has none */
+  /** @param known a message that the table has taken before. It is tried if the batch has no good message */
   findBad(messages: readonly MessageRows[], known: MessageRows | undefined): Promise<TrialResult> {
     return this.#rolledBack(async () => {
-      const { faults, writes } = await this.#insert(messages)
-      const failed = new Set(faults.map(({ message }) => message))
-      const good = messages.findLast((message) => !failed.has(message))
-      const witness = good ?? known
-      if (faults.length === 0) return { faults, bad: [], lacksWitness: false }
-      const repeated = witness && (await this.#insert([witness]))
-      const refusal = repeated?.faults[0]
-      const written = good ? writes.reduce((all, write) => all | write) : (repeated?.writes[0] ?? 0)
-      const isDuplicate = refusal !== undefined && (await this.#isDuplicate(refusal))
-      const isTaken = witness !== undefined && refusal === undefined
-      const isLater = witness !== undefined && witness.offset > messages.at(-1)!.offset
-      const firstGood = messages.find((message) => !failed.has(message))
-      const certain: RowFault[] = []
-      const accused: MessageRows[] = []
-      for (const fault of faults) {
-        const { code = '' } = fault.error
-        const { offset } = fault.message
-        const isEarly = fault.column !== undefined || beforeDuplicate.test(code)
-        const isComparable = includes(written, fault.neededWrite)
-        // A type or a constraint has refused it between two rows that it has taken, so a second attempt would only cost time.
-        if (good && firstGood!.offset < offset && offset < good.offset && isEarly && isComparable) {
-          certain.push(fault)
-          continue
+      const run = await this.#insert(messages)
+      const { faults } = run
+      if (faults.length === 0) return { faults, bad: [], lacksOther: false }
+      const { takesOthers, lacksOther } = await this.#tryOther(messages, run, known)
+      const suspects = new Map<MessageRows, Suspect>()
+      const bad: RowFault[] = []
+      for (let failed = faults; failed.length > 0;) {
+        const again: MessageRows[] = []
+        for (const fault of failed) {
+          const suspect = suspects.get(fault.message) ?? new Suspect()
+          suspects.set(fault.message, suspect)
+          if (suspect.failed(proofs.refusal, this.#clock.now()) === 'bad') bad.push(fault)
+          else if (takesOthers(fault) || (await this.#isDuplicate(fault))) {
+            suspect.otherAccepted()
+            again.push(fault.message)
+          }
         }
-        // An earlier message shows less: a trigger may lack the table for a new month. And with `onConflict`, it meets its own row.
-        const isAlike = includes(written, fault.write) || !(this.#table.hasAfterInsert || code === '23503')
-        const isProved =
-          good !== undefined
-            ? (isTaken || isDuplicate) && isComparable
-            : (isTaken &&
-                isComparable &&
-                (isLater || isEarly || code === '42501' || (isAlike && isOfContent(fault)))) ||
-              (isDuplicate && isEarly)
-        if (isProved || (await this.#isDuplicate(fault))) accused.push(fault.message)
+        failed = again.length === 0 ? [] : (await this.#insert(again)).faults
       }
-      const again = accused.length === 0 ? [] : (await this.#insert(accused)).faults
-      const bad = [...certain, ...again].sort((one, other) => one.message.offset - other.message.offset)
-      return { faults, bad, lacksWitness: witness === undefined }
+      return { faults, bad, lacksOther }
     })
+  }
+
+  /** Writes a good message after the failed ones. `takesOthers` tells whether the table has taken a row that is comparable with a fault. */
+  async #tryOther(
+    messages: readonly MessageRows[],
+    { faults, writes }: TrialRun,
+    known: MessageRows | undefined,
+  ): Promise<{ takesOthers: (fault: RowFault) => boolean; lacksOther: boolean }> {
+    const failed = new Set(faults.map(({ message }) => message))
+    const good = messages.filter((message) => !failed.has(message))
+    const other = good.at(-1) ?? known
+    if (other === undefined) return { takesOthers: () => false, lacksOther: true }
+    const [firstGood] = good
+    const repeated = await this.#insert([other])
+    const [refusal] = repeated.faults
+    const isTaken = refusal === undefined
+    const isDuplicate = !isTaken && (await this.#isDuplicate(refusal))
+    const written = (firstGood ? writes : repeated.writes).reduce((all, write) => all | write, 0)
+    const isLater = messages.every(({ offset }) => offset < other.offset)
+    const takesOthers = (fault: RowFault): boolean => {
+      const { code = '' } = fault.error
+      const { offset } = fault.message
+      const isEarly = fault.column !== undefined || beforeDuplicate.test(code)
+      const isComparable = includes(written, fault.neededWrite)
+      if (firstGood !== undefined) {
+        const isBetweenGood = firstGood.offset < offset && offset < other.offset
+        return isComparable && (isTaken || isDuplicate || (isEarly && isBetweenGood))
+      }
+      // An earlier message shows less: a trigger may lack the table for a new month. And with `onConflict`, it meets its own row.
+      if (!isTaken) return isDuplicate && isEarly
+      const isAlike = includes(written, fault.write) || !(this.#table.hasAfterInsert || code === '23503')
+      return isComparable && (isLater || isEarly || code === '42501' || (isAlike && isOfContent(fault)))
+    }
+    return { takesOthers, lacksOther: false }
   }
 
   readonly #ownKeys = new Map<string, boolean>()
@@ -192,7 +211,7 @@ export class RowTrial {
     const { name, columns, key, takesCopy } = this.#table
     // COPY writes identity columns too.
     const overriding = takesCopy && !key && !this.#skipsConflicts ? 'overriding system value' : ''
-    const insert = `insert ${ownMark} into ${name} as stored (${columns.join()}) ${overriding}
+    const insert = `insert ${ownComment} into ${name} as stored (${columns.join()}) ${overriding}
       values (${columns.map((_, at) => `godwit_${at}`).join()})`
     if (!key) return `${insert} ${this.#skipsConflicts ? 'on conflict do nothing' : ''};`
     // An error does not tell whether the row was new. The exception undoes what triggers have done in the first attempt.
@@ -226,7 +245,7 @@ export class RowTrial {
               ${'end; '.repeat(columns.length)}
             end loop;
             -- As at a commit, deferred constraints are checked after the triggers of all rows.
-            set ${ownMark} constraints all immediate; set constraints all deferred;
+            set ${ownComment} constraints all immediate; set constraints all deferred;
             godwit_writes := array_append(godwit_writes, godwit_written);
             ${lastWrite === undefined ? '' : `exit when godwit_written & ${lastWrite} = ${lastWrite};`}
           exception when others or assert_failure then
@@ -235,7 +254,7 @@ export class RowTrial {
               godwit_context = pg_exception_context;
             godwit_faults := array_append(godwit_faults,
               json_build_array(godwit_at, godwit_column, sqlstate, left(sqlerrm, 301), godwit_schema, godwit_table, godwit_name,
-                godwit_write, strpos(split_part(godwit_context, chr(10), 1), '${ownMark}') = 0));
+                godwit_write, strpos(split_part(godwit_context, chr(10), 1), '${ownComment}') = 0));
           end;
           godwit_at := godwit_at + 1;
         end loop;

@@ -1,6 +1,6 @@
 import type { Clock, Host } from '../../host.ts'
 import { backOff } from '../../util/back-off.ts'
-import type { Blocked, Retry } from '../sink.ts'
+import type { Blocked, Retry, Sink } from '../sink.ts'
 
 const firstDelayMs = 100
 const maxDelayMs = 30_000
@@ -53,18 +53,28 @@ export class Attempts {
   #recoveredMs = 0
   readonly #loggedMs = { retry: -Infinity, blocked: -Infinity }
   #isRecoveryDue = false
+  /** The sink whose failures are counted. */
+  #sink: Sink | undefined = undefined
   readonly #host: Host
+  readonly #delay: OneShotTimer
 
-  constructor(host: Host) {
+  /** @param wake called at the end of a back-off */
+  constructor(host: Host, wake: () => void) {
     this.#host = host
+    this.#delay = new OneShotTimer(host.clock, wake)
+  }
+
+  /** The next attempt is not due yet. */
+  get isWaiting(): boolean {
+    return this.#delay.isRunning
   }
 
   get failingMs(): number {
     return this.failure === undefined ? 0 : this.#host.clock.now() - this.#sinceMs
   }
 
-  /** @returns the delay before the next attempt, in milliseconds */
-  failed(failure: Retry | Blocked): number {
+  /** Begins the back-off. */
+  failed(failure: Retry | Blocked): void {
     const { clock, random } = this.#host
     if (this.failure === undefined) {
       this.#sinceMs = clock.now()
@@ -78,7 +88,11 @@ export class Attempts {
     const isBlocked = failure.type === 'blocked'
     const longestMs = backOff(isBlocked ? firstBlockedDelayMs : firstDelayMs, maxDelayMs, this.#inRow++)
     const delayMs = longestMs - random.below(longestMs / 2)
-    return isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0)
+    this.wait(isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0))
+  }
+
+  wait(delayMs: number): void {
+    this.#delay.start(delayMs)
   }
 
   /** The destination is connected. The back-off goes on if it disconnects again soon. */
@@ -93,17 +107,21 @@ export class Attempts {
   /** The destination has judged a batch. */
   succeeded(): void {
     this.recovered()
-    this.#inRow = this.#refusals = 0
-  }
-
-  /** The settings have changed, so earlier failures say nothing. */
-  forget(): void {
-    this.failure = undefined
     this.#refusals = 0
+    this.endBackOff()
   }
 
-  reset(): void {
+  /** Earlier failures say nothing about another sink. A pause does not remove the cause of a block. @param sink undefined: a pause */
+  continueWith(sink: Sink | undefined): void {
+    const isOther = sink !== undefined && sink !== this.#sink
+    if (isOther) this.#refusals = 0
+    if (isOther || this.failure?.type !== 'blocked') this.failure = undefined
+    this.#sink = sink ?? this.#sink
+  }
+
+  endBackOff(): void {
     this.#inRow = 0
+    this.#delay.stop()
   }
 
   #log({ type, why }: Retry | Blocked): void {

@@ -22,6 +22,16 @@ export class LetterGuard {
     this.#source = source
   }
 
+  get isSearching(): boolean {
+    return this.waiting !== undefined && this.searched < this.#source.end
+  }
+
+  reset(): void {
+    this.goodFrom = this.searched = 0
+    this.waiting = undefined
+    this.#recent = { accepted: 0, rejected: 0 }
+  }
+
   /** Why the messages of a batch that has no good one must not become dead letters now. Undefined: they may. */
   objection(rejections: readonly Rejection[]): Blocked | undefined {
     const recent = this.#recent

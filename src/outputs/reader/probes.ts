@@ -1,22 +1,18 @@
-// Is a message bad, or is the destination down? A message is bad if it keeps failing while the destination accepts others. So later
-// messages are tried, and each accepted one is a witness against the failing ones before it, the suspects.
-//
-//   bad message       1 ✗  2 ✓  1 ✗  3 ✓  1 ✗ … 1 ✗     dead letter
-//   outage            1 ✗  2 ✗  3 ✗  back-off  1 ✗ …    all wait
-//   end of an outage  1 ✗  2 ✓  1 ✓                     a witness counts only if the suspect fails after it too
+// While the first message of an output fails, later messages are tried, so that the rule of `Suspect` can tell a bad message from an
+// outage. Each one that fails becomes a suspect too. The attempts between two back-offs are a round.
 
 import type { Clock } from '../../host.ts'
 import { backOff } from '../../util/back-off.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
+import { proofs, Suspect, withChanceFailures } from '../bad-message.ts'
 import type { Blocked, Retry } from '../sink.ts'
 import type { OutputSource } from '../buffer/source.ts'
 
-/** A suspect is tried for at least this time after its first witness. A single one may have met a gap in an outage. */
-const trialMs = { oneWitness: 10_000, more: 2000 }
-/** The accepted probability that a good message fails so often by chance. */
-const risk = 1e-6
-const strikes = { least: 3, most: 60, firstDelayMs: 50, maxDelayMs: 500 }
-/** Suspects without a witness. Each round of an outage tries them all; `most` needs a destination that works. */
+/** The wait before a suspect is repeated. */
+const repeatDelayMs = { first: 50, most: 500 }
+/** A failure that names the content is believed after this time, if no other message can be tried. */
+const hintMs = 2000
+/** Suspects behind which no message was accepted. Each round of an outage tries them all; `most` needs a target that works. */
 const reach = { first: 4, inOutage: 64, most: 1024 }
 /** For this time, no message overtakes one of its own topic, unless bad messages are to be expected. */
 const topicOrderMs = 5000
@@ -31,7 +27,7 @@ const searchSpan = 16_384
 /** The share of failures by chance is that among about so many requests. */
 const recentRequests = 200
 
-/** A long run of bad messages mostly has one of these in common, so a witness is searched among the others. */
+/** A long run of bad messages mostly has one of these in common, so a good message is searched among the others. */
 const traits: readonly ((record: OutputRecord) => string)[] = [
   ({ message }) => message.topic.shown,
   ({ client }) => client,
@@ -51,48 +47,55 @@ export interface MessageProbe {
   readonly source?: OutputSource
 }
 
-export type EvidenceStep =
+export type ProbeStep =
   | MessageProbe
   /** Nothing is due before this time. With `failure`, the round has ended without a result, and the back-off begins. */
   | { readonly type: 'wait'; readonly ms: number; readonly failure?: Retry | Blocked }
 
-interface Suspect {
+class SuspectMessage extends Suspect {
   readonly offset: number
   readonly topic: string
   readonly traits: readonly string[]
   failure: Retry | Blocked
-  failures: number
-  /** That of its last failure. */
-  round: number
-  /** A later message was accepted since then. */
-  isWitnessed: boolean
-  witnesses: number
-  /** Failures since the first witness, and the time of the first. */
-  strikes: number
-  sinceMs: number
-  /** It is tried again at `dueMs`. Otherwise it waits for a witness or the next round. */
-  isOnTrial: boolean
-  dueMs: number
+  /** The round of its last failure. */
+  round = -1
+  /** It is tried again at `dueMs`. Otherwise it waits for an accepted message or the next round. */
+  isRepeated = false
+  dueMs = 0
+
+  constructor(offset: number, record: OutputRecord | undefined, failure: Retry | Blocked) {
+    super()
+    this.offset = offset
+    this.topic = record?.message.topic.shown ?? ''
+    this.traits = traits.map((trait) => (record ? trait(record) : ''))
+    this.failure = failure
+  }
+
+  override forgetOthers(): void {
+    super.forgetOthers()
+    this.round = -1
+    this.isRepeated = false
+    this.dueMs = 0
+  }
 }
 
-const untried = { round: -1, isWitnessed: false, witnesses: 0, strikes: 0, sinceMs: 0, isOnTrial: false, dueMs: 0 }
 const unprobed = { probes: 0, farFailures: 0, followingProbes: 0, searchEndMs: Infinity }
 
-/** Decides which message is tried next while the first one fails, and when a message is bad. It keeps nothing across a restart. */
-export class Evidence {
+/** Decides which message is tried next while the first one fails. It keeps nothing across a restart. */
+export class Probes {
   readonly #clock: Clock
   readonly #source: OutputSource
   /** In the order of their offsets. */
-  #suspects: Suspect[] = []
+  #suspects: SuspectMessage[] = []
   /** The sink can try messages without storing them, so none overtakes another. */
   #isDry = false
   /** All messages before it were tried. */
   #next = 0
-  /** Where the search for a witness goes on, for each of the `traits`. */
+  /** Where the search for a good message goes on, for each of the `traits`. */
   #far = traits.map(() => 0)
   /** Where the search goes on in the following source. */
   #following = 0
-  /** The trait in which the last witness differs from many suspects, or -1. Such messages do not wait for the trials. */
+  /** The trait in which the last accepted message differs from many suspects, or -1. Such messages do not wait for the verdicts. */
   #goodTrait = -1
   #reach = reach.first
   #round = { number: 0, startMs: 0, ...unprobed }
@@ -101,11 +104,11 @@ export class Evidence {
   /** Rounds that try only the first message. */
   #plainRounds = 0
   /** The suspect that begins this round in place of the first. */
-  #leader: Suspect | undefined = undefined
-  #needsTwoWitnesses = false
+  #leader: SuspectMessage | undefined = undefined
+  #needsTwoAccepted = false
   #openedMs = 0
   #hasTrustedHint = false
-  /** During the back-off. A message from `end` on ends it at `untilMs`, because it may be a witness. */
+  /** During the back-off. A message from `end` on ends it at `untilMs`, because the target may accept it. */
   #pause: { readonly end: number; readonly untilMs: number; readonly endsRound: boolean } | undefined = undefined
   /** Requests for messages that were accepted in the end. */
   #recent = { failed: 0, accepted: 0 }
@@ -152,7 +155,7 @@ export class Evidence {
     if (!this.#expectsBad) this.#goodTrait = -1
     this.#fruitless = { rounds: 0, probing: 0 }
     this.#plainRounds = 0
-    this.#needsTwoWitnesses = false
+    this.#needsTwoAccepted = false
     this.#openedMs = this.#clock.now()
     this.#pause = this.#leader = undefined
     this.#beginRound()
@@ -160,19 +163,19 @@ export class Evidence {
   }
 
   /** Only while there is a suspect. */
-  step(): EvidenceStep {
+  step(): ProbeStep {
     const nowMs = this.#clock.now()
     if (this.#pause?.endsRound === true) this.#beginRound()
     this.#pause = undefined
     const suspect = this.#leader ?? this.#dueSuspect(nowMs)
-    // A witness may only show that an outage has ended, so the first suspect is tried once before others overtake it.
-    const mayPass = this.#goodTrait >= 0 && (suspect !== this.#suspects[0] || suspect!.witnesses > 0)
+    // An accepted message may only show that an outage has ended, so the first suspect is tried once before others overtake it.
+    const mayPass = this.#goodTrait >= 0 && (suspect !== this.#suspects[0] || suspect!.othersAccepted > 0)
     const good = mayPass && this.#source.progress.rejected.length < maxDoneAhead && this.#search(this.#goodTrait)
     if (good) return good
     if (suspect !== undefined) return { type: 'again', from: suspect.offset, to: suspect.offset + 1 }
     const probe = this.#probe(nowMs) ?? this.#followingProbe(nowMs)
     if (probe !== undefined) return probe
-    const dueMs = Math.min(...this.#suspects.filter((one) => one.isOnTrial).map((one) => one.dueMs))
+    const dueMs = Math.min(...this.#suspects.filter((one) => one.isRepeated).map((one) => one.dueMs))
     return dueMs === Infinity ? this.#endRound(nowMs) : { type: 'wait', ms: dueMs - nowMs }
   }
 
@@ -202,21 +205,22 @@ export class Evidence {
     const suspect = this.#suspects.find((one) => one.offset === offset)
     this.passed(suspect?.failures ?? 0)
     const isLeader = suspect !== undefined && suspect === this.#leader
-    this.#needsTwoWitnesses ||= isLeader
+    this.#needsTwoAccepted ||= isLeader
     this.remove(offset)
     for (const one of this.#suspects) {
-      // Witnesses have misled, as under a limit of the rate. Or an outage has ended, and the next failure may be that of a new one.
-      const isVoid = (suspect?.strikes ?? 0) > 0 || (one.offset > offset && one.witnesses < 2)
-      if (isVoid) Object.assign(one, untried)
-      // A message that has failed itself is a weak witness.
-      else if (one.offset < offset && (suspect === undefined || isLeader || one.witnesses === 0)) one.isWitnessed = true
+      // The accepted messages have misled, as under a limit of the rate. Or an outage has ended, and the next failure may be that of a new one.
+      const isVoid = (suspect?.repeats ?? 0) > 0 || (one.offset > offset && one.othersAccepted < 2)
+      if (isVoid) one.forgetOthers()
+      // A message that has failed itself proves little about others.
+      else if (one.offset < offset && (suspect === undefined || isLeader || one.othersAccepted === 0))
+        one.otherAccepted()
     }
     if (suspect !== undefined) this.#reach = reach.first
     else if (probe.type === 'far') this.#reach = Math.min(reach.most, this.#reach * 4)
     const isRun = this.#goodTrait >= 0 || this.#suspects.length > reach.first
     const record = suspect === undefined && isRun && this.#source.read(offset, true)
     this.#goodTrait = traits.findLastIndex((trait, at) => record && !this.#failing(at).has(trait(record)))
-    // A dry run can be repeated for the second witness.
+    // A dry run can be repeated as the second accepted message.
     if (!this.#isDry) this.#advance(probe, offset + 1)
     this.#progressed()
   }
@@ -226,7 +230,7 @@ export class Evidence {
     if (!isAccepted || !this.#isDry) this.#following = end
     if (!isAccepted) return
     this.passed(0)
-    for (const one of this.#suspects) one.isWitnessed = true
+    for (const one of this.#suspects) one.otherAccepted()
     this.#progressed()
   }
 
@@ -251,15 +255,16 @@ export class Evidence {
       return false
     }
     const suspect = this.#suspects.find((one) => one.offset === offset) ?? this.#add(offset, failure)
-    Object.assign(suspect, { failure, failures: suspect.failures + 1, round: this.#round.number })
-    if (suspect.isWitnessed && suspect.witnesses++ === 0) suspect.sinceMs = nowMs
-    suspect.isWitnessed = false
-    if (suspect.witnesses === 0) return this.#trustsHint(suspect, nowMs)
+    const { failed, accepted } = this.#recent
+    const proof = withChanceFailures(proofs.failedRequest, (failed + 1) / (failed + accepted + 2))
+    const verdict = suspect.failed(proof, nowMs, () => !this.#hasTriedAll())
+    suspect.failure = failure
+    suspect.round = this.#round.number
+    if (suspect.othersAccepted === 0) return this.#trustsHint(suspect, nowMs)
     // Slow failures leave the other messages half of the time.
-    suspect.dueMs = nowMs + Math.max(elapsedMs, backOff(strikes.firstDelayMs, strikes.maxDelayMs, suspect.strikes++))
-    const leastMs = suspect.witnesses > 1 ? trialMs.more : trialMs.oneWitness
-    suspect.isOnTrial = suspect.strikes < this.#neededStrikes() || nowMs < suspect.sinceMs + leastMs
-    if (suspect.isOnTrial || (suspect.witnesses < 2 && !this.#hasHeardAll())) return false
+    suspect.dueMs = nowMs + Math.max(elapsedMs, backOff(repeatDelayMs.first, repeatDelayMs.most, suspect.repeats - 1))
+    suspect.isRepeated = verdict === 'repeat'
+    if (verdict !== 'bad') return false
     this.#badMs = nowMs
     return true
   }
@@ -274,10 +279,8 @@ export class Evidence {
     return this.#clock.now() < this.#badMs + expectsBadMs
   }
 
-  #add(offset: number, failure: Retry | Blocked): Suspect {
-    const record = this.#source.read(offset, true)
-    const values = traits.map((trait) => (record ? trait(record) : ''))
-    const suspect = { offset, topic: values[0]!, traits: values, failure, failures: 0, ...untried }
+  #add(offset: number, failure: Retry | Blocked): SuspectMessage {
+    const suspect = new SuspectMessage(offset, this.#source.read(offset, true), failure)
     this.#suspects.splice(this.#suspects.findLastIndex((one) => one.offset < offset) + 1, 0, suspect)
     return suspect
   }
@@ -287,43 +290,36 @@ export class Evidence {
     if (type !== 'again') this.#far = this.#far.map((far, at) => (at === (trait ?? at) ? Math.max(far, end) : far))
   }
 
-  /** So many failures are no chance, given how often accepted messages have failed. */
-  #neededStrikes(): number {
-    const { failed, accepted } = this.#recent
-    const needed = Math.log(risk) / Math.log((failed + 1) / (failed + accepted + 2))
-    return Math.max(strikes.least, Math.min(strikes.most, needed))
-  }
-
-  /** The only message has no witness to wait for. If the next one fails too, the destination refuses all. */
-  #trustsHint({ offset, failure }: Suspect, nowMs: number): boolean {
+  /** The only message has no other message to compare with. If the next one fails too, the target refuses all. */
+  #trustsHint({ offset, failure }: SuspectMessage, nowMs: number): boolean {
     const isOnly = offset + 1 >= this.#source.end
-    if (failure.isLikelyBad !== true || !isOnly || this.#hasTrustedHint || nowMs < this.#openedMs + trialMs.more)
-      return false
+    if (failure.isLikelyBad !== true || !isOnly || this.#hasTrustedHint || nowMs < this.#openedMs + hintMs) return false
     return (this.#hasTrustedHint = true)
   }
 
-  /** One witness must do if no other can be had, and no later message suggests a new outage. */
-  #hasHeardAll(): boolean {
+  /** One accepted message must do if no other can be tried, and no later message suggests a new outage. */
+  #hasTriedAll(): boolean {
     return (
-      !this.#needsTwoWitnesses && this.#next >= this.#source.end && this.#suspects.every((one) => one.witnesses > 0)
+      !this.#needsTwoAccepted && this.#next >= this.#source.end && this.#suspects.every((one) => one.othersAccepted > 0)
     )
   }
 
-  #dueSuspect(nowMs: number): Suspect | undefined {
+  #dueSuspect(nowMs: number): SuspectMessage | undefined {
     const { number, startMs } = this.#round
     const isShort = this.#plainRounds > 0 || nowMs > startMs + roundMs
     return this.#suspects.find((one, at) => {
-      if (one.isWitnessed && one.witnesses === 0) return true
-      if (one.isWitnessed || one.isOnTrial) return one.dueMs <= nowMs
+      if (one.isOtherAccepted && one.othersAccepted === 0) return true
+      if (one.isOtherAccepted || one.isRepeated) return one.dueMs <= nowMs
       return one.round < number && (at === 0 || !isShort)
     })
   }
 
-  /** A former source gets no more messages, so its last ones would wait for a witness for ever. */
+  /** A previous source gets no more messages, so its last suspects would wait for an accepted message for ever. */
   #followingProbe(nowMs: number): MessageProbe | undefined {
-    const { witnesses, isWitnessed } = this.#suspects[0]!
+    const { othersAccepted, isOtherAccepted } = this.#suspects[0]!
     const keepsOrder = !this.#isDry && nowMs < this.#openedMs + topicOrderMs
-    if (witnesses > 1 || isWitnessed || keepsOrder || Math.max(...this.#far) < this.#source.end) return undefined
+    if (othersAccepted > 1 || isOtherAccepted || keepsOrder || Math.max(...this.#far) < this.#source.end)
+      return undefined
     const following = this.#source.following()
     if (following === undefined || this.#round.followingProbes++ >= reach.first) return undefined
     const { source } = following
@@ -337,13 +333,13 @@ export class Evidence {
     const first = this.#suspects[0]!
     const { startMs, probes } = this.#round
     const isLate = nowMs > startMs + roundMs && probes > 0
-    const isNeeded = first.witnesses < 2 && !first.isWitnessed
+    const isNeeded = first.othersAccepted < 2 && !first.isOtherAccepted
     if (this.#plainRounds > 0 || (isLate && (this.#isDry || nowMs < this.#openedMs + topicOrderMs))) return undefined
     if (this.#isDry) return isNeeded && this.#far[0]! < end ? { type: 'far', from: this.#far[0]!, to: end } : undefined
     if (this.#next >= end || (!isNeeded && progress.rejected.length >= maxDoneAhead)) return undefined
     // With slow answers, the suspects would take many rounds to fill the reach.
     if (isLate) return this.#traitProbe(nowMs)
-    const unproved = this.#suspects.reduce((sum, one) => sum + Number(one.witnesses === 0), 0)
+    const unproved = this.#suspects.reduce((sum, one) => sum + Number(one.othersAccepted === 0), 0)
     if (unproved < this.#reach && this.#suspects.length < reach.most) return this.#nextProbe(nowMs)
     return this.#reach < reach.inOutage ? undefined : (this.#traitProbe(nowMs) ?? this.#newestProbe())
   }
@@ -383,7 +379,8 @@ export class Evidence {
 
   #nextProbe(nowMs: number): MessageProbe | undefined {
     const from = this.#next
-    const mayOvertake = this.#expectsBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.witnesses > 0
+    const mayOvertake =
+      this.#expectsBad || nowMs >= this.#openedMs + topicOrderMs || this.#suspects[0]!.othersAccepted > 0
     const record = mayOvertake ? undefined : this.#source.read(from, true)
     if (record === undefined) return { type: 'next', from, to: this.#source.end }
     const isHeld = this.#suspects.some(({ topic }) => topic === record.message.topic.shown)
@@ -396,7 +393,7 @@ export class Evidence {
     this.#far = this.#far.map((far) => (far >= this.#source.end ? this.#next : far))
   }
 
-  #endRound(nowMs: number): EvidenceStep {
+  #endRound(nowMs: number): ProbeStep {
     const { end } = this.#source
     const { startMs, probes } = this.#round
     const fruitless = this.#fruitless
@@ -413,7 +410,7 @@ export class Evidence {
   }
 
   /** A message that crashes the destination makes those right after it fail too. The first of another topic keeps the order of each. */
-  #otherLeader(): Suspect | undefined {
+  #otherLeader(): SuspectMessage | undefined {
     const firsts = this.#suspects.filter((one) => one === this.#suspects.find(({ topic }) => topic === one.topic))
     return firsts[1 + ((this.#fruitless.rounds / 4) % (firsts.length - 1))]
   }

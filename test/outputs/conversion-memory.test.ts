@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../src/api/log-level.ts'
-import { ConversionRoom } from '../../src/outputs/reader/conversion-room.ts'
+import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import { OutputReader } from '../../src/outputs/reader/reader.ts'
 import { Tasks } from '../../src/util/tasks.ts'
 import { World } from './reader-kit.ts'
@@ -8,13 +8,13 @@ import { World } from './reader-kit.ts'
 /** Each reader has two messages. @returns `<` and `>` with the number of the reader, for the start and end of each conversion */
 function conversions(payloadSizes: readonly number[], stopsFirst = false): string {
   const { clock, random } = new World(1)
-  const [tasks, room] = [new Tasks(clock), new ConversionRoom(2 ** 25)]
+  const [tasks, memory] = [new Tasks(clock), new ConversionMemory(2 ** 25)]
   const events: string[] = []
   const worlds = payloadSizes.map((payloadLength, number) => {
     const world = Object.assign(new World(1), { clock, later: (run: () => void) => tasks.create(run)() })
     const { source, sink } = world.publish('good', 'good')
     for (const { message } of source.records) Object.assign(message, { payloadLength })
-    const reader = new OutputReader({ host: { clock, random, log: silentLog }, tasks, source, room })
+    const reader = new OutputReader({ host: { clock, random, log: silentLog }, tasks, source, memory })
     const batch = sink.batch()
     sink.batch = () => ({
       ...batch,

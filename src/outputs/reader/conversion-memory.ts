@@ -4,7 +4,7 @@ import { maxValueBytes } from '../../formats/heap-cost.ts'
 const bytesPerPayloadByte = 256
 
 /** Limits the parsed payloads that the outputs and partitions of a node hold at the same time. */
-export class ConversionRoom {
+export class ConversionMemory {
   readonly #limitBytes: number
   // The claimed bytes, in the order of arrival. Small messages have a line of their own, so that they do not wait for large ones.
   readonly #small = new Map<object, number>()
