@@ -1,5 +1,8 @@
 import type { Clock } from '../host.ts'
 import type { WriteAheadLog, SegmentInfo } from './wal/wal.ts'
+import { MiB } from '../util/units.ts'
+import type { DiskStoreOptions, StoreSizes } from './disk-options.ts'
+import type { LogSegments } from './log-segments.ts'
 import { MessageReader, RecipientWriter } from './records/message.ts'
 import { Entry, isAlive, type Lsn, type StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
@@ -10,10 +13,7 @@ export interface CompactionContext {
   readonly log: WriteAheadLog
   readonly dirtySessions: DirtySessions
   readonly source: StateSource
-  readonly segmentBytes: number
-  readonly bytesPerSecond: number
-  /** Recipients that were written to a segment before `SegmentInfo.countedRecords` began to count them. */
-  recipientsWritten(first: Lsn): number
+  readonly segments: Pick<LogSegments, 'earlierRecipients'>
   /** All needed messages of the segments are copied. The next checkpoint can remove the segments. */
   compactionFinished(): void
 }
@@ -44,6 +44,8 @@ export class SegmentCompaction {
   /** Since the start of the broker. */
   copiedBytes = 0
   readonly #context: CompactionContext
+  readonly #segmentBytes: number
+  readonly #bytesPerSecond: number
   readonly #message = new MessageReader()
   readonly #recipients = new RecipientWriter()
   /** Segments that are being compacted. */
@@ -64,8 +66,10 @@ export class SegmentCompaction {
   #stopClock: (() => void) | undefined = undefined
   #running = false
 
-  constructor(context: CompactionContext) {
+  constructor(context: CompactionContext, options: DiskStoreOptions & StoreSizes) {
     this.#context = context
+    this.#segmentBytes = options.segmentBytes
+    this.#bytesPerSecond = options.collectBytesPerSecond ?? 8 * MiB
   }
 
   /** Estimate of the log's bytes that are still needed. */
@@ -88,10 +92,10 @@ export class SegmentCompaction {
    */
   startIfWorthwhile(before: Lsn, low: boolean): void {
     if (this.#running) return
-    const { log, segmentBytes } = this.#context
+    const { log } = this.#context
     const all = log.segments()
     const bytes = all.reduce((sum, { first, end }) => sum + end - first, 0)
-    if (bytes <= this.liveBytes() * spareFactor + (low ? 0 : spareSegments * segmentBytes)) return
+    if (bytes <= this.liveBytes() * spareFactor + (low ? 0 : spareSegments * this.#segmentBytes)) return
     this.#segments = all
       .filter((segment) => segment.end <= before && segment.neededRecords > 0 && !this.#unreadable.has(segment.first))
       .filter((segment) => this.isMostlyUnneeded(segment))
@@ -112,7 +116,7 @@ export class SegmentCompaction {
   /** Share of the segment's recipients that still need their message, from 0 to 1. */
   #neededShare({ first, end, neededRecords, countedRecords }: SegmentInfo): number {
     if (neededRecords === 0) return 0
-    const byCount = neededRecords / (countedRecords + this.#context.recipientsWritten(first))
+    const byCount = neededRecords / (countedRecords + this.#context.segments.earlierRecipients(first))
     return Math.min(1, Math.max(byCount, (neededRecords * (this.#measured.get(first) ?? 0)) / (end - first)))
   }
 
@@ -170,7 +174,8 @@ export class SegmentCompaction {
   }
 
   #addAllowance(): void {
-    const { bytesPerSecond, log } = this.#context
+    const { log } = this.#context
+    const bytesPerSecond = this.#bytesPerSecond
     this.#allowedBytes = Math.min(this.#allowedBytes + (bytesPerSecond * refillMs) / 1000, bytesPerSecond)
     // New records have priority, and a full disk must not be filled further.
     if (!this.#fetching && !log.behind && !log.full) this.#copy()

@@ -4,6 +4,7 @@ import { assert } from '../message/reason.ts'
 import { type DiskStoreOptions, sizesOf, type StoreStats, type StoreSizes } from './disk-options.ts'
 import { DurabilityWaiters } from './durability-waiters.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
+import { CopyReader } from './copy-reader.ts'
 import { StoreMaintenance } from './maintenance.ts'
 import {
   type Durability,
@@ -19,7 +20,7 @@ import {
   type StoreReplica,
 } from './port.ts'
 import { RecordWriter } from './records/codec.ts'
-import { MessageReader, RecipientWriter, writeBody } from './records/message.ts'
+import { RecipientWriter, writeBody } from './records/message.ts'
 import { RecordType, writeHead, writeSettled, writeSubscription } from './records/records.ts'
 import { copiesOf, type LogLoss, report } from './recovery/loss.ts'
 import { type RecoveredStore, recover } from './recovery/recover.ts'
@@ -70,7 +71,7 @@ export class DiskStore implements Store {
   readonly #failureListeners: ((error: DiskError) => void)[] = []
   readonly #lossListeners: ((loss: LogLoss) => void)[] = []
   readonly #recipients = new RecipientWriter()
-  readonly #reader = new MessageReader()
+  readonly #copies: CopyReader
   /** The message record that is being written, between the first `recipient` and `message`. */
   #writer = new RecordWriter(0)
   /** Lsn of that record; 0: there is none. */
@@ -79,11 +80,6 @@ export class DiskStore implements Store {
   #mustSync = false
   /** Rows that have changed while that record is open. */
   readonly #messageRows: (readonly [StoredTable, string])[] = []
-  // The message that `read` decoded last. Its recipients usually read it one after the other.
-  #lastLsn: Lsn = 0
-  #lastBytes: Uint8Array | undefined = undefined
-  #lastStart = 0
-  #lastMessage: Message | undefined = undefined
   #quarantined: number
   readonly #isRestored: boolean
   #lostCopies = 0
@@ -97,6 +93,7 @@ export class DiskStore implements Store {
     this.#tables = replay.tables
     this.#tables.record = (table, key) => this.#recordRow(table, key)
     this.offsetMs = time.offsetMs
+    this.#copies = new CopyReader(log, dirtySessions, options.topics, time.offsetMs)
     this.replica = options.replica
     this.filesId = options.filesId?.()
     this.#isRestored = opened.recovered.restoreMark !== undefined
@@ -344,16 +341,11 @@ export class DiskStore implements Store {
   read(lsn: Lsn, session: number, seq: number): StoredCopy | undefined {
     // An unfinished record cannot be read.
     if (lsn === this.#openMessage || !this.log.read(lsn)) return undefined
-    return this.#copy(lsn, session, seq)
+    return this.#copies.copy(lsn, session, seq)
   }
 
   peek(lsn: Lsn): Uint8Array | undefined {
-    if (!this.log.read(lsn)) return undefined
-    const { type, bytes, start, end } = this.log.found
-    if (type !== RecordType.message && type !== RecordType.moved) return undefined
-    this.#lastMessage = undefined
-    const { payloadStart, payloadEnd } = this.#reader.over(bytes, start, end)
-    return bytes.subarray(payloadStart, payloadEnd)
+    return this.log.read(lsn) ? this.#copies.payload() : undefined
   }
 
   fetch(lsn: Lsn, then: (found: boolean) => void): void {
@@ -362,7 +354,7 @@ export class DiskStore implements Store {
 
   readNow(lsn: Lsn, session: number, seq: number): StoredCopy | undefined {
     if (lsn === this.#openMessage || !this.log.reader.readNow(lsn)) return undefined
-    return this.#copy(lsn, session, seq)
+    return this.#copies.copy(lsn, session, seq)
   }
 
   writtenMs(lsn: Lsn): number | undefined {
@@ -450,31 +442,6 @@ export class DiskStore implements Store {
     if (!this.#time.wasSet) return
     this.log.begin(RecordType.clock).f64(this.#time.written())
     this.log.end(true)
-  }
-
-  #copy(lsn: Lsn, session: number, seq: number): StoredCopy | undefined {
-    const reader = this.#reader
-    const { type, bytes, start, end } = this.log.found
-    // The same record may have been read into another buffer since.
-    if (!this.#lastMessage || lsn !== this.#lastLsn || bytes !== this.#lastBytes || start !== this.#lastStart) {
-      if (type !== RecordType.message && type !== RecordType.moved) return undefined
-      this.#lastMessage = reader.over(bytes, start, end).message(this.#options.topics, this.offsetMs)
-      this.#lastLsn = lsn
-      this.#lastBytes = bytes
-      this.#lastStart = start
-    }
-    const tracked = this.dirtySessions.byNumber.get(session)
-    const block = reader.find(session, seq, tracked?.recipientBlock ?? 0)
-    if (block < 0) return undefined
-    if (tracked) tracked.recipientBlock = block
-    const { arrivalMs } = reader
-    return {
-      message: this.#lastMessage,
-      subscriptionIds: reader.ids(),
-      shared: reader.filter(),
-      arrivalMs,
-      note: reader.note(),
-    }
   }
 
   #notifyProgress(): void {

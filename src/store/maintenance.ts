@@ -1,5 +1,6 @@
 import type { Clock, DiskError } from '../host.ts'
 import { MiB } from '../util/units.ts'
+import { AliveRecords } from './alive-records.ts'
 import { SegmentCompaction, type CompactionContext } from './compaction.ts'
 import type { DiskStoreOptions, StoreStats, StoreSizes } from './disk-options.ts'
 import { DiskSpace } from './disk-space.ts'
@@ -8,6 +9,7 @@ import { Checkpoint, type CheckpointContext } from './index/checkpoint.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
 import { format, type Meta } from './index/format.ts'
 import { IndexWriter } from './index/writer.ts'
+import { LogSegments } from './log-segments.ts'
 import type { Lsn, StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
 import { type RecoveredStore } from './recovery/recover.ts'
@@ -19,8 +21,6 @@ import type { WriteAheadLog } from './wal/wal.ts'
 /** Longest delay before settled messages are recorded. */
 const settledMs = 200
 const tickMs = 1000
-/** While clients are online and nothing is written, the time is recorded at this interval. */
-const aliveMs = 10_000
 /** Supervisors often kill a process 10 s after SIGTERM. */
 const lastCheckpointMs = 4000
 /** Pause after a checkpoint that had no room on the disk. */
@@ -49,9 +49,8 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly dirtySessions: DirtySessions
   readonly tables: Tables
   readonly space: DiskSpace
+  readonly segments: LogSegments
   readonly offsetMs: number
-  readonly segmentBytes: number
-  readonly bytesPerSecond: number
   readonly frameBytes: number
   source: StateSource = noState
   /** Retained messages were deleted since the last attempt to shrink the index. */
@@ -62,8 +61,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   readonly #checkpointBytes: number
   readonly #checkpoint: Checkpoint
   readonly #compaction: SegmentCompaction
-  /** By segment: recipients that were written before the log was opened and that `SegmentInfo.countedRecords` lacks. */
-  readonly #earlierRecipients: Map<Lsn, number>
+  readonly #aliveRecords: AliveRecords
   readonly #stopClocks: (() => void)[]
   #nextSessionNumber: number
   /** The index contains all changes before it. */
@@ -73,9 +71,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   /** Checkpoints that only free space wait until this time. */
   #reclaimAtMs = 0
   #shrunkMs = -Infinity
-  #idleSinceMs: number
-  /** `log.next` at `#idleSinceMs`. */
-  #idleNext: Lsn
   #failed = false
   #closed = false
   /** Ends the wait for the checkpoint before a close. */
@@ -85,7 +80,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   #checkpoints = 0
   /** End of the last checkpoint; before the first one, the start. */
   #checkpointMs: number
-  #droppedBytes = 0
 
   constructor(
     options: DiskStoreOptions & StoreSizes,
@@ -100,8 +94,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.tables = replay.tables
     this.#time = time
     this.offsetMs = time.offsetMs
-    this.segmentBytes = options.segmentBytes
-    this.bytesPerSecond = options.collectBytesPerSecond ?? 8 * MiB
     this.#checkpointBytes = options.checkpointBytes ?? 64 * MiB
     this.frameBytes = Math.min(MiB / 2, this.#checkpointBytes / 8)
     this.space = new DiskSpace(options.disk, options.log, options.reserveBytes)
@@ -109,11 +101,9 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#replayFrom = replay.replayFrom
     // The oldest segment may begin far above 0.
     this.#checkpointAt = Math.max(replay.replayFrom, log.segments()[0]?.first ?? 0) + this.#checkpointBytes
-    this.#earlierRecipients = new Map(replay.references)
-    for (const { first, countedRecords } of log.segments())
-      this.#earlierRecipients.set(first, Math.max(0, this.recipientsWritten(first) - countedRecords))
-    this.#idleSinceMs = this.#checkpointMs = this.clock.now()
-    this.#idleNext = log.next
+    this.segments = new LogSegments(log, replay.references, options.log)
+    this.#checkpointMs = this.clock.now()
+    this.#aliveRecords = new AliveRecords(log, this.#checkpointMs)
     this.index = new IndexWriter({
       disk: options.disk,
       key: keyOf(options),
@@ -123,7 +113,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       failed: (error) => this.fail(error),
     })
     this.#checkpoint = new Checkpoint(this)
-    this.#compaction = new SegmentCompaction(this)
+    this.#compaction = new SegmentCompaction(this, options)
     this.#checkSpace()
     this.#stopClocks = [
       this.clock.every(settledMs, () => {
@@ -144,7 +134,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
       checkpointAgeSeconds: (this.clock.now() - this.#checkpointMs) / 1000,
       commitLatency: this.log.commitLatency,
       checkpoints: this.#checkpoints,
-      droppedBytes: this.#droppedBytes,
+      droppedBytes: this.segments.droppedBytes,
       copiedBytes: this.#compaction.copiedBytes,
     }
   }
@@ -212,9 +202,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   }
 
   meta(replayFrom: Lsn): Meta {
-    const references = new Map<Lsn, number>()
-    for (const { first, countedRecords } of this.log.segments())
-      references.set(first, countedRecords + this.recipientsWritten(first))
+    const references = this.segments.recipients()
     const { aheadMs } = this.#time
     return { format, replayFrom, nextNumber: this.#nextSessionNumber, atMs: this.#time.now(), aheadMs, references }
   }
@@ -224,7 +212,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#checkpointMs = this.clock.now()
     this.#replayFrom = replayFrom
     this.#checkpointAt = replayFrom + this.#checkpointBytes
-    this.#removeSegments()
+    this.segments.removeBefore(replayFrom)
     this.#unpin()
     this.#checkpointEnded?.()
     if (!this.#closed) this.#compaction.startIfWorthwhile(replayFrom, this.space.isLow)
@@ -243,10 +231,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   // ── CompactionContext ────────────────────────────────────────────────────────────────────────────────────────────
 
-  recipientsWritten(first: Lsn): number {
-    return this.#earlierRecipients.get(first) ?? 0
-  }
-
   compactionFinished(): void {
     if (!this.#closed) this.#checkpoint.start()
   }
@@ -255,16 +239,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     this.#checkSpace()
     this.#reclaim()
     if (this.#time.wasSet) this.log.commitSoon()
-    const nowMs = this.clock.now()
-    if (this.log.next !== this.#idleNext) {
-      this.#idleNext = this.log.next
-      this.#idleSinceMs = nowMs
-    } else if (this.dirtySessions.online > 0 && nowMs - this.#idleSinceMs >= aliveMs && !this.log.full) {
-      // After a crash, sessions that were online count as disconnected at the time of the last record.
-      this.log.begin(RecordType.alive)
-      this.log.end(false)
-      this.log.commitSoon()
-    }
+    this.#aliveRecords.tick(this.clock.now(), this.dirtySessions.online)
   }
 
   /**
@@ -282,7 +257,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     for (const segment of segments)
       if (segment === last ? rolls : segment.neededRecords === 0) unneededBytes += segment.end - segment.first
     // So much is normal between two checkpoints, if the disk has room for it.
-    const normalBytes = Math.min(this.#checkpointBytes + 2 * this.segmentBytes, this.space.freeBytes / 2)
+    const normalBytes = Math.min(this.#checkpointBytes + 2 * this.#options.segmentBytes, this.space.freeBytes / 2)
     const shrinks =
       this.space.isLow &&
       unneededBytes === 0 &&
@@ -299,16 +274,6 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   #checkSpace(): void {
     if (this.space.update(this.log.next, this.log.written)) this.#events.spaceChanged()
-  }
-
-  #removeSegments(): void {
-    try {
-      this.#droppedBytes += this.log.dropBefore(this.#replayFrom)
-    } catch (error) {
-      this.#options.log.warn({ fault: String(error) }, 'old segments of the log could not be removed')
-    }
-    const left = new Set(this.log.segments().map(({ first }) => first))
-    for (const first of this.#earlierRecipients.keys()) if (!left.has(first)) this.#earlierRecipients.delete(first)
   }
 
   /** After it, the next start need not replay the log. Gives up when the disk is full or fails, or after `lastCheckpointMs`. */
