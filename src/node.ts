@@ -1,51 +1,33 @@
 import { ConnectionRates } from './limits/rates/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
 import { inSlices } from './util/steps.ts'
-import { singleNodeControl } from './admin/cluster/single-node-control.ts'
 import { Alarms } from './admin/alarms/alarms.ts'
 import { AdminApi } from './admin/http/api.ts'
-import { noOtherNodes } from './admin/cluster/across-nodes.ts'
-import { clusterControl, otherNodes } from './admin/cluster/cluster-control.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
 import { DeletedUserSessions } from './admin/access/deleted-users.ts'
-import { createDashboard, type Dashboard } from './admin/dashboard/dashboard.ts'
-import { logInLink } from './admin/dashboard/link.ts'
-import { type AdminOptions, type OpenAdmin, openAdmin } from './admin/http/listener.ts'
-import { LoopDelays } from './admin/metrics/loop-delays.ts'
-import type { MetricSources } from './admin/metrics/scrape.ts'
 import type { LogLevels } from './admin/log-levels.ts'
 import type { AccessInUse } from './admin/routes/access.ts'
-import { adminRoutes } from './admin/routes/index.ts'
 import type { Deletions } from './api/configuration.ts'
-import type { LogComponent } from './api/log-level.ts'
-import type { Refusals } from './api/stats.ts'
 import { Broker } from './broker/broker.ts'
 import { DurabilityRules } from './sessions/durability.ts'
-import { Collections } from './collections/collections.ts'
 import type { Observer } from './monitoring/observer.ts'
 import { type ReloadEffects, reloadEffects } from './broker/reload-effects.ts'
 import { alone } from './cluster/alone.ts'
 import { CollectionSync } from './cluster/collections/sync.ts'
-import { storedPeers } from './cluster/tables.ts'
-import type { AdminConfig } from './config/admin.ts'
 import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
-import { hostPortText } from './config/host-port.ts'
 import type { DiskError, Host, Log } from './host.ts'
-import type { KafkaServer } from './kafka/server.ts'
-import { TopicTable } from './message/topic.ts'
-import { accessInUse, NodeAccess, type OpenHasher } from './node/access.ts'
-import type { OpenCluster, StandIn } from './node/cluster.ts'
+import { accessInUse, type OpenHasher } from './node/access.ts'
+import { NodeAdmin } from './node/admin.ts'
+import type { StandIn } from './node/cluster.ts'
 import { FileUsers } from './node/file-users.ts'
 import { ClientListeners } from './node/listeners.ts'
 import { ListenError } from './node/listen-error.ts'
 import { type ConfigurationSource, Reloads } from './node/reloads.ts'
+import { type HostOf, type NodeParts, openParts } from './node/parts.ts'
 import { policySetOf } from './node/policy-set.ts'
 import { SettingsComparison } from './node/settings-comparison.ts'
-import { type OpenStore, openStore } from './node/store.ts'
 import { NodeStoredAccess } from './node/stored-access.ts'
-import { NodeStoredOutputs } from './node/stored-outputs.ts'
-import type { OpenTracing } from './node/tracing.ts'
 import { loadOutputs } from './outputs/definition.ts'
 import { Outputs } from './outputs/outputs.ts'
 import { nodeHost } from './platform/host.ts'
@@ -53,8 +35,6 @@ import { nodeMemory } from './platform/process/memory.ts'
 import { PendingConnections } from './platform/net/pending-connections.ts'
 import { PasswordPool } from './platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from './platform/process/process.ts'
-import { processUsage } from './platform/process/process-stats.ts'
-import { QueueEntryPages } from './store/queue-entry-pages.ts'
 import { version } from './version.ts'
 
 export { ListenError }
@@ -106,85 +86,6 @@ async function startStandIn(config: Config, standIn: StandIn, own: Log, hooks: H
   return node
 }
 
-/** The host with the log of a component. */
-type HostOf = (component: LogComponent) => Host
-
-interface NodeParts extends OpenStore {
-  readonly topics: TopicTable
-  readonly entryPages: QueueEntryPages
-  readonly data: string | undefined
-  readonly cluster: OpenCluster | undefined
-  /** A stand-in runs for a failed node, inside the process of another one. */
-  readonly role: 'node' | 'stand-in'
-  readonly access: NodeAccess
-  readonly hasher: OpenHasher
-  readonly collections: Collections
-  readonly tracing: OpenTracing | undefined
-  readonly storedOutputs: NodeStoredOutputs
-  /** Loaded only for a Kafka listener. */
-  readonly kafka: { readonly KafkaServer: typeof KafkaServer } | undefined
-}
-
-/** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
-async function openParts(
-  config: Config,
-  hostOf: HostOf,
-  hasher: OpenHasher,
-  standIn?: StandIn,
-  importsDamaged?: boolean,
-): Promise<NodeParts> {
-  const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
-  const entryPages = new QueueEntryPages()
-  const outputs = await loadOutputs(config.outputs)
-  const kafka = config.listeners.some(({ isKafka }) => isKafka) ? await import('./kafka/server.ts') : undefined
-  const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn, importsDamaged)
-  const { store, recovered, closeStore } = opened
-  const data = config.store && config.data
-  let cluster: OpenCluster | undefined
-  let tracing: OpenTracing | undefined
-  try {
-    const collections = new Collections(store, hostOf('access').clock)
-    const storedOutputs = new NodeStoredOutputs(collections)
-    storedOutputs.configure(outputs, config.connectors)
-    await storedOutputs.applied()
-    if (config.tracing) {
-      // Loaded only when it is needed, like the cluster.
-      const { openTracing } = await import('./node/tracing.ts')
-      tracing = openTracing(config.tracing, hostOf('broker'), version, config.cluster?.node)
-    }
-    const isMember = config.cluster !== undefined || [...storedPeers(store)].length > 0
-    // The cluster reads the sessions before the broker does. Without one the broker reads them one by one, to save memory.
-    const sessions = isMember ? [...recovered.sessions] : []
-    if (isMember) {
-      const { openCluster, openIsolated } = await import('./node/cluster.ts')
-      const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
-      cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
-    }
-    const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'))
-    const role = standIn ? 'stand-in' : 'node'
-    const parts: NodeParts = {
-      ...opened,
-      topics,
-      entryPages,
-      data,
-      cluster,
-      role,
-      access,
-      hasher,
-      collections,
-      tracing,
-      storedOutputs,
-      kafka,
-    }
-    return isMember ? { ...parts, recovered: { ...recovered, sessions } } : parts
-  } catch (error) {
-    await tracing?.close()
-    await cluster?.close()
-    await closeStore()
-    throw error
-  }
-}
-
 export class RunningNode {
   readonly broker: Broker
   /** The data directory; undefined: nothing is stored. */
@@ -198,8 +99,6 @@ export class RunningNode {
   readonly configuration: ConfigurationControl | undefined
   readonly #config: Config
   readonly #host: Host
-  readonly #logs: NodeOptions['logLevels']
-  readonly #adminLog: Log
   readonly #hooks: Hooks
   readonly #parts: NodeParts
   readonly #connectionRates: ConnectionRates
@@ -212,11 +111,8 @@ export class RunningNode {
   readonly #sync: CollectionSync | undefined
   readonly #comparison: SettingsComparison | undefined
   readonly #alarms: Alarms
-  readonly #delays: LoopDelays
-  #admin: OpenAdmin | undefined
-  #api: AdminApi | undefined
+  readonly #admin: NodeAdmin
   #deletedUsers: DeletedUserSessions | undefined
-  #dashboard: Dashboard | undefined
   #accessInUse: AccessInUse
   #leave = () => {}
   #drained: Promise<void> | undefined
@@ -277,7 +173,6 @@ export class RunningNode {
     const settings = this.#comparison?.exchange
     const certificates = () => ({ listeners: this.#clientListeners, cluster: parts.cluster?.expiries() ?? [] })
     this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings, certificates })
-    this.#delays = new LoopDelays(clock)
     parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
     this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
@@ -292,34 +187,41 @@ export class RunningNode {
     remoteKeys.onRemoved = () =>
       broker.reviewLogIns((one) => (one.source !== 'jwt' || remoteKeys.has(one.signedWith) ? one : undefined))()
     this.#clientListeners = new ClientListeners({ broker, kafka, host: listenerHost, pending, config })
-    this.#logs = options.logLevels
-    this.#adminLog = hostOf('admin').log
+    const adminLog = hostOf('admin').log
     this.configuration =
       configuration &&
-      new Reloads(this, configuration, config, this.#adminLog, parts.access.access.audit, parts.storedOutputs)
+      new Reloads(this, configuration, config, adminLog, parts.access.access.audit, parts.storedOutputs)
+    this.#admin = new NodeAdmin({
+      config,
+      host,
+      log: adminLog,
+      logLevels: options.logLevels,
+      parts,
+      broker,
+      outputs,
+      alarms: this.#alarms,
+      listeners: this.#clientListeners,
+      pending,
+      connectionRates: admission,
+      configuration: this.configuration,
+      accessInUse: () => this.#accessInUse,
+      leave: this.#leave,
+    })
   }
 
   /** URL of the admin listener, if there is one. */
   get admin(): string | undefined {
-    return this.#admin?.url
+    return this.#admin.url
   }
 
   /** Creates a link for one log-in with the scope admin; undefined without an admin listener. */
   dashboardLink(): string | undefined {
-    return (
-      this.#admin &&
-      logInLink(this.#config.admin?.publicUrl ?? this.#admin.url, this.#dashboard!.logIns.codes.create('admin').secret)
-    )
+    return this.#admin.dashboardLink()
   }
 
   /** The admin API, also without a listener. */
   get api(): AdminApi {
-    return (this.#api ??= this.#createApi())
-  }
-
-  /** Without a listener, so no token is valid. */
-  #createApi(): AdminApi {
-    return new AdminApi({ ...this.#adminOptions(), tokens: [], sameSecret: () => false, host: '' })
+    return this.#admin.api
   }
 
   /** Undefined: the node has no cluster. */
@@ -336,17 +238,14 @@ export class RunningNode {
   }
 
   async start(): Promise<void> {
-    const { listeners, admin } = this.#config
     try {
       if (this.#parts.role === 'node') this.#fileUsers.check(this.#config)
       await this.#parts.cluster?.start()
       const caughtUp = this.#catchUp()
       if (this.#parts.role === 'node') await caughtUp
-      await this.#clientListeners.open(listeners)
+      await this.#clientListeners.open(this.#config.listeners)
       this.listeners = this.#clientListeners.urls.map((url) => ({ url }))
-      if (admin) this.#admin = await openAdminListener(admin, this.#adminOptions())
-      // The other nodes of a cluster also ask nodes that have no admin listener.
-      this.#api = this.#admin?.api ?? (this.#parts.cluster && this.#createApi())
+      await this.#admin.open()
       this.#deletedUsers = this.#parts.cluster && new DeletedUserSessions(this.broker.parts, () => this.api)
       // Last, so that a start that fails deletes nobody.
       void caughtUp.then(() => {
@@ -360,11 +259,7 @@ export class RunningNode {
       throw error
     }
     this.#alarms.start()
-    // Only the admin API reads them.
-    if (this.#api) {
-      this.#delays.start()
-      this.#dashboard?.history.start()
-    }
+    this.#admin.startMeasuring()
     const { replication, cluster } = this.#parts
     replication?.start(cluster, this.#host, (config, standIn) =>
       startStandIn(config, standIn, this.#host.log, this.#hooks),
@@ -390,81 +285,6 @@ export class RunningNode {
     this.stored.settle()
     this.#parts.collections.isCurrent = true
     await this.#parts.storedOutputs.applied()
-  }
-
-  #adminOptions(): Omit<AdminOptions, keyof AdminConfig> {
-    const { broker } = this
-    const { sessions } = broker
-    const { data, cluster, access } = this.#parts
-    const control = cluster
-      ? clusterControl({
-          cluster: cluster.node,
-          clusterId: cluster.clusterId,
-          log: this.#host.log,
-          sessions,
-          afterAnswer: (leave) => this.#host.clock.endOfTurn(leave),
-          left: () => this.#leave(),
-        })
-      : singleNodeControl(this.#host.clock.wall(), sessions)
-    const refusals = (): Refusals => ({
-      connections: this.#pending.refused,
-      rates: this.#connectionRates.refused,
-      logIns: broker.peers.authentication.counts,
-      reasons: Object.fromEntries(broker.ledger.refusals),
-    })
-    const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
-    const watched = { measured: this.#measured(), alarms: this.#alarms, replica: this.#parts.replication }
-    const shared = {
-      broker,
-      control,
-      refusals,
-      version,
-      outputs: this.#outputs,
-      sockets: this.#clientListeners,
-      ...watched,
-    }
-    const listeners = (): readonly string[] => this.#clientListeners.urls
-    const publicUrl = this.#config.admin?.publicUrl
-    const dashboard = (this.#dashboard ??= createDashboard({
-      ...shared,
-      nodes,
-      listeners,
-      publicUrl,
-      delays: this.#delays,
-      api: () => this.api,
-    }))
-    return {
-      data,
-      dashboard,
-      routes: adminRoutes({
-        ...shared,
-        random: this.#host.random,
-        storedOutputs: this.#parts.storedOutputs,
-        configuration: this.configuration,
-        logLevels: this.#logs,
-        dashboard,
-        access: () => this.#accessInUse,
-        name: nodes.self,
-        copy: this.#config.replica?.node,
-      }),
-      nodes,
-      audited: (event) => access.access.audit?.administered(event),
-      log: this.#adminLog,
-    }
-  }
-
-  #measured(): MetricSources {
-    const { cluster, storeStats, volumeBytes } = this.#parts
-    return {
-      process: () => ({ ...processUsage(), ...this.#delays.read() }),
-      certificates: () => [
-        ...this.#clientListeners.certificateExpiries(),
-        ...(cluster && this.#config.cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
-      ],
-      store: storeStats,
-      volumeBytes,
-      handovers: cluster && (() => cluster.node.handover.counts),
-    }
   }
 
   // Callers may take the following functions from the object, so they are fields.
@@ -549,8 +369,7 @@ export class RunningNode {
     this.#parts.storedOutputs.stop()
     this.#alarms.stop()
     this.#comparison?.stop()
-    this.#delays.stop()
-    this.#dashboard?.history.stop()
+    this.#admin.stopMeasuring()
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
@@ -565,26 +384,8 @@ export class RunningNode {
     await this.#clientListeners.stopThreads()
     await tracing?.close()
     await access.close()
-    // The listener would wait for the event streams.
-    this.#dashboard?.feed.close()
-    await this.#admin?.close()
-    this.#dashboard?.close()
-    this.#logs?.close()
+    await this.#admin.close()
     await closeStore()
-  }
-}
-
-/** @throws ListenError, AdminTokenError */
-async function openAdminListener(
-  config: AdminConfig,
-  options: Omit<AdminOptions, keyof AdminConfig>,
-): Promise<OpenAdmin> {
-  try {
-    return await openAdmin({ ...config, ...options })
-  } catch (error) {
-    const system =
-      (error as { syscall?: string }).syscall === 'listen' || (error as { code?: string }).code === 'ENOTFOUND'
-    throw system ? new ListenError(`http://${hostPortText(config)}`, error) : error
   }
 }
 

@@ -1,0 +1,202 @@
+import type { ConnectionRates } from '../limits/rates/connection-rates.ts'
+import { singleNodeControl } from '../admin/cluster/single-node-control.ts'
+import type { Alarms } from '../admin/alarms/alarms.ts'
+import { AdminApi } from '../admin/http/api.ts'
+import { noOtherNodes } from '../admin/cluster/across-nodes.ts'
+import { clusterControl, otherNodes } from '../admin/cluster/cluster-control.ts'
+import type { ConfigurationControl } from '../admin/configuration.ts'
+import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
+import { logInLink } from '../admin/dashboard/link.ts'
+import { type AdminOptions, type OpenAdmin, openAdmin } from '../admin/http/listener.ts'
+import { LoopDelays } from '../admin/metrics/loop-delays.ts'
+import type { MetricSources } from '../admin/metrics/scrape.ts'
+import type { LogLevels } from '../admin/log-levels.ts'
+import type { AccessInUse } from '../admin/routes/access.ts'
+import { adminRoutes } from '../admin/routes/index.ts'
+import type { Refusals } from '../api/stats.ts'
+import type { Broker } from '../broker/broker.ts'
+import type { AdminConfig } from '../config/admin.ts'
+import type { Config } from '../config/config.ts'
+import type { Host, Log } from '../host.ts'
+import { hostPortText } from '../config/host-port.ts'
+import type { ClientListeners } from './listeners.ts'
+import { ListenError } from './listen-error.ts'
+import type { Outputs } from '../outputs/outputs.ts'
+import type { PendingConnections } from '../platform/net/pending-connections.ts'
+import { processUsage } from '../platform/process/process-stats.ts'
+import { version } from '../version.ts'
+import type { NodeParts } from './parts.ts'
+
+/** What the admin API shows and changes. */
+interface AdministeredNode {
+  readonly config: Config
+  readonly host: Host
+  /** The log of the component `admin`. */
+  readonly log: Log
+  readonly logLevels: LogLevels | undefined
+  readonly parts: NodeParts
+  readonly broker: Broker
+  readonly outputs: Outputs
+  readonly alarms: Alarms
+  readonly listeners: ClientListeners
+  readonly pending: PendingConnections
+  readonly connectionRates: ConnectionRates
+  readonly configuration: ConfigurationControl | undefined
+  readonly accessInUse: () => AccessInUse
+  /** Called when the node has left its cluster for good. */
+  readonly leave: () => void
+}
+
+/** The admin API of a node, with its listener and its dashboard. */
+export class NodeAdmin {
+  readonly #node: AdministeredNode
+  readonly #delays: LoopDelays
+  #listener: OpenAdmin | undefined
+  #api: AdminApi | undefined
+  #dashboard: Dashboard | undefined
+
+  constructor(node: AdministeredNode) {
+    this.#node = node
+    this.#delays = new LoopDelays(node.host.clock)
+  }
+
+  /** Undefined: there is no listener. */
+  get url(): string | undefined {
+    return this.#listener?.url
+  }
+
+  /** Also without a listener. */
+  get api(): AdminApi {
+    return (this.#api ??= this.#createApi())
+  }
+
+  /** See `RunningNode.dashboardLink`. */
+  dashboardLink(): string | undefined {
+    if (this.#listener === undefined || this.#dashboard === undefined) return undefined
+    const url = this.#node.config.admin?.publicUrl ?? this.#listener.url
+    return logInLink(url, this.#dashboard.logIns.codes.create('admin').secret)
+  }
+
+  /** Opens the listener, if one is configured. @throws ListenError, AdminTokenError */
+  async open(): Promise<void> {
+    const { config, parts } = this.#node
+    if (config.admin) this.#listener = await openAdminListener(config.admin, this.#options())
+    // The other nodes of a cluster also ask nodes that have no admin listener.
+    this.#api = this.#listener?.api ?? (parts.cluster && this.#createApi())
+  }
+
+  /** Starts the measurements that only the admin API reads. */
+  startMeasuring(): void {
+    if (this.#api === undefined) return
+    this.#delays.start()
+    this.#dashboard?.history.start()
+  }
+
+  stopMeasuring(): void {
+    this.#delays.stop()
+    this.#dashboard?.history.stop()
+  }
+
+  async close(): Promise<void> {
+    // The listener would wait for the event streams.
+    this.#dashboard?.feed.close()
+    await this.#listener?.close()
+    this.#dashboard?.close()
+    this.#node.logLevels?.close()
+  }
+
+  /** Without a listener, so no token is valid. */
+  #createApi(): AdminApi {
+    return new AdminApi({ ...this.#options(), tokens: [], sameSecret: () => false, host: '' })
+  }
+
+  #options(): Omit<AdminOptions, keyof AdminConfig> {
+    const { broker, config, host, parts, pending, connectionRates, listeners, outputs, alarms } = this.#node
+    const { sessions } = broker
+    const { data, cluster, access } = parts
+    const control = cluster
+      ? clusterControl({
+          cluster: cluster.node,
+          clusterId: cluster.clusterId,
+          log: host.log,
+          sessions,
+          afterAnswer: (leave) => host.clock.endOfTurn(leave),
+          left: this.#node.leave,
+        })
+      : singleNodeControl(host.clock.wall(), sessions)
+    const refusals = (): Refusals => ({
+      connections: pending.refused,
+      rates: connectionRates.refused,
+      logIns: broker.peers.authentication.counts,
+      reasons: Object.fromEntries(broker.ledger.refusals),
+    })
+    const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
+    const shared = {
+      broker,
+      control,
+      refusals,
+      version,
+      outputs,
+      sockets: listeners,
+      measured: this.#measured(),
+      alarms,
+      replica: parts.replication,
+    }
+    const publicUrl = config.admin?.publicUrl
+    const dashboard = (this.#dashboard ??= createDashboard({
+      ...shared,
+      nodes,
+      listeners: () => listeners.urls,
+      publicUrl,
+      delays: this.#delays,
+      api: () => this.api,
+    }))
+    return {
+      data,
+      dashboard,
+      routes: adminRoutes({
+        ...shared,
+        random: host.random,
+        storedOutputs: parts.storedOutputs,
+        configuration: this.#node.configuration,
+        logLevels: this.#node.logLevels,
+        dashboard,
+        access: this.#node.accessInUse,
+        name: nodes.self,
+        copy: config.replica?.node,
+      }),
+      nodes,
+      audited: (event) => access.access.audit?.administered(event),
+      log: this.#node.log,
+    }
+  }
+
+  #measured(): MetricSources {
+    const { config, parts, listeners } = this.#node
+    const { cluster, storeStats, volumeBytes } = parts
+    return {
+      process: () => ({ ...processUsage(), ...this.#delays.read() }),
+      certificates: () => [
+        ...listeners.certificateExpiries(),
+        ...(cluster && config.cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
+      ],
+      store: storeStats,
+      volumeBytes,
+      handovers: cluster && (() => cluster.node.handover.counts),
+    }
+  }
+}
+
+/** @throws ListenError, AdminTokenError */
+async function openAdminListener(
+  config: AdminConfig,
+  options: Omit<AdminOptions, keyof AdminConfig>,
+): Promise<OpenAdmin> {
+  try {
+    return await openAdmin({ ...config, ...options })
+  } catch (error) {
+    const system =
+      (error as { syscall?: string }).syscall === 'listen' || (error as { code?: string }).code === 'ENOTFOUND'
+    throw system ? new ListenError(`http://${hostPortText(config)}`, error) : error
+  }
+}
