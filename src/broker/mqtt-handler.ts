@@ -109,16 +109,16 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#subscribing.unsubscribe(from, packet)
   }
 
-  publish(from: Client, message: Message, packetId: number): void {
+  publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
-    if (message.qos === 2 && this.#answerDuplicate(from, message, packetId)) return
-    if (from.isRepeated) this.parts.births.markDuplicate(message)
+    if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
+    if (isRepeated) this.parts.births.markDuplicate(message)
     this.#publishing.publish(from, message, packetId)
   }
 
   /** A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10]. False: it is new. */
-  #answerDuplicate(from: Client, message: Message, packetId: number): boolean {
-    this.parts.cluster.handover.heldIds.received(from.session!, packetId, message, from.isRepeated)
+  #answerDuplicate(from: Client, message: Message, packetId: number, isRepeated: boolean): boolean {
+    this.parts.cluster.handover.heldIds.received(from.session!, packetId, message, isRepeated)
     const lsn = from.session!.incomingLsn(packetId)
     if (lsn === undefined) return false
     from.allowance?.admits(message)

@@ -39,10 +39,10 @@ class TracedHandler extends MqttHandler {
     this.#tracer = tracer
   }
 
-  override publish(from: Client, message: Message, packetId: number): void {
+  override publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     const isTraced = this.#tracer.published(message, from.clientId)
     if (isTraced && packetId > 0) senderOf(from).published.set(packetId, message)
-    super.publish(from, message, packetId)
+    super.publish(from, message, packetId, isRepeated)
     if (!isTraced) return
     this.#tracer.routed(message)
     if (packetId === 0) this.#tracer.answered(message, undefined)

@@ -50,14 +50,10 @@ const longRequestBytes = 1024
 export class KafkaConnection implements Peer, StreamEvents {
   state: Peer['state'] = 'opened'
   readonly transport: ByteStream
-  readonly remote: string
   readonly listener: ListenerRules
   readonly listenerName: string
   readonly durability: Durability
   readonly output: Output
-  readonly version = 5
-  /** Closes an idle connection after 10 minutes, which Kafka's clients expect. */
-  readonly keepAliveSeconds = 400
   clientId = ''
   username: Peer['username']
   isIdentified = false
@@ -91,7 +87,6 @@ export class KafkaConnection implements Peer, StreamEvents {
 
   constructor(stream: ByteStream, listener: KafkaListener, parts: BrokerParts, events: KafkaConnectionEvents) {
     this.transport = stream
-    this.remote = stream.remote
     this.listener = listener.rules
     this.listenerName = listener.name
     this.durability = listener.durability ?? parts.durabilityPolicy.durability
@@ -106,6 +101,19 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#events = events
     this.#frames = new RequestFrames(parts.turn.input)
     this.#lastSeenMs = parts.now()
+  }
+
+  get remote(): string {
+    return this.transport.remote
+  }
+
+  get version(): 5 {
+    return 5
+  }
+
+  /** Closes an idle connection after 10 minutes, which Kafka's clients expect. */
+  get keepAliveSeconds(): number {
+    return 400
   }
 
   get scheme(): string {

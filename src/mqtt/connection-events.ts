@@ -6,7 +6,8 @@ import type { AuthPacket, ConnectPacket, DisconnectPacket, SubscribePacket, Unsu
 export interface ConnectionEvents<S> {
   connect(from: Connection<S>, packet: ConnectPacket): void
   auth(from: Connection<S>, packet: AuthPacket): void
-  publish(from: Connection<S>, message: Message, packetId: number): void
+  /** @param isRepeated the DUP flag */
+  publish(from: Connection<S>, message: Message, packetId: number, isRepeated: boolean): void
   puback(from: Connection<S>, packetId: number, reason: number): void
   pubrec(from: Connection<S>, packetId: number, reason: number): void
   pubrel(from: Connection<S>, packetId: number): void

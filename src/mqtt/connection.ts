@@ -49,6 +49,17 @@ export interface ConnectionContext<S> {
 //                         └──┘
 type ConnectionState = 'opened' | 'connecting' | 'connected' | 'closed'
 
+/** Why the packets of a connection wait. It exists only while they do, so an idle connection needs no memory for it. */
+class ReadPause {
+  /** Calls of `hold` without their `release`. */
+  holds = 0
+  /** One of the holds lasts until the client reads its answers. */
+  isOutputFull = false
+  isStreamPaused = false
+  /** Why the stream has ended, while packets that arrived before are still to be handled. */
+  end: Error | undefined = undefined
+}
+
 /**
  * The server's side of one MQTT connection. It decodes packets and passes them to `ConnectionEvents`, and sends packets
  * to the client. It owns the state that ends with the network connection, such as topic aliases. The session belongs to
@@ -88,19 +99,12 @@ export class Connection<S> implements StreamEvents {
   /** Those of `heldAcks` that wait for a sync of the disk. */
   heldSyncs = 0
   readonly #context: ConnectionContext<S>
-  readonly #stream: ByteStream
   /** Exists only while received data is kept, or a chunk with several packets is handled. */
   #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
   #state: ConnectionState = 'opened'
-  /** The DUP flag of the last PUBLISH. */
-  isRepeated = false
   #unacked = 0
-  #holds = 0
-  #outputFull = false
-  #streamPaused = false
-  /** Why the stream has ended, while packets that arrived before are still to be handled. */
-  #pendingEnd: Error | undefined = undefined
+  #pause: ReadPause | undefined = undefined
   /** While a packet is handled, this is its time of arrival. The initial value makes V8 update the number in place. */
   #lastSeenMs = Number.NaN
   #lastTopic: Topic | undefined = undefined
@@ -111,7 +115,6 @@ export class Connection<S> implements StreamEvents {
   constructor(stream: ByteStream, context: ConnectionContext<S>) {
     this.#context = context
     this.#limits = context.limits
-    this.#stream = stream
     const { turn, clock, createSender } = context
     const { unsentBytes } = this.#limits
     this.sender =
@@ -121,7 +124,7 @@ export class Connection<S> implements StreamEvents {
   }
 
   get remote(): string {
-    return this.#stream.remote
+    return this.sender.stream.remote
   }
 
   get output(): Output {
@@ -130,12 +133,12 @@ export class Connection<S> implements StreamEvents {
 
   /** What is known about the client before CONNECT. */
   get transport(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'catchUp' | 'wasReplacedBy'> {
-    return this.#stream
+    return this.sender.stream
   }
 
   /** Its packets wait for the broker. */
   get isHeld(): boolean {
-    return this.#holds > 0
+    return this.#pause !== undefined && this.#pause.holds > 0
   }
 
   get state(): ConnectionState {
@@ -144,7 +147,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Monotonic milliseconds from which the keep alive counts. A held connection counts as active. */
   get lastSeenMs(): number {
-    return this.#holds > 0 ? this.#context.clock.now() : this.#lastSeenMs
+    return this.isHeld ? this.#context.clock.now() : this.#lastSeenMs
   }
 
   /** Received bytes that were not handled, because a packet is incomplete or the connection is held. */
@@ -163,7 +166,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Whether the stream has ended. Packets that arrived before may still be handled. */
   get ended(): boolean {
-    return this.#pendingEnd !== undefined
+    return this.#pause?.end !== undefined
   }
 
   /**
@@ -174,10 +177,12 @@ export class Connection<S> implements StreamEvents {
     this.output.traffic.bytesIn += chunk.length
     if (this.output.waitingBytes > 2 * this.output.limitBytes) this.#stopReading()
     // The stream is paused only when more data arrives during a hold: most holds are shorter.
-    if (this.#holds > 0 && !this.#streamPaused) this.#stream.pause((this.#streamPaused = true))
+    const pause = this.#pause
+    if (pause !== undefined && pause.holds > 0 && !pause.isStreamPaused)
+      this.sender.stream.pause((pause.isStreamPaused = true))
     try {
       // Most devices send one packet at a time, which needs no decoder.
-      const body = this.#frames === undefined && this.#holds === 0 ? bodyOfSinglePacket(chunk) : 0
+      const body = this.#frames === undefined && !this.isHeld ? bodyOfSinglePacket(chunk) : 0
       if (body === 0) return this.#decode(chunk)
       this.#lastSeenMs = this.#context.clock.now()
       this.checkHeader(chunk[0]!, chunk.length - body, chunk, body)
@@ -194,7 +199,7 @@ export class Connection<S> implements StreamEvents {
   #decode(chunk: Bytes): void {
     const { clock, turn } = this.#context
     const frames = (this.#frames ??= new FrameDecoder(this, turn.input, turn.input.maxBytes))
-    if (this.#holds > 0) frames.hold()
+    if (this.isHeld) frames.hold()
     const seenMs = this.#lastSeenMs
     this.#lastSeenMs = clock.now()
     // Each byte of an incomplete packet adds a millisecond to the keep alive: enough for a slow link, but not for single bytes.
@@ -212,10 +217,11 @@ export class Connection<S> implements StreamEvents {
   closed(error?: Error): void {
     this.output.close()
     const ended = error ?? closedWithoutDisconnect
-    if (this.#holds === 0 && this.#state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
+    if (!this.isHeld && this.#state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
     // Packets that arrived before the end are still handled; one may be a DISCONNECT.
-    if (this.#holds === 0) return this.#streamEnded(ended)
-    this.#pendingEnd = ended
+    const pause = this.#pause
+    if (pause === undefined || pause.holds === 0) return this.#streamEnded(ended)
+    pause.end = ended
     this.endedWhileHeld?.()
     // The output will not drain any more, so nothing else would end this hold.
     this.#continueReading()
@@ -226,19 +232,24 @@ export class Connection<S> implements StreamEvents {
    * kept in order.
    */
   hold(): void {
-    if (this.#holds++ === 0) this.#frames?.hold()
+    this.#hold()
+  }
+
+  #hold(): ReadPause {
+    const pause = (this.#pause ??= new ReadPause())
+    if (pause.holds++ === 0) this.#frames?.hold()
+    return pause
   }
 
   /** Stops reading from a client that does not read its answers. Deliveries have limits of their own. */
   #stopReading(): void {
-    if (this.#outputFull || this.output.answerBytes * 16 < this.output.limitBytes) return
-    this.#outputFull = true
-    this.hold()
+    if (this.#pause?.isOutputFull === true || this.output.answerBytes * 16 < this.output.limitBytes) return
+    this.#hold().isOutputFull = true
   }
 
   #continueReading(): void {
-    if (!this.#outputFull) return
-    this.#outputFull = false
+    if (this.#pause?.isOutputFull !== true) return
+    this.#pause.isOutputFull = false
     this.release()
   }
 
@@ -251,7 +262,8 @@ export class Connection<S> implements StreamEvents {
 
   /** Ends one `hold`. */
   release(): void {
-    if (--this.#holds > 0 || this.#state === 'closed') return
+    const pause = this.#pause
+    if (pause === undefined || --pause.holds > 0 || this.#state === 'closed') return
     // Packets that were held count as received now, for the keep alive and the message expiry [MQTT-3.3.2-5].
     this.#lastSeenMs = this.#context.clock.now()
     try {
@@ -259,10 +271,11 @@ export class Connection<S> implements StreamEvents {
     } catch (error) {
       this.fail(asError(error))
     }
-    // It may be held again.
-    if (this.#holds > 0) return
-    if (this.#streamPaused) this.#stream.pause((this.#streamPaused = false))
-    if (this.#pendingEnd) this.#streamEnded(this.#pendingEnd)
+    // The packets may have held the connection again, and may also have released it.
+    if (pause.holds > 0 || pause !== this.#pause) return
+    if (pause.end === undefined) this.#pause = undefined
+    if (pause.isStreamPaused) this.sender.stream.pause((pause.isStreamPaused = false))
+    if (pause.end) this.#streamEnded(pause.end)
   }
 
   /** Handles one complete packet, `chunk[start, end)`, with its content from `body`. Called by `FrameDecoder`. */
@@ -295,7 +308,7 @@ export class Connection<S> implements StreamEvents {
 
   #checkRareHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
     if (this.#state === 'opened' && (first >> 4 !== 1 || isTls(first, length)))
-      throw wrongProtocol(first, length, this.#stream.protocol)
+      throw wrongProtocol(first, length, this.sender.stream.protocol)
     const isConnected = this.#state === 'connected'
     const limit = isConnected ? this.#limits.packetBytes : this.#limits.packetBytesBeforeConnect
     if (1 + varintLength(length) + length > limit)
@@ -306,7 +319,7 @@ export class Connection<S> implements StreamEvents {
     const first = chunk[start]!
     if (this.#state === 'opened') {
       this.#state = 'connecting'
-      this.#stream.identified?.()
+      this.sender.stream.identified?.()
       // Set the version first, so that a v5 client gets a reason code even when its CONNECT is invalid.
       if (sameBytes(connectV5Start, chunk, body, Math.min(body + connectV5Start.length, end))) this.version = 5
       this.sender.setVersion(this.version)
@@ -345,7 +358,6 @@ export class Connection<S> implements StreamEvents {
       topic = undefined
       if (topicEnd > body + 2 || this.version !== 5) topic = this.#findTopic(chunk, body + 2, topicEnd)
     }
-    this.isRepeated = (first & 8) !== 0
     const retain = (first & 1) === 1
     const unsupported = qos > 0 || retain ? unsupportedBy(this.listener, qos, retain) : undefined
     if (unsupported) throw unsupported
@@ -385,7 +397,7 @@ export class Connection<S> implements StreamEvents {
       message.frameVersion = this.version
       message.packetIdOffset = topicEnd - start
     }
-    this.#context.events.publish(this, message, packetId)
+    this.#context.events.publish(this, message, packetId, (first & 8) !== 0)
   }
 
   #findTopic(chunk: Uint8Array, start: number, end: number): Topic {
@@ -495,7 +507,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Closes the connection without sending what is waiting, for a client that does not read. */
   destroy(): void {
-    this.#stream.destroy()
+    this.sender.stream.destroy()
   }
 
   #sendRefusal(reason: Reason, why: string | undefined, serverReference?: string): void {

@@ -124,7 +124,7 @@ export class Output {
   traffic: Traffic
   /** Data that may wait for the socket before the client counts as congested. */
   readonly limitBytes: number
-  readonly #stream: ByteStream
+  readonly stream: ByteStream
   readonly #turn: OutputTurn
   /** Most clients never need them. */
   #open: OpenWrites | undefined = undefined
@@ -141,7 +141,7 @@ export class Output {
   /** @param maxBytes most data that may wait for the socket, including the backlog */
   constructor(stream: ByteStream, turn: OutputTurn, maxBytes = 0) {
     this.limitBytes = Math.min(maxBytes, congestedBytes)
-    this.#stream = stream
+    this.stream = stream
     this.#turn = turn
     this.traffic = turn.traffic
   }
@@ -351,8 +351,8 @@ export class Output {
     this.#dirty = false
     if (this.unsentBytes > 0 && !this.#closed) return this.#flushGathered()
     const page = this.#page
-    if (!isIdle || page === undefined || this.#stream.tryWrite === undefined || this.#closed) return this.#writePage()
-    const sent = this.#stream.tryWrite(page, this.#used)
+    if (!isIdle || page === undefined || this.stream.tryWrite === undefined || this.#closed) return this.#writePage()
+    const sent = this.stream.tryWrite(page, this.#used)
     this.traffic.bytesOut += sent
     if (sent < this.#used) return this.#writePage(sent)
     this.writes++
@@ -365,7 +365,7 @@ export class Output {
     this.#appendRun()
     this.#writePage()
     this.#writeGathered()
-    this.#stream.end()
+    this.stream.end()
   }
 
   /** Drops all data, as the stream is closed. */
@@ -501,9 +501,9 @@ export class Output {
     const first = pages.length - gathered.length
     this.#resetGathered(open)
     open.isWriting = true
-    if (gathered.length === 1 || this.#stream.writeAll?.(gathered, written) !== true)
+    if (gathered.length === 1 || this.stream.writeAll?.(gathered, written) !== true)
       for (let at = 0; at < gathered.length; at++)
-        this.#stream.write(gathered[at]!, written, pages[first + at] === undefined)
+        this.stream.write(gathered[at]!, written, pages[first + at] === undefined)
     open.isWriting = false
   }
 

@@ -97,10 +97,10 @@ export class FaultyHandler extends MqttHandler {
     super.pubrel(from, packetId)
   }
 
-  override publish(from: Client, message: Message, packetId: number): void {
+  override publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.qos > 0) this.#mayLoseAck(from, packetId)
     const reason = this.#faults.take('publish', from.clientId)
-    if (reason === undefined) return super.publish(from, message, packetId)
+    if (reason === undefined) return super.publish(from, message, packetId, isRepeated)
     if (message.qos === 0) return
     this.parts.gate.sendWhenDurable(from, 0, (client) => client.receipt(packetId, message.qos, reason, why))
   }
