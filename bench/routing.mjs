@@ -18,7 +18,7 @@ const wild = (s, f) =>
       ? `site/+/device/${device(s, f)}/#`
       : `site/+/device/${f}/#`
 const filterOf = (s, f) => (f & 1 ? exact(s, f) : wild(s, f))
-const member = (room) => ({ online: true, room, mayReceive: () => true })
+const member = (freeSlots) => ({ online: true, freeSlots, mayReceive: () => true })
 const grant = Object.freeze({ qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 })
 
 let seed = 1

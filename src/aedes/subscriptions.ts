@@ -25,11 +25,11 @@ interface AedesSubscriber {
   grant: Grant
   // Required by the tree for shared subscriptions, which Aedes does not have.
   readonly online: false
-  readonly room: 0
+  readonly freeSlots: 0
   readonly mayReceive: () => false
 }
 
-const unshared = { online: false, room: 0, mayReceive: (): false => false } as const
+const unshared = { online: false, freeSlots: 0, mayReceive: (): false => false } as const
 
 /** The subscriptions of all clients. Only those above QoS 0 are found by topic. */
 export class AedesSubscriptions {

@@ -115,7 +115,7 @@ export class SubscribeHandler {
     // Replaces what earlier subscriptions to these filters have not sent yet.
     session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
-    const confirmation = this.#markRetainedEnd(from, packet)
+    const confirmation = this.#sendEndMarker(from, packet)
     if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
     // A waiting SUBACK must not keep the whole packet in memory.
     const { packetId } = packet
@@ -130,7 +130,7 @@ export class SubscribeHandler {
   }
 
   /** @returns the user properties of SUBACK if the client has asked for a marker, and will get it */
-  #markRetainedEnd(connection: Client, packet: SubscribePacket): Record<string, string> | undefined {
+  #sendEndMarker(connection: Client, packet: SubscribePacket): Record<string, string> | undefined {
     const token = packet.userProperties?.find(([name]) => name === retainedEndProperty)?.[1]
     if (token === undefined || Buffer.byteLength(token) > maxRetainedEndBytes) return undefined
     const message = new Message(this.#parts.topics.named(retainedEndTopic), 0, false, Buffer.from(token))
@@ -138,7 +138,7 @@ export class SubscribeHandler {
     const followsQos2 = packet.entries.some(({ qos }) => qos === 2)
     const isMarked =
       connection.sender.fits(message, 0, subscriptionIds) &&
-      connection.session!.markRetainedEnd({ connection, message, subscriptionIds, followsQos2 })
+      connection.session!.sendEndMarker({ connection, message, subscriptionIds, followsQos2 })
     return isMarked ? { [retainedEndProperty]: token } : undefined
   }
 

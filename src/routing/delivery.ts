@@ -5,7 +5,7 @@ import type { SharedGroup } from './shared.ts'
 export interface Subscriber {
   readonly online: boolean
   /** How many more messages it can take. */
-  readonly room: number
+  readonly freeSlots: number
   /** Whether it may be sent messages on the topic. */
   mayReceive(topic: Topic): boolean
 }

@@ -69,26 +69,26 @@ export class SharedGroup<S extends Subscriber> {
   }
 
   /**
-   * Picks the member for the next message. Among the next eight members, this is the online one with the most room.
-   * Otherwise it is the next online member, or the offline member whose queue has the most room. Members with equal
-   * room take turns. `except` and members without permission are skipped. Undefined when no member is left.
+   * Picks the member for the next message. Among the next eight members, this is the online one with the most free slots.
+   * Otherwise it is the next online member, or the offline member whose queue has the most free slots. Members with equal
+   * free slots take turns. `except` and members without permission are skipped. Undefined when no member is left.
    */
   pick(topic: Topic, except?: S): Delivery<S> | undefined {
     const members = this.#members
     const count = members.length
     let best = -1
-    let bestRoom = 0
+    let bestFreeSlots = 0
     let bestOnline = false
     for (let seen = 0, at = this.#nextIndex; seen < count; seen++, at++) {
       if (at >= count) at = 0
       if (bestOnline && seen >= candidateCount) break
       const { subscriber } = members[at]!
-      const { online, room } = subscriber
+      const { online, freeSlots } = subscriber
       if (subscriber === except || (bestOnline && !online)) continue
-      if (best >= 0 && online === bestOnline && room <= bestRoom) continue
+      if (best >= 0 && online === bestOnline && freeSlots <= bestFreeSlots) continue
       if (!subscriber.mayReceive(topic)) continue
       best = at
-      bestRoom = room
+      bestFreeSlots = freeSlots
       bestOnline = online
     }
     if (best < 0) return undefined

@@ -5,7 +5,7 @@ import { Timer, type TimingWheel } from './wheel.ts'
 const maxHoldMs = 1000
 /** A subscriber that was still full after that time pauses nobody for this long. */
 const noHoldMs = 30_000
-/** Publishers continue only while there is room, but all of them after this time, so that each is served. */
+/** Publishers continue only while the subscriber is not full, but all of them after this time, so that each is served. */
 const maxTurnMs = 50
 
 interface PausableConnection {
@@ -18,9 +18,9 @@ export interface HeldPublisher {
   readonly connection: PausableConnection | undefined
 }
 
-/** A subscriber without room, and the publishers that are paused for it. */
+/** A full subscriber, and the publishers that are paused for it. */
 class FullSubscriber extends Timer {
-  /** `maxHoldMs` has passed: messages that find no room are dropped from now on. */
+  /** `maxHoldMs` has passed: messages that do not fit are dropped from now on. */
   timedOut = false
   /** Since when not all publishers have continued. */
   sinceMs = 0
@@ -38,7 +38,7 @@ class FullSubscriber extends Timer {
 
 /**
  * Pauses publishers for a subscriber that is slow but not stuck, so that a burst is delayed, not lost. When a
- * subscriber is full, its publishers are not read for one second at most. If it has no room by then, it loses messages
+ * subscriber is full, its publishers are not read for one second at most. If it is still full by then, it loses messages
  * and pauses nobody for 30 s, so that a stuck subscriber costs its publishers one short pause.
  *
  *   full ── publishers paused ──┬── half empty within 1 s ──▶ publishers continue
@@ -55,7 +55,7 @@ export class Backpressure {
   }
 
   /**
-   * Pauses the publisher of a message that finds no room in `full`. True when it is paused and the message should be
+   * Pauses the publisher of a message that does not fit into `full`. True when it is paused and the message should be
    * queued.
    */
   hold(full: SessionDelivery, publisher: HeldPublisher | undefined): boolean {
@@ -81,7 +81,7 @@ export class Backpressure {
     return this.#subscribers.get(full)?.timedOut !== true
   }
 
-  /** `session` has room again, or its connection is closed. */
+  /** `session` is no longer full, or its connection is closed. */
   release(session: SessionDelivery): void {
     const subscriber = this.#subscribers.get(session)
     if (subscriber === undefined || subscriber.timedOut) return

@@ -6,8 +6,8 @@
 //   \u0001t/north\u0001sensor-1          tenant north
 //   \u0001t/north/u/ann\u0001sensor-1    both
 
-const mark = '\u0001'
-const ofTenant = `${mark}t/`
+const separator = '\u0001'
+const ofTenant = `${separator}t/`
 
 /**
  * The session key of a client.
@@ -15,7 +15,7 @@ const ofTenant = `${mark}t/`
  */
 export function sessionKey(tenant: string | undefined, user: string | undefined, clientId: string): string {
   const scope = [...(tenant === undefined ? [] : ['t', tenant]), ...(user === undefined ? [] : ['u', user])]
-  return scope.length === 0 ? clientId : `${mark}${scope.join('/')}${mark}${clientId}`
+  return scope.length === 0 ? clientId : `${separator}${scope.join('/')}${separator}${clientId}`
 }
 
 /** The tenant in a session key. */
@@ -25,5 +25,5 @@ export function tenantOf(key: string): string | undefined {
 
 /** The client id in a session key, as the client sends it. */
 export function clientIdOf(key: string): string {
-  return key.charCodeAt(0) === 1 ? key.slice(key.indexOf(mark, 1) + 1) : key
+  return key.charCodeAt(0) === 1 ? key.slice(key.indexOf(separator, 1) + 1) : key
 }

@@ -170,7 +170,7 @@ export abstract class DeliveryQueue extends Ring {
     return this.unackedCount
   }
 
-  /** The limit that leaves no room for another waiting message. @param isStored the message would be on disk */
+  /** The limit that another waiting message would exceed. @param isStored the message would be on disk */
   limitFor(isStored: boolean): QueueLimit | undefined {
     const share = this.shares?.exhausted(this, isStored)
     return share === undefined ? this.#ownLimit(isStored) : this.shares!.limitOf(share)
@@ -200,7 +200,7 @@ export abstract class DeliveryQueue extends Ring {
   get halfEmpty(): boolean {
     const { limits } = this.context
     if (this.waitingCount * 2 > limits.queueMessages || this.bytes * 2 > limits.queueBytes) return false
-    // A short queue cannot make room in a share that others have used up.
+    // A short queue cannot free space in a share that others have used up.
     const isShort = this.waitingCount * 2 < memoryLimits.queueMessages && this.bytes * 2 < smallQueueBytes
     return isShort || (this.#memoryLimit(0.5) === undefined && this.shares?.exhausted(this, true) === undefined)
   }
@@ -312,7 +312,7 @@ export abstract class DeliveryQueue extends Ring {
    * Drops the oldest waiting messages for a new one, if the overflow policy allows that.
    * @param isStored the new message will be on disk
    */
-  protected makeRoom(bytes: number, isStored: boolean): boolean {
+  protected dropOldestFor(bytes: number, isStored: boolean): boolean {
     if (this.context.limits.overflow !== 'drop-oldest') return false
     const { bytes: before, head } = this
     // Dropped entries stay in the ring while a message before them is in flight.
@@ -320,7 +320,7 @@ export abstract class DeliveryQueue extends Ring {
     for (; offset < this.length; offset++) {
       if (this.state(offset) !== waiting) continue
       const slot = this.slot(offset)
-      // A message on disk makes no room in memory.
+      // A message on disk frees no memory.
       if (!isStored && this.page.lsn(slot) !== 0 && !this.#countsAllMessages()) break
       this.#dropWaiting('queue-full', slot, offset)
       this.#droppedTo = head + offset + 1

@@ -22,7 +22,7 @@ export interface LocalSubscriber extends Subscriber, LosingSubscriber {
 /** A part of the broker that subscribes to topics. It needs no permissions, and is in no shared group. */
 export abstract class InternalSubscriber implements LocalSubscriber {
   readonly online = false
-  readonly room = 0
+  readonly freeSlots = 0
   readonly subscriptions = new Set<string>()
 
   constructor(

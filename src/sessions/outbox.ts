@@ -46,17 +46,17 @@ export class Outbox extends DeliveryQueue {
    */
   waitsForStore = false
 
-  /** Whether there is no room for another waiting message, even if its durability allows to store it. */
+  /** Whether the queue is too full for another waiting message, even if its durability allows to store it. */
   get full(): boolean {
     return this.limitFor(this.#canStore) !== undefined
   }
 
-  /** The limit that has been reached, when a message finds no room. */
+  /** The limit that has been reached, when a message does not fit. */
   get limitReached(): QueueLimit {
     return this.limitFor(this.#canStore) ?? this.limitFor(false) ?? 'queueMessages'
   }
 
-  /** Whether there is no room for another waiting message. @param isPersistent as `Message.persistent` */
+  /** Whether the queue is too full for another waiting message. @param isPersistent as `Message.persistent` */
   isFullFor(qos: number, isPersistent: boolean): boolean {
     return this.limitFor(this.#isStored(qos, isPersistent)) !== undefined
   }
@@ -113,7 +113,7 @@ export class Outbox extends DeliveryQueue {
     return stored ? seq : PushResult.kept
   }
 
-  /** Second part of `push`: queues the message. @param full there is no room for it */
+  /** Second part of `push`: queues the message. @param full it does not fit */
   enqueue(
     message: Message,
     qos: 1 | 2,
@@ -125,7 +125,7 @@ export class Outbox extends DeliveryQueue {
     const stored = this.#isStored(qos, message.persistent)
     const share = full ? this.shares?.exhausted(this, stored) : undefined
     share?.quota.countRefusal(share.owner)
-    if (full && !this.makeRoom(message.bytes, stored)) {
+    if (full && !this.dropOldestFor(message.bytes, stored)) {
       this.context.ledger.lose('queue-full', this.owner, message)
       return PushResult.refused
     }

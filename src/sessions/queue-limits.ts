@@ -140,7 +140,7 @@ export class QueueShares {
     this.#disk.add(storedBytes)
   }
 
-  /** The share that has no room for another message of a queue. @param isStored the message would be on disk */
+  /** The share that another message of a queue would exceed. @param isStored the message would be on disk */
   exhausted(queue: QueueContents, isStored: boolean): Share | undefined {
     const memoryBytes = queue.bytes - queue.storedBytes + queue.storedMessages * entryBytes
     if (this.#quotas.limits.queueBytesTotal !== automatic) {

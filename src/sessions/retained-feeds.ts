@@ -17,10 +17,10 @@ const searchStride = 1000
 /** Retained messages that SUBSCRIBE examines to find out that none matches. */
 const probeStride = 32
 
-/** With more feeds, an updated topic is noted without a look at their filters. */
+/** With more feeds, an updated topic is remembered without a look at their filters. */
 const maxComparedFeeds = 16
 
-/** Beyond this number, only updates with QoS 2 are noted. QoS 1 allows a second copy. */
+/** Beyond this number, only updates with QoS 2 are remembered. QoS 1 allows a second copy. */
 const maxQos1Updates = 1000
 
 /** Retained messages that one call of `pump` looks at before other clients are served. */
@@ -60,14 +60,14 @@ interface RetainedFeed {
  * The retained messages that new subscriptions of a session still have to get.
  *
  * A search skips messages that were set after it began, as the session gets them when they are published. A search that is
- * resumed cannot tell which these are, so their topics are noted while a durable feed is open.
+ * resumed cannot tell which these are, so their topics are remembered while a durable feed is open.
  */
 export class RetainedFeeds {
   /** SUBACKs that wait for the store. They must be sent first. */
   holds = 0
   readonly #session: Session
   readonly #context: SessionContext
-  #noteBytes = 0
+  #updatedBytes = 0
   #feeds: RetainedFeed[] = []
   #durableFeeds = 0
   #lastId = 0
@@ -87,7 +87,7 @@ export class RetainedFeeds {
 
   /** Its size in `limits.sessionBytes`. */
   get bytes(): number {
-    return this.#noteBytes + retainedFeedSize * (this.#feeds.length + this.#markers.length)
+    return this.#updatedBytes + retainedFeedSize * (this.#feeds.length + this.#markers.length)
   }
 
   get isDone(): boolean {
@@ -121,7 +121,7 @@ export class RetainedFeeds {
       this.#context.feeds.savePosition(number, position)
     }
     for (const [topic, lastId] of updated) {
-      this.#note(topic, lastId)
+      this.#rememberUpdate(topic, lastId)
       this.#lastId = Math.max(this.#lastId, lastId)
     }
     this.cancel(new Set(positions.map(({ filter }) => filter).filter((filter) => !subscriptions.has(filter))))
@@ -144,10 +144,14 @@ export class RetainedFeeds {
     const topic = message.topic.name
     if (message === this.#current) return this.#advance(this.#feeds[0]!, topic)
     if (!message.retain || !this.#isAhead(topic)) return
-    const noted = this.#updated?.get(topic)
-    if (noted === undefined && qos === 1 && (this.#updated?.size ?? 0) >= maxQos1Updates) return
-    if (noted === undefined ? this.#context.charges.mayGrow(this.#session, noteBytes(topic)) : noted < this.#lastId)
-      this.#note(topic, this.#lastId)
+    const updatedAtId = this.#updated?.get(topic)
+    if (updatedAtId === undefined && qos === 1 && (this.#updated?.size ?? 0) >= maxQos1Updates) return
+    if (
+      updatedAtId === undefined
+        ? this.#context.charges.mayGrow(this.#session, updateBytes(topic))
+        : updatedAtId < this.#lastId
+    )
+      this.#rememberUpdate(topic, this.#lastId)
   }
 
   #advance(feed: RetainedFeed, after: string): void {
@@ -171,9 +175,9 @@ export class RetainedFeeds {
     return false
   }
 
-  #note(topic: string, lastId: number): void {
+  #rememberUpdate(topic: string, lastId: number): void {
     this.#updated ??= new Map()
-    if (!this.#updated.has(topic)) this.#noteBytes += noteBytes(topic)
+    if (!this.#updated.has(topic)) this.#updatedBytes += updateBytes(topic)
     this.#updated.set(topic, lastId)
     this.#context.feeds.saveUpdate(this.#session.number, topic, lastId)
     this.#context.charges.resized(this.#session)
@@ -191,7 +195,7 @@ export class RetainedFeeds {
     if (this.#durableFeeds === 0 && this.#updated !== undefined) {
       for (const topic of this.#updated.keys()) feeds.deleteUpdate(number, topic)
       this.#updated = undefined
-      this.#noteBytes = 0
+      this.#updatedBytes = 0
     }
     this.#context.charges.resized(this.#session)
   }
@@ -214,7 +218,7 @@ export class RetainedFeeds {
     this.#close(ended)
   }
 
-  /** Sends messages while the session's queue is empty and its output has room. */
+  /** Sends messages while the session's queue is empty and its output is not full. */
   pump(output: Output, nowMs: number): void {
     const session = this.#session
     let steps = 0
@@ -313,7 +317,7 @@ export class RetainedFeeds {
 }
 
 /** The topic is in a map and in the key of a row. */
-function noteBytes(topic: string): number {
+function updateBytes(topic: string): number {
   return 200 + 2 * topic.length
 }
 

@@ -15,7 +15,8 @@ import type { Session } from './session.ts'
 import { SlowStart, slowStartBytes } from './slow-start.ts'
 import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 
-const noRoom = -1_000_000_000
+/** `freeSlots` of a full queue, which ranks behind all others. */
+const fullRank = -1_000_000_000
 
 /** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
 export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
@@ -60,13 +61,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * How many more messages the session can take, for shared groups. The base is the same for all clients, so that one
    * with a small receive maximum gets its share. A client whose window is full ranks behind those with free window.
    */
-  get room(): number {
+  get freeSlots(): number {
     const { limits } = this.context
     const base = limits.queueMessages === automatic ? memoryLimits.queueMessages : limits.queueMessages
     const outbox = this.outbox
     if (outbox === undefined) return base + limits.inflightMessages
     // A queue on disk that is longer than the base still takes messages, so it ranks before one that is full.
-    if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return noRoom
+    if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return fullRank
     return base + (outbox.unacked < outbox.window ? limits.inflightMessages : 0) - outbox.unacked - outbox.waiting
   }
 
@@ -114,7 +115,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain, isLimited)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
-    if (connection.sender.congested && !this.#findRoom(connection, message)) return this.#drop('congested', message)
+    if (connection.sender.congested && !this.#fitsDespiteCongestion(connection, message))
+      return this.#drop('congested', message)
     if (!connection.sender.send(message, 0, retain, false, 0, delivery.subscriptionIds))
       return this.#drop('too-large', message)
     ledger.delivered++
@@ -172,7 +174,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   /**
-   * Whether a message is queued although there is no room. With `reject`, the publisher was told that it has arrived: by another node,
+   * Whether a message is queued although the queue is full. With `reject`, the publisher was told that it has arrived: by another node,
    * or before the message moved to this session.
    */
   #exceeds(outbox: Outbox, { persistent }: Message): boolean {
@@ -208,7 +210,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.pump()
   }
 
-  /** The client's socket has room again. This follows each write, and usually nothing waits for it. */
+  /** The client's socket takes data again. This follows each write, and usually nothing waits for it. */
   drained(): void {
     this.#memoryAccount?.reached(this.connection?.output.writes ?? Infinity)
     if (this.context.backpressure.full > 0) this.pump()
@@ -258,7 +260,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   #widen(outbox: Outbox, window: number): void {
-    // Messages that are held back must not take the room of new ones.
+    // Messages that are held back must not take the place of new ones.
     const isOver = window >= Math.min(this.#window, outbox.pending) || !outbox.halfEmpty
     outbox.window = isOver ? this.#window : window
     if (isOver) this.#slowStart = undefined
@@ -322,11 +324,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   /** For a QoS 0 message to a congested client. Pausing the publisher comes first, because that takes no memory. */
-  #findRoom({ sender }: Connection<Session>, message: Message): boolean {
+  #fitsDespiteCongestion({ sender }: Connection<Session>, message: Message): boolean {
     return this.#holdPublisher(message) || sender.addToBacklog(message, this.context.limits.unsentBytes)
   }
 
-  /** Pauses the publisher until this session has room again. False when it cannot be paused. */
+  /** Pauses the publisher until this session is no longer full. False when it cannot be paused. */
   #holdPublisher(message: Message): boolean {
     return this.context.backpressure.hold(this, message.publisher as HeldPublisher | undefined)
   }

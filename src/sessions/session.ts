@@ -195,7 +195,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   }
 
   /** Sends the marker after all retained messages. Call it between `holdRetained` and `releaseRetained`. @returns false if it will not come */
-  markRetainedEnd(marker: EndMarker): boolean {
+  sendEndMarker(marker: EndMarker): boolean {
     return this.retainedFeeds?.addMarker(marker) === true
   }
 

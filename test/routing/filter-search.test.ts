@@ -6,7 +6,7 @@ import { filters, naiveMatches, topicNames } from './naive.ts'
 
 /** Each filter has its own subscriber, so a match shows which filters it has found, and how often. */
 function subscriptions() {
-  const subscriberOf = (filter: string) => ({ filter, online: true, room: 1, mayReceive: () => true })
+  const subscriberOf = (filter: string) => ({ filter, online: true, freeSlots: 1, mayReceive: () => true })
   const tree = new SubscriptionTree<ReturnType<typeof subscriberOf>>()
   const held = new Map<string, ReturnType<typeof subscriberOf>>()
   const toggle = (filter: string) => {

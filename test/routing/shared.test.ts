@@ -7,7 +7,7 @@ import { SharedGroup } from '../../src/routing/shared.ts'
 interface Fake extends Subscriber {
   id: number
   online: boolean
-  room: number
+  freeSlots: number
   barred: boolean
 }
 const topic = new Topic('a/b', Buffer.from('a/b'))
@@ -17,18 +17,18 @@ const group = (...members: Fake[]): SharedGroup<Fake> => {
   for (const member of members) made.join(member, grant)
   return made
 }
-const fake = (id: number, room: number, online: boolean): Fake => ({
+const fake = (id: number, freeSlots: number, online: boolean): Fake => ({
   id,
   online,
-  room,
+  freeSlots,
   barred: false,
   mayReceive(asked) {
     expect(asked).toBe(topic)
     return !this.barred
   },
 })
-const online = (id: number, room = 10): Fake => fake(id, room, true)
-const offline = (id: number, room = 10): Fake => fake(id, room, false)
+const online = (id: number, freeSlots = 10): Fake => fake(id, freeSlots, true)
+const offline = (id: number, freeSlots = 10): Fake => fake(id, freeSlots, false)
 const barred = (id: number): Fake => ({ ...online(id, 100), barred: true })
 const manySubscribers = (count: number, make: (id: number) => Fake) =>
   Array.from({ length: count }, (_, id) => make(id))
@@ -56,11 +56,11 @@ for (const count of [1, 2, 3, 8, 9, 50])
   })
 
 for (const [what, members, expected] of [
-  ['the most room', [online(1, 5), online(2, 9), online(3, 8)], 2],
-  ['an online one before an offline one with more room', [offline(1, 100), online(2, 0), offline(3, 100)], 2],
+  ['the most free slots', [online(1, 5), online(2, 9), online(3, 8)], 2],
+  ['an online one before an offline one with more free slots', [offline(1, 100), online(2, 0), offline(3, 100)], 2],
   ['the only online one, however far', [...manySubscribers(500, (id) => offline(1000 + id, 100)), online(1, 0)], 1],
   [
-    'the offline one with the most room when none is online',
+    'the offline one with the most free slots when none is online',
     [...manySubscribers(20, (id) => offline(100 + id)), offline(1, 11)],
     1,
   ],
@@ -86,9 +86,9 @@ test('a slow member gets fewer messages', () => {
   // Worker 0 never acknowledges; the others acknowledge immediately.
   for (let i = 0; i < 100; i++) {
     const { subscriber } = four.pick(topic)!
-    if (subscriber.id === 0) subscriber.room--
+    if (subscriber.id === 0) subscriber.freeSlots--
   }
-  expect(workers[0]!.room).toBe(9)
+  expect(workers[0]!.freeSlots).toBe(9)
 })
 
 test('any sequence of joins, leaves and selections selects a member, an online one if there is one', () => {

@@ -19,7 +19,7 @@ test.each([
   const found = [false, true].map((inSteps) => {
     const tree = new SubscriptionTree()
     const topic = new TopicTable().named(name)
-    tree.subscribe({ online: true, room: 1, mayReceive: () => true }, parseFilter(filter), grant)
+    tree.subscribe({ online: true, freeSlots: 1, mayReceive: () => true }, parseFilter(filter), grant)
     if (inSteps) tree.matchInSteps(topic)()
     return tree.match(topic).deliveries.length === 1
   })

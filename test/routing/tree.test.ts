@@ -12,7 +12,7 @@ interface Session extends Subscriber {
   readonly name: string
 }
 const mayReceive = (): boolean => true
-const sessions: Session[] = ['s0', 's1', 's2', 's3'].map((name) => ({ name, online: true, room: 1, mayReceive }))
+const sessions: Session[] = ['s0', 's1', 's2', 's3'].map((name) => ({ name, online: true, freeSlots: 1, mayReceive }))
 const plain: Grant = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 }
 
 /** The contents of a delivery, in an order that does not depend on the tree. */
@@ -232,7 +232,7 @@ test(
     const manySubscribers = Array.from({ length: 20_000 }, (_, i) => ({
       name: `c${i}`,
       online: true,
-      room: 1,
+      freeSlots: 1,
       mayReceive,
     }))
     for (const session of manySubscribers) tree.subscribe(session, parseFilter('#'), plain)

@@ -333,10 +333,10 @@ function sharedCheck(
   const reason =
     other.online && !session.online
       ? 'which is online'
-      : other.room > session.room
-        ? session.room < 0
+      : other.freeSlots > session.freeSlots
+        ? session.freeSlots < 0
           ? 'whose queue is shorter'
-          : `which has room for ${other.room} messages; this one has room for ${session.room}`
+          : `which has room for ${other.freeSlots} messages; this one has room for ${session.freeSlots}`
         : 'because members take turns'
   const found = `the next message of ${name} goes to ${clientIdOf(other.clientId)}, ${reason}`
   return { check: 'shared', result: isOnly ? 'no' : 'note', found }

@@ -59,7 +59,7 @@ const maxPauseMs = 2000
 export class NodeQueue implements StreamLink {
   // Required by `Subscriber`, but unused: `RemoteGroup` selects the node for a shared subscription.
   readonly online = true
-  readonly room = 0
+  readonly freeSlots = 0
   readonly node: NodeId
   /** The node is alive and has a link, or lost it less than `handoffAfterMs` ago. */
   reachable = false

@@ -42,7 +42,7 @@ const maxUnusedNumbers = 4_000_000
 
 export class MosquittoSession implements Subscriber {
   readonly online = false
-  readonly room = Infinity
+  readonly freeSlots = Infinity
   /** Undefined: only other records name the client. */
   record: ClientRecord | undefined = undefined
   readonly subscriptions = new Map<string, Grant>()
