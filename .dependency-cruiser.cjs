@@ -2,7 +2,16 @@
 // Only src/platform, src/cli and src/main.ts may touch Node's I/O, clock or randomness.
 
 // These folders are divided by subject, and may import from each other: a rate can cause a ban, which is an event.
-const services = ['access', 'limits', 'monitoring', 'connections', 'collections', 'cluster-port', 'broker-services.ts']
+const services = [
+  'access',
+  'limits',
+  'monitoring',
+  'connections',
+  'collections',
+  'replicated-tables',
+  'cluster-port',
+  'broker-services.ts',
+]
 // Each layer calls these folders where it reads or writes an old encoding. They may import from all layers below the API.
 const compatibility = ['older-formats', 'previous-release']
 const layers = [

@@ -4,6 +4,7 @@ import type { OutputTurn } from './mqtt/output.ts'
 import type { Pace } from './util/pace.ts'
 import type { TopicTable } from './message/topic.ts'
 import type { StoredSessions } from './sessions/stored/stored-sessions.ts'
+import type { ReplicatedTables } from './replicated-tables/tables.ts'
 import type { RetainedStore } from './retain/retained.ts'
 import type { SubscriptionTree } from './routing/tree.ts'
 import type { Ledger } from './sessions/ledger.ts'
@@ -56,6 +57,7 @@ export interface BrokerServices {
   readonly topics: TopicTable
   readonly tenants: Tenants
   readonly collections: Collections
+  readonly replicatedTables: ReplicatedTables
   readonly ledger: Ledger
   readonly events: EventLog
   readonly refusals: Refusals

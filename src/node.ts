@@ -13,7 +13,7 @@ import { DurabilityRules } from './sessions/durability.ts'
 import type { Observer } from './monitoring/observer.ts'
 import { type ReloadEffects, reloadEffects } from './broker/reload-effects.ts'
 import { alone } from './cluster/alone.ts'
-import { CollectionSync } from './cluster/collections/sync.ts'
+import type { LargeTableSync } from './replicated-tables/large-tables.ts'
 import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import type { DiskError, Host, Log } from './host.ts'
@@ -108,7 +108,7 @@ export class RunningNode {
   /** The users and rules that can be changed while the node runs. */
   readonly stored: NodeStoredAccess
   readonly #fileUsers: FileUsers
-  readonly #sync: CollectionSync | undefined
+  readonly #sync: LargeTableSync | undefined
   readonly #comparison: SettingsComparison | undefined
   readonly #alarms: Alarms
   readonly #admin: NodeAdmin
@@ -174,7 +174,7 @@ export class RunningNode {
     const certificates = () => ({ listeners: this.#clientListeners, cluster: parts.cluster?.expiries() ?? [] })
     this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings, certificates })
     parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
-    this.#sync = parts.cluster && new CollectionSync(collections, parts.cluster.node, clock)
+    this.#sync = parts.cluster && collections.share(parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
     broker.parts.accounts.node = cluster?.node ?? ''

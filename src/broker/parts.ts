@@ -10,6 +10,7 @@ import { FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from '../publish/deduplication/bridge-mesh.ts'
 import { Senders } from '../destinations/output/senders.ts'
 import { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import { ReplicatedTables } from '../replicated-tables/tables.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import { Ledger } from '../sessions/ledger.ts'
 import type { SessionEffects } from '../sessions/session-context.ts'
@@ -205,6 +206,7 @@ export function createParts(
     topics,
     tenants,
     collections,
+    replicatedTables: new ReplicatedTables(store, cluster, clock),
     accounts: new Accounts(collections),
     pastBans: new PastBans(collections, clock),
     ledger,

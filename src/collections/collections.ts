@@ -1,11 +1,13 @@
 import type { Ban } from '../access/bans/bans.ts'
+import type { Cluster } from '../cluster-port/cluster-port.ts'
 import type { Clock } from '../host.ts'
-import type { Lsn, Store } from '../store/port.ts'
+import { LargeTableSync } from '../replicated-tables/large-tables.ts'
+import { ReplicatedTable, type RowChange } from '../replicated-tables/table.ts'
+import type { Store } from '../store/port.ts'
 import { CorruptRecordError } from '../store/records/codec.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { textCodec } from '../store/tables/codecs.ts'
 import { largeTables } from '../store/tables/names.ts'
-import type { LargeTable } from '../store/tables/table.ts'
 import {
   type CollectionEntry,
   deletedSuccessors,
@@ -23,7 +25,9 @@ import {
 import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, valueOfRow } from './collection-row.ts'
 import { HybridClock } from './hybrid-clock.ts'
 
-const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
+type CollectionName = (typeof largeTables)[number]
+
+const mergeRules: Record<CollectionName, MergeRules> = {
   'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups', namesPredecessor: true },
   'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
@@ -33,40 +37,30 @@ const mergeRules: Record<(typeof largeTables)[number], MergeRules> = {
   'known-devices': {},
 }
 
-/** What copies rows to other nodes. */
-export interface CollectionCopier {
-  /** @param isOwn the change was made on this node, or has resulted from a merge on it */
-  changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void
-  /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
-  whenApplied(then: () => void): void
-  /** The members, reachable or not, that are not known to keep the accounts of sessions. */
-  earlierNodes(): readonly string[]
-}
-
 /** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */
 export class Collections {
-  /** The positions are on the wire. */
-  readonly all: readonly Collection<object>[]
   /** Undefined: the node has no cluster. */
-  copier: CollectionCopier | undefined = undefined
+  sync: Pick<LargeTableSync, 'whenApplied' | 'earlierNodes'> | undefined = undefined
   /** False: the node has started, and has yet to get the changes that it has missed. */
   isCurrent = true
-  /** The position in the log of the last change. */
-  lsn: Lsn = 0
-  readonly clock: HybridClock
+  readonly #all: readonly Collection<object>[]
   readonly #store: Store
 
   constructor(store: Store, clock: Clock) {
     this.#store = store
     // Stamps need no node name, because the value decides between equal ones.
-    this.clock = new HybridClock('', clock)
-    this.all = largeTables.map(
-      (name, at) => new Collection(this, at, store.table(name, textCodec) as LargeTable<string>, mergeRules[name]),
-    )
+    const stamps = new HybridClock('', clock)
+    this.#all = largeTables.map((name) => new Collection(name, store, stamps))
   }
 
-  of<T extends object>(name: (typeof largeTables)[number]): Collection<T> {
-    return this.all[largeTables.indexOf(name)] as unknown as Collection<T>
+  /** Keeps the collections equal to those of the other nodes. Call it before the cluster is restored. */
+  share(cluster: Pick<Cluster, 'channel' | 'onDrain'>, clock: Clock): LargeTableSync {
+    const tables = this.#all.map(({ rows }) => rows)
+    return (this.sync = new LargeTableSync(tables, cluster, clock))
+  }
+
+  of<T extends object>(name: CollectionName): Collection<T> {
+    return this.#all[largeTables.indexOf(name)] as unknown as Collection<T>
   }
 
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */
@@ -75,8 +69,8 @@ export class Collections {
     const done = (): void => void (--left === 0 && then())
     // With a lower durability, rows alone cause no sync.
     this.#store.sync()
-    this.#store.whenDurable(this.lsn, done)
-    if (this.copier) this.copier.whenApplied(done)
+    this.#store.whenDurable(Math.max(...this.#all.map(({ rows }) => rows.lsn)), done)
+    if (this.sync) this.sync.whenApplied(done)
     else done()
   }
 }
@@ -86,21 +80,31 @@ type CollectionListener<T> = (key: string, value: T | undefined, before: T | und
 /** Values stay encoded, so each read parses JSON. Iterations have no order, and may continue after changes. */
 export class Collection<T extends object> {
   /** With deletions. */
-  readonly rows: LargeTable<string>
+  readonly rows: ReplicatedTable<string>
   /** Counts the changes. */
   version = 0
-  readonly #owner: Collections
-  readonly #number: number
+  readonly #stamps: HybridClock
   readonly #rules: MergeRules
   readonly #listeners: CollectionListener<T>[] = []
   #size = 0
 
-  constructor(owner: Collections, number: number, rows: LargeTable<string>, rules: MergeRules) {
-    this.#rules = rules
-    this.#owner = owner
-    this.#number = number
-    this.rows = rows
-    for (const [, row] of rows) if (hasValue(row)) this.#size++
+  constructor(name: CollectionName, store: Store, stamps: HybridClock) {
+    const rules = (this.#rules = mergeRules[name])
+    this.#stamps = stamps
+    this.rows = new ReplicatedTable(store, {
+      name,
+      isStored: true,
+      codec: textCodec,
+      merge: (known, other) => joinRows(known, other, rules),
+      received: (row) => {
+        if (!isValidRow(row, rules)) throw new CorruptRecordError('a row of a collection is malformed')
+        // A stamp from a clock that is far ahead is accepted too. Later changes of its key continue from it.
+        stamps.observe(stampOf(row))
+        return row
+      },
+    })
+    for (const [, row] of this.rows) if (hasValue(row)) this.#size++
+    this.rows.onChange((change) => this.#changed(change))
   }
 
   get size(): number {
@@ -162,7 +166,7 @@ export class Collection<T extends object> {
     // With an earlier stamp it changes nothing on a node that still has the value.
     const stamp = stampText({ ms: stampOf(row).ms - 1, count: 0xffff, node: '' })
     const rest = entry.ended.length > 0 ? rowOf(stamp, { ...entry, incarnations: [] }) : undefined
-    this.#replace(key, rest, false)
+    this.rows.forget(key, rest)
   }
 
   /** Differs from that of an earlier value that was deleted. Undefined: the key has no value. */
@@ -202,17 +206,11 @@ export class Collection<T extends object> {
     this.#listeners.push(listener)
   }
 
-  /** Applies what is new in a row of another node. @throws CorruptRecordError */
-  merge(key: string, row: string): void {
-    const known = this.rows.get(key)
-    if (row === known) return
-    if (!isValidRow(row, this.#rules)) throw new CorruptRecordError('a row of a collection is malformed')
-    // A stamp from a clock that is far ahead is accepted too. Later changes of its key continue from it.
-    this.#owner.clock.observe(stampOf(row))
-    const joined = known === undefined ? row : joinRows(known, row, this.#rules)
-    if (joined === known) return
-    this.#replace(key, joined, joined !== row)
-    if (known !== undefined) this.#deleteSuccessors(key)
+  #changed({ key, row, before, cause }: RowChange<string>): void {
+    this.version++
+    this.#size += Number(hasValue(row)) - Number(hasValue(before))
+    for (const listener of this.#listeners) listener(key, this.#valueOf(row), this.#valueOf(before))
+    if (before !== undefined && (cause === 'received' || cause === 'combined')) this.#deleteSuccessors(key)
   }
 
   #deleteSuccessors(first: string): void {
@@ -222,7 +220,7 @@ export class Collection<T extends object> {
       if (entry.notes.some((note) => note.length === 1 && note[0] === id)) continue
       const next = joinEntries(entry, { ...noEntry, ended: [id], notes: [[id]] }, this.#rules)
       // The row of the successor may not have arrived yet. It is older than the row that names it.
-      this.#write(key, this.#nextStamp(this.rows.has(key) ? key : first), next)
+      this.#write(key, this.#nextStamp(this.rows.get(key) === undefined ? first : key), next)
       left.push(...deletedSuccessors(next))
     }
   }
@@ -233,21 +231,12 @@ export class Collection<T extends object> {
 
   #nextStamp(key: string): string {
     const known = this.rows.get(key)
-    return stampText(this.#owner.clock.next(known === undefined ? undefined : stampOf(known)))
+    return stampText(this.#stamps.next(known === undefined ? undefined : stampOf(known)))
   }
 
   #write(key: string, stamp: string, entry: CollectionEntry, base = this.rows.get(key)): void {
     const isCurrent = base === this.rows.get(key)
-    this.#replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)), true)
-  }
-
-  #replace(key: string, row: string | undefined, isOwn: boolean): void {
-    const before = this.rows.get(key)
-    this.#owner.lsn = row === undefined ? this.rows.delete(key) : this.rows.set(key, row)
-    this.version++
-    this.#size += Number(hasValue(row)) - Number(hasValue(before))
-    this.#owner.copier?.changed(this.#number, key, before, row, isOwn)
-    for (const listener of this.#listeners) listener(key, this.#valueOf(row), this.#valueOf(before))
+    this.rows.replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)))
   }
 
   #valueOf(row: string | undefined): T | undefined {

@@ -9,7 +9,7 @@ import { EventQueue, quiet } from '../store/wal/log-folder.ts'
 function upgrading() {
   const clock = new EventQueue()
   const collections = new Collections(new MemoryStore(), clock)
-  collections.copier = { changed() {}, whenApplied: (then) => then(), earlierNodes: () => ['old'] }
+  collections.sync = { whenApplied: (then) => then(), earlierNodes: () => ['old'] }
   const accounts = new Accounts(collections)
   const session = (client: string, user: string, ms: number) => ({
     client,

@@ -41,7 +41,7 @@ test('a longer rule of an earlier release is listed, and can be deleted', async 
   const { node } = await storingBroker()
   const { rules } = adminMethods(() => node.api)
   const old: StoredRule = { ...rule, who: { groups: [long] } }
-  node.broker.parts.collections.of('stored-rules').merge('old', `00000000010000${JSON.stringify(old)}`)
+  node.broker.parts.collections.of('stored-rules').rows.receive('old', `00000000010000${JSON.stringify(old)}`)
   expect(await rules.list({ stored: true })).toMatchObject({ items: [{ id: 'old', clients: old.who }] })
   expect(await rules.delete('old')).toEqual({ changed: 1 })
 })

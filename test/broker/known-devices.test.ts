@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { KnownDevices, maxKnownDevices } from '../../src/broker/connect/known-devices.ts'
-import { CollectionSync } from '../../src/cluster/collections/sync.ts'
 import { Collections } from '../../src/collections/collections.ts'
 import { TimingWheel } from '../../src/sessions/wheel.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
@@ -58,13 +57,13 @@ test('a device is forgotten after half a year, also if another node sends its ro
   time.day = 180
   sweep()
   expect([known.has('gone'), known.has('plug'), stored.rows.size]).toEqual([false, true, 1])
-  stored.merge('gone', row)
+  stored.rows.receive('gone', row)
   expect(stored.rows.size).toBe(1)
 })
 
 test('all nodes know a device, also after they were killed', () => {
   const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) =>
-    void new CollectionSync(parts.collections, cluster, process)
+    void parts.collections.share(cluster, process)
   const cluster = new TestCluster(['a', 'b'], { logIns: true, withBroker })
   cluster.run(3000)
   cluster.client('a', 'plug', { username: 'mqtt', password: 'right' }).disconnect()

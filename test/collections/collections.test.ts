@@ -23,7 +23,7 @@ function replicaOf(skewMs = 0) {
   const collections = new Collections(new MemoryStore(), { now: () => 0, wall: () => 50 * yearMs + skewMs } as Clock)
   const of = (kind: Kind) => collections.of<Value>(kind)
   const rows = () => kinds.flatMap((kind) => [...of(kind).rows].map(([key, row]) => [kind, key, row] as const)).sort()
-  const take = (given: ReturnType<typeof rows>) => given.forEach(([kind, key, row]) => of(kind).merge(key, row))
+  const take = (given: ReturnType<typeof rows>) => given.forEach(([kind, key, row]) => of(kind).rows.receive(key, row))
   const [users, rules, bans] = [of('stored-users'), of('stored-rules'), of('bans')]
   const update = (fields: Value, name = 'ann') => users.set(name, { ...users.get(name), ...fields })
   const edit = (from: string, to: string) => {
@@ -116,7 +116,7 @@ test.each<[string, Change, Change, (replica: Replica) => unknown, unknown]>([
         ['bans', 'lamp', { expiresMs: 5 }],
       ] as const
       for (const [kind, key, value] of start)
-        if (isUpgraded) a.of(kind).merge(key, `00000000010000${JSON.stringify(value)}`)
+        if (isUpgraded) a.of(kind).rows.receive(key, `00000000010000${JSON.stringify(value)}`)
         else a.of(kind).set(key, value)
       exchange([a, b])
       onA(a)
@@ -172,9 +172,9 @@ test('an earlier release reads the same values, and its changes are taken', () =
   // It keeps the greatest text, and parses what follows the stamp.
   const kept = [...apart, a.users.rows.get('ann')!].sort().at(-1)!
   expect(JSON.parse(kept.slice(14))).toEqual({ password: 'new', groups: ['admins', 'lamps', 'staff'] })
-  a.users.merge('ann', 'y0000000000000{"password":"third"}')
+  a.users.rows.receive('ann', 'y0000000000000{"password":"third"}')
   expect([userOf(a), a.users.incarnationOf('ann')]).toEqual([{ password: 'third' }, incarnation])
-  a.users.merge('ann', 'z0000000000000~')
+  a.users.rows.receive('ann', 'z0000000000000~')
   expect([userOf(a), a.users.hasEnded('ann', incarnation!)]).toEqual([undefined, true])
 })
 
@@ -186,7 +186,7 @@ test.each([
   '00000000010000~:[[["x"]]]\n',
   '00000000010000~:[[],7]\n',
 ])('the row %j of another node is refused', (row) =>
-  expect(() => replicaOf().users.merge('ann', row)).toThrow('malformed'),
+  expect(() => replicaOf().users.rows.receive('ann', row)).toThrow('malformed'),
 )
 
 searchSeeds('rows give the same values in any order, and no revocation is undone', [25, 300, 5000], (seed) => {

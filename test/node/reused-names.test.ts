@@ -86,7 +86,7 @@ test('a stored user who moves to a file keeps everything until it is removed the
 /** Makes the node believe in a member of an earlier release. @returns the list of such members */
 function upgrading({ node }: Site): string[] {
   const earlier = ['old']
-  node.broker.parts.collections.copier = { changed() {}, whenApplied: (then) => then(), earlierNodes: () => earlier }
+  node.broker.parts.collections.sync = { whenApplied: (then) => then(), earlierNodes: () => earlier }
   return earlier
 }
 
@@ -119,7 +119,7 @@ test.each([
   await define(site, first, false)
   expect(accounts.hasEnded('lamp', undefined)).toBe(true)
   if (second === 'file') await define(site, 'file', true)
-  else collections.of('stored-users').merge('lamp', `z0000000000000${JSON.stringify(storedLamp)}`)
+  else collections.of('stored-users').rows.receive('lamp', `z0000000000000${JSON.stringify(storedLamp)}`)
   expect(accounts.hasEnded('lamp', undefined)).toBe(false)
   await define(site, second, false)
   expect(accounts.hasEnded('lamp', undefined)).toBe(true)

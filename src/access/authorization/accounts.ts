@@ -137,7 +137,7 @@ export class Accounts {
 
   /** The members of the cluster that may not tell a new user from a deleted one. */
   earlierNodes(): readonly string[] {
-    return this.#collections.copier?.earlierNodes() ?? []
+    return this.#collections.sync?.earlierNodes() ?? []
   }
 
   /** Called when an account may have ended. */

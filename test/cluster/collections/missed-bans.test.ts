@@ -1,7 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
 import { banKey, type BanTarget } from '../../../src/access/bans/bans.ts'
-import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const targets: BanTarget[] = [{ user: 'eve' }, { client: 'eve' }, { address: '192.0.2.0/24' }]
@@ -9,7 +8,7 @@ const all = (name: string) => [`${name} delayed`, `${name} delayed will`, `${nam
 
 function siteOf() {
   const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) =>
-    void new CollectionSync(parts.collections, cluster, process)
+    void parts.collections.share(cluster, process)
   const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker, limits: { transactionSeconds: 3600 } })
   const watcher = cluster.client('a', 'watcher')
   cluster.subscribe(watcher, 'door')

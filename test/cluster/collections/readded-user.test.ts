@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import type { Credentials } from '../../../src/access/identity.ts'
 import type { Chain, LogIn } from '../../../src/access/login/chain.ts'
-import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const ann = { clean: false, expirySeconds: 10_000, username: 'ann' }
@@ -15,7 +14,7 @@ const chain = {
 } as unknown as Chain
 
 const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) => {
-  new CollectionSync(parts.collections, cluster, process)
+  parts.collections.share(cluster, process)
   parts.access.logIns = { chain, scram: undefined, separate: false }
   parts.accounts.node = cluster.node
 }

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import type { Chain, LogIn } from '../../../src/access/login/chain.ts'
 import type { Credentials } from '../../../src/access/identity.ts'
-import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 const ann = { clean: false, expirySeconds: 10_000, username: 'ann' }
@@ -17,7 +16,7 @@ const chain = {
 /** `ann` has a session on `b` with a subscription and a queued message. */
 function siteOf() {
   const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) => {
-    new CollectionSync(parts.collections, cluster, process)
+    parts.collections.share(cluster, process)
     parts.access.logIns = { chain, scram: undefined, separate: false }
   }
   const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker, settings: { absentOwner: 'fresh' } })
@@ -64,13 +63,16 @@ test.each([0, 5])(
     fresh.disconnect()
     cluster.publish(cluster.client('a', 'q', { username: 'app' }), 'new', ['for the new user'])
     // The sessions meet before the users do.
-    const lagging = users('b')
+    const lagging = users('b').rows
     const missed: [string, string][] = []
-    lagging.merge = (key, row) => void missed.push([key, row])
+    lagging.receive = (key, row) => {
+      missed.push([key, row])
+      return false
+    }
     cluster.heal()
     cluster.run(30_000)
-    Reflect.deleteProperty(lagging, 'merge')
-    for (const [key, row] of missed) lagging.merge(key, row)
+    Reflect.deleteProperty(lagging, 'receive')
+    for (const [key, row] of missed) lagging.receive(key, row)
     cluster.run(5000)
     const back = cluster.client('a', 's', ann)
     cluster.run(1000)
@@ -82,7 +84,7 @@ test.each([0, 5])(
 test('a deleted user cannot take the session of the new one through a node that has not learnt of it', () => {
   const { cluster, users, replace } = siteOf()
   cluster.client('b', 's', { username: 'ann' }).disconnect()
-  users('b').merge = () => {}
+  users('b').rows.receive = () => false
   replace()
   const fresh = cluster.client('a', 's', ann)
   const old = cluster.dial('b', 's', ann)
@@ -121,7 +123,7 @@ test('a node knows the members that keep no accounts, also while they are down a
       const channel = cluster.channel(kind, listener)
       return channel.self === 'old' ? { ...channel, announce() {} } : channel
     }
-    new CollectionSync(parts.collections, { channel: open, onDrain() {} }, process)
+    parts.collections.share({ channel: open, onDrain() {} }, process)
   }
   const cluster = new TestCluster(['a', 'b', 'old'], { joinsAll: true, withBroker })
   const earlier = () => cluster.machine('a').broker.parts.accounts.earlierNodes()

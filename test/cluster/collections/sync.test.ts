@@ -1,6 +1,6 @@
 // @run slow
 import { expect, test } from 'vitest'
-import { CollectionSync } from '../../../src/cluster/collections/sync.ts'
+import type { LargeTableSync } from '../../../src/replicated-tables/large-tables.ts'
 import { searchSeeds } from '../../support/search.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
@@ -8,13 +8,13 @@ const names = ['a', 'b', 'c']
 const yearMs = 365 * 86_400_000
 
 class CollectionCluster {
-  readonly syncs = new Map<string, CollectionSync>()
+  readonly syncs = new Map<string, LargeTableSync>()
   readonly cluster: TestCluster
   bytes = 0
 
   constructor(nodes = names, seed = 1, options: TestClusterOptions = {}) {
     const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { name, cluster, process }) => {
-      this.syncs.set(name, new CollectionSync(parts.collections, cluster, process))
+      this.syncs.set(name, parts.collections.share(cluster, process))
     }
     const crosses = (_from: string, _to: string, { length }: Uint8Array) => void (this.bytes += length)
     this.cluster = new TestCluster(nodes, { joinsAll: true, withBroker, crosses, ...options }, seed)

@@ -130,13 +130,13 @@ describe('a start', () => {
   test('restores stored users, rules and bans', () => {
     const { site, a } = loaded()
     const before = new Collections(a.store, a.process)
-    for (const [at, collection] of before.all.entries()) collection.set('key', { at })
+    const names = ['stored-users', 'stored-rules', 'bans'] as const
+    for (const [at, name] of names.entries()) before.of(name).set('key', { at })
     let isConfirmed = false
     before.whenConfirmed(() => (isConfirmed = true))
     site.until(() => isConfirmed)
     site.destroy('a')
     const after = new Collections(site.boot('a').store, a.process)
-    const names = ['stored-users', 'stored-rules', 'bans'] as const
     expect(names.map((name) => after.of(name).get('key'))).toEqual([{ at: 0 }, { at: 1 }, { at: 2 }])
   })
 

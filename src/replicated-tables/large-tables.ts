@@ -1,10 +1,10 @@
-import type { Clock } from '../../host.ts'
-import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import type { Cluster, Drainable } from '../../cluster-port/cluster-port.ts'
-import type { CollectionCopier, Collections } from '../../collections/collections.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { bucketCount } from '../../util/bucket-map.ts'
-import { CollectionDigest } from './digest.ts'
+import type { Clock } from '../host.ts'
+import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
+import type { Cluster, Drainable } from '../cluster-port/cluster-port.ts'
+import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
+import { bucketCount } from '../util/bucket-map.ts'
+import { RowDigest } from './digest.ts'
+import type { ReplicatedTable } from './table.ts'
 
 // A node pushes its own changes at once. Whatever a node has missed, it pulls, from one node at a time:
 //
@@ -38,7 +38,7 @@ const frameChars = 32 * 1024
 /** A node with more unconfirmed frames gets no changes, and pulls them later. */
 const maxUnconfirmed = 128
 
-type CollectionRow = readonly [collection: number, key: string, row: string]
+type NumberedRow = readonly [table: number, key: string, row: string]
 
 interface SyncPeer {
   /** Undefined: it has sent none yet. */
@@ -62,30 +62,35 @@ interface RunningPull {
   buckets: (readonly [bucket: number, rows: number])[] | undefined
 }
 
-/** Keeps the collections of all nodes equal. */
-export class CollectionSync implements CollectionCopier, Drainable {
+/**
+ * Keeps tables with up to millions of rows equal on all nodes. Unlike `ReplicatedTables` it sends a returning node only what it has
+ * missed, so rows must be texts that are the same on all nodes.
+ */
+export class LargeTableSync implements Drainable {
   readonly stop: () => void
-  readonly #collections: Collections
-  readonly #clock: Clock
+  readonly #tables: readonly ReplicatedTable<string>[]
   readonly #channel: Channel
-  readonly #digest = new CollectionDigest()
+  readonly #digest = new RowDigest()
   readonly #peers = new Map<string, SyncPeer>()
   readonly #withAccounts = new Set<string>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
-  #unsent: CollectionRow[] = []
+  #unsent: NumberedRow[] = []
   #pull: RunningPull | undefined = undefined
   #drainTargets: readonly string[] = []
   #ticks = 0
   /** When a pull has last made progress. */
   #progressTick = 0
 
-  /** Call it before the cluster is restored. */
-  constructor(collections: Collections, cluster: Pick<Cluster, 'channel' | 'onDrain'>, clock: Clock) {
-    this.#collections = collections
-    this.#clock = clock
-    for (const [at, { rows }] of collections.all.entries())
-      for (const [key, row] of rows) this.#digest.replace(at, key, undefined, row)
-    collections.copier = this
+  /** Call it before the cluster is restored. @param tables in the order of `largeTables` */
+  constructor(tables: readonly ReplicatedTable<string>[], cluster: Pick<Cluster, 'channel' | 'onDrain'>, clock: Clock) {
+    this.#tables = tables
+    for (const [at, table] of tables.entries()) {
+      for (const [key, row] of table) this.#digest.replace(at, key, undefined, row)
+      table.onChange(({ key, before, row }) => this.#digest.replace(at, key, before, row))
+      table.onUnsent((key, row) => {
+        if (this.#unsent.push([at, key, row]) === 1) clock.endOfTurn(() => this.#push())
+      })
+    }
     cluster.onDrain(this)
     this.#channel = cluster.channel(ChannelKind.collections, {
       frame: (from, reader) => this.#receive(from, reader),
@@ -114,11 +119,7 @@ export class CollectionSync implements CollectionCopier, Drainable {
     )
   }
 
-  changed(collection: number, key: string, before: string | undefined, row: string | undefined, isOwn: boolean): void {
-    this.#digest.replace(collection, key, before, row)
-    if (isOwn && this.#unsent.push([collection, key, row!]) === 1) this.#clock.endOfTurn(() => this.#push())
-  }
-
+  /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
   whenApplied(then: () => void): void {
     this.#push()
     const untilTick = this.#ticks + confirmTicks
@@ -264,8 +265,8 @@ export class CollectionSync implements CollectionCopier, Drainable {
     pull.buckets = []
     for (const [bucket, sum, rows] of theirs) {
       const own = this.#digest.buckets.get(bucket)
-      // A later release may have more collections.
-      const isKnown = bucket < this.#collections.all.length * bucketCount
+      // A later release may have more tables.
+      const isKnown = bucket < this.#tables.length * bucketCount
       if (isKnown && rows > 0 && sum !== own?.sum) pull.buckets.push([bucket, rows + (own?.rows ?? 0)])
     }
     this.#askRows(pull.node, pull.buckets)
@@ -302,15 +303,15 @@ export class CollectionSync implements CollectionCopier, Drainable {
     this.#send(node, Frame.answered)
   }
 
-  #rowsOf(bucket: number): CollectionRow[] {
-    const collection = Math.floor(bucket / bucketCount)
-    const rows = this.#collections.all[collection]?.rows.bucket(bucket % bucketCount) ?? []
-    return Array.from(rows, ([key, row]) => [collection, key, row])
+  #rowsOf(bucket: number): NumberedRow[] {
+    const table = Math.floor(bucket / bucketCount)
+    const rows = this.#tables[table]?.bucket(bucket % bucketCount) ?? []
+    return Array.from(rows, ([key, row]) => [table, key, row])
   }
 
   #merge(reader: RecordReader): void {
-    for (const [collection, key, row] of reader.list(() => [reader.u8(), reader.text(), reader.text()] as const))
-      this.#collections.all[collection]?.merge(key, row)
+    for (const [table, key, row] of reader.list(() => [reader.u8(), reader.text(), reader.text()] as const))
+      this.#tables[table]?.receive(key, row)
   }
 
   #send(node: string, type: number, write?: (writer: RecordWriter) => void): void {
@@ -321,7 +322,7 @@ export class CollectionSync implements CollectionCopier, Drainable {
   }
 }
 
-function* inFrames(rows: readonly CollectionRow[]): Generator<readonly CollectionRow[], void, void> {
+function* inFrames(rows: readonly NumberedRow[]): Generator<readonly NumberedRow[], void, void> {
   let [start, chars] = [0, 0]
   for (const [at, [, key, row]] of rows.entries()) {
     chars += key.length + row.length
@@ -332,9 +333,9 @@ function* inFrames(rows: readonly CollectionRow[]): Generator<readonly Collectio
   }
 }
 
-function writeRows(writer: RecordWriter, rows: readonly CollectionRow[]): void {
-  writer.list(rows, ([collection, key, row]) => {
-    writer.u8(collection)
+function writeRows(writer: RecordWriter, rows: readonly NumberedRow[]): void {
+  writer.list(rows, ([table, key, row]) => {
+    writer.u8(table)
     writer.text(key)
     writer.text(row)
   })

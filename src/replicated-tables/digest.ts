@@ -1,5 +1,5 @@
-import { bucketCount, bucketOf } from '../../util/bucket-map.ts'
-import { KeyedHash } from '../../util/keyed-hash.ts'
+import { bucketCount, bucketOf } from '../util/bucket-map.ts'
+import { KeyedHash } from '../util/keyed-hash.ts'
 
 /** The sum of two hashes is still an exact number. */
 const modulus = 2 ** 52
@@ -9,10 +9,10 @@ export interface BucketSum {
   rows: number
 }
 
-/** Sums of the hashes of rows: one for all collections, and one for each bucket of each collection. */
-export class CollectionDigest {
+/** Sums of the hashes of rows: one for all tables, and one for each bucket of each table. */
+export class RowDigest {
   root = 0
-  /** By `collection × bucketCount + bucket`. */
+  /** By `table × bucketCount + bucket`. */
   readonly buckets = new Map<number, BucketSum>()
   readonly #hash = new KeyedHash('collections')
 
@@ -20,8 +20,8 @@ export class CollectionDigest {
     return this.#hash.hash53(`${key}\0${row}`) % modulus
   }
 
-  replace(collection: number, key: string, before: string | undefined, row: string | undefined): void {
-    const number = collection * bucketCount + bucketOf(key)
+  replace(table: number, key: string, before: string | undefined, row: string | undefined): void {
+    const number = table * bucketCount + bucketOf(key)
     const added = row === undefined ? 0 : this.hashOf(key, row)
     const removed = before === undefined ? 0 : this.hashOf(key, before)
     const change = (added + modulus - removed) % modulus

@@ -1,0 +1,91 @@
+import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
+import type { Cluster } from '../cluster-port/cluster-port.ts'
+import type { Clock } from '../host.ts'
+import { assert } from '../message/reason.ts'
+import { runsPreviousRelease } from '../previous-release/links.ts'
+import type { Store } from '../store/port.ts'
+import type { RecordReader } from '../store/records/codec.ts'
+import { ReplicatedTable, type TableDeclaration } from './table.ts'
+
+// All small tables share one frame:
+//
+//   name of the table (text) · Unix time of the sender in ms (f64) · is passed on (u8) · ( key (text) · row )…
+
+const frameBytes = 32 * 1024
+
+type Rows<T> = readonly (readonly [key: string, row: T])[]
+
+/**
+ * Keeps small tables equal on all nodes. One declaration shares a table:
+ *
+ *   const offsets = replicatedTables.open({ name: 'offsets', isStored: false, codec: numberCodec, merge: (a, b) => Math.max(a, b) })
+ *   offsets.merge('group', 17)
+ *
+ * - A change is sent at once, so it arrives before the frames and the gossip that follow from it.
+ * - A new link begins with all rows, which repairs what was lost with the link before. They arrive before any waiting message.
+ * - A node passes on the rows that were new to it, because their sender may not reach all nodes. Rows are passed on only once, so
+ *   that those which the nodes forget cannot circulate.
+ *
+ * For a table that is too large to be sent with each link, see `LargeTableSync`.
+ */
+export class ReplicatedTables {
+  readonly #store: Pick<Store, 'table'>
+  readonly #clock: Pick<Clock, 'wall'>
+  readonly #channel: Channel
+  readonly #tables = new Map<string, ReplicatedTable<unknown>>()
+  readonly #linked = new Set<string>()
+
+  constructor(store: Pick<Store, 'table'>, cluster: Pick<Cluster, 'channel'>, clock: Pick<Clock, 'wall'>) {
+    this.#store = store
+    this.#clock = clock
+    this.#channel = cluster.channel(ChannelKind.smallTables, {
+      frame: (from, reader) => this.#receive(from, reader),
+      beforeLinked: (node) => {
+        if (runsPreviousRelease(this.#channel, node)) return
+        this.#linked.add(node)
+        for (const table of this.#tables.values()) this.#send(node, table, table.shared(), false)
+      },
+      unlinked: (node) => void this.#linked.delete(node),
+    })
+  }
+
+  /** Call it before the cluster starts. A node ignores the rows of tables that it has not opened. */
+  open<T>(declaration: TableDeclaration<T>): ReplicatedTable<T> {
+    assert(!this.#tables.has(declaration.name), 'two replicated tables have one name')
+    const table = new ReplicatedTable(this.#store, declaration)
+    this.#tables.set(declaration.name, table as ReplicatedTable<unknown>)
+    table.onUnsent((key, row) => {
+      for (const node of this.#linked) this.#send(node, table, [[key, row]], false)
+    })
+    return table
+  }
+
+  #receive(from: string, reader: RecordReader): void {
+    const table = this.#tables.get(reader.text())
+    if (table === undefined) return
+    const aheadMs = Math.max(0, reader.f64() - Math.floor(this.#clock.wall()))
+    const isPassedOn = reader.u8() === 1
+    const changed: [string, unknown][] = []
+    while (reader.left > 0) {
+      const key = reader.text()
+      const row = table.receive(key, table.declaration.codec.read(reader), aheadMs) ? table.get(key) : undefined
+      if (row !== undefined) changed.push([key, row])
+    }
+    if (!isPassedOn) for (const node of this.#linked) if (node !== from) this.#send(node, table, changed, true)
+  }
+
+  #send<T>(node: string, { declaration }: ReplicatedTable<T>, rows: Rows<T>, isPassedOn: boolean): void {
+    let at = 0
+    for (let isLinked = true; isLinked && at < rows.length;)
+      isLinked = this.#channel.send(node, (writer) => {
+        const limit = writer.length + frameBytes
+        writer.text(declaration.name)
+        writer.f64(Math.floor(this.#clock.wall()))
+        writer.u8(isPassedOn ? 1 : 0)
+        for (let next = rows[at]; next && writer.length < limit; next = rows[++at]) {
+          writer.text(next[0])
+          declaration.codec.write(writer, next[1])
+        }
+      })
+  }
+}
