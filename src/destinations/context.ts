@@ -17,7 +17,10 @@ import type { Formats } from '../formats/formats.ts'
 export interface DestinationParts
   extends
     HostedDestinationParts,
-    Pick<BrokerServices, 'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory'> {
+    Pick<
+      BrokerServices,
+      'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory' | 'replicatedTables'
+    > {
   readonly formats: Formats
   readonly deadLetters: DeadLetters
   readonly senders: Senders

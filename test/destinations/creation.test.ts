@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { alone } from '../../src/cluster/alone.ts'
 import { StreamRanges } from '../../src/destinations/creation/stream-ranges.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
+import { ReplicatedTables } from '../../src/replicated-tables/tables.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
 import { DestinationCluster, queue, stream } from './destination-cluster.ts'
 
@@ -247,9 +249,9 @@ describe('a stream that is created again', () => {
   })
 
   test('continues after a deleted one whose row was merged with those of many others', () => {
-    const ranges = new StreamRanges(new MemoryStore().table('stream-ranges', jsonCodec()), () => {})
+    const ranges = new StreamRanges(new ReplicatedTables(new MemoryStore(), alone, { wall: () => 0 }))
     for (let at = 0; at <= 10_000; at++) ranges.deleted(`$stream/${at}`, 0, at === 3 ? 77 : 1)
-    expect([ranges.rows.length, ranges.next('$stream/3')]).toEqual([5002, { generation: 1, first: 77 }])
+    expect([ranges.rows.size, ranges.next('$stream/3')]).toEqual([5002, { generation: 1, first: 77 }])
   })
 })
 

@@ -1,4 +1,6 @@
-import type { Table } from '../../store/tables/table.ts'
+import type { ReplicatedTable } from '../../replicated-tables/table.ts'
+import type { ReplicatedTables } from '../../replicated-tables/tables.ts'
+import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { DestinationState } from '../tables.ts'
 
 /** The offsets that the streams with one address may have used. */
@@ -10,8 +12,6 @@ export interface StreamRange {
   /** Then `end` is exact. */
   readonly isDeleted: boolean
 }
-
-export type RangeRow = readonly [address: string, range: StreamRange]
 
 /** A stream reserves offsets in these steps. At least half a step is left for the time in which its node reaches no other. */
 const reservedOffsets = 1e9
@@ -26,40 +26,44 @@ const floorRow = 'floor'
  * rows, so they outlast the node of a stream. Of two rows the later one wins, in whatever order they arrive.
  */
 export class StreamRanges {
-  readonly #rows: Table<StreamRange>
-  readonly #publish: (row: RangeRow) => void
+  readonly rows: ReplicatedTable<StreamRange>
 
-  /** @param publish sends a change to the other nodes */
-  constructor(rows: Table<StreamRange>, publish: (row: RangeRow) => void) {
-    this.#rows = rows
-    this.#publish = publish
-  }
-
-  get rows(): RangeRow[] {
-    return [...this.#rows].filter(([address]) => address !== floorRow)
+  constructor(tables: ReplicatedTables) {
+    this.rows = tables.open<StreamRange>({
+      name: 'stream-ranges',
+      isStored: true,
+      codec: jsonCodec(),
+      merge: (known, other, address) => (address === sharedRow ? covering(known, other) : later(known, other)),
+      isLocal: (address) => address === floorRow,
+    })
+    this.rows.onChange(({ key, row }) => {
+      if (row?.isDeleted && key !== sharedRow && this.rows.size > maxDeleted) this.#shareOldest()
+    })
   }
 
   /** After a restore, streams that the backup lacks may have used the offsets before this one. */
   get floor(): number {
-    return this.#rows.get(floorRow)?.end ?? 0
+    return this.rows.get(floorRow)?.end ?? 0
   }
 
   set floor(end: number) {
-    this.#rows.set(floorRow, { generation: 0, end, isDeleted: false })
+    this.rows.replace(floorRow, { generation: 0, end, isDeleted: false })
   }
 
   /** The highest offset at which a new stream, or one that was deleted, would begin. */
   get highestStart(): number {
-    return this.rows.reduce((most, [, { end, isDeleted }]) => (isDeleted ? Math.max(most, end) : most), this.floor)
+    return this.rows
+      .shared()
+      .reduce((most, [, { end, isDeleted }]) => (isDeleted ? Math.max(most, end) : most), this.floor)
   }
 
   of(address: string): StreamRange | undefined {
-    return this.#rows.get(address)
+    return this.rows.get(address)
   }
 
   /** The generation and the first offset of a new stream. */
   next(address: string): Pick<DestinationState, 'generation' | 'first' | 'gaps'> {
-    const last = this.#rows.get(address) ?? this.#rows.get(sharedRow)
+    const last = this.rows.get(address) ?? this.rows.get(sharedRow)
     const [generation, first] = last ? [last.generation + 1, last.end] : [0, 0]
     return { generation, first, ...(first < this.floor && { gaps: [[first, this.floor]] }) }
   }
@@ -67,45 +71,35 @@ export class StreamRanges {
   /** Call it regularly. @param end the next offset of the stream */
   reserve(address: string, generation: number, end: number): void {
     const reserved = Math.ceil(end / reservedOffsets + 0.5) * reservedOffsets
-    this.#change(address, { generation, end: reserved, isDeleted: false })
+    this.rows.merge(address, { generation, end: reserved, isDeleted: false })
   }
 
   deleted(address: string, generation: number, end: number): void {
-    this.#change(address, { generation, end, isDeleted: true })
+    this.rows.merge(address, { generation, end, isDeleted: true })
   }
 
-  /** False: the row is not later than the known one. */
-  merge(address: string, range: StreamRange): boolean {
-    const known = this.#rows.get(address)
-    if (address === sharedRow) return this.#share(range)
-    if (known !== undefined && compare(range, known) <= 0) return false
-    this.#rows.set(address, range)
-    if (range.isDeleted && this.#rows.size > maxDeleted) this.#shareOldest()
-    return true
-  }
-
-  #change(address: string, range: StreamRange): void {
-    if (this.merge(address, range)) this.#publish([address, range])
+  /** Sends the row of an address to the other nodes again. */
+  resend(address: string): void {
+    const range = this.of(address)
+    if (range) this.rows.replace(address, range)
   }
 
   #shareOldest(): void {
-    const deleted = this.rows.filter(([address, { isDeleted }]) => isDeleted && address !== sharedRow)
+    const deleted = this.rows.shared().filter(([address, { isDeleted }]) => isDeleted && address !== sharedRow)
     // Half of them at once, so that the search is rare.
     for (const [address, range] of deleted.length > maxDeleted ? deleted.slice(0, maxDeleted / 2) : []) {
-      this.#share(range)
-      this.#rows.delete(address)
+      this.rows.merge(sharedRow, range)
+      this.rows.forget(address)
     }
-  }
-
-  #share({ generation, end }: StreamRange): boolean {
-    const known = this.#rows.get(sharedRow) ?? { generation: -1, end: 0 }
-    if (generation <= known.generation && end <= known.end) return false
-    const shared = { generation: Math.max(generation, known.generation), end: Math.max(end, known.end) }
-    this.#rows.set(sharedRow, { ...shared, isDeleted: true })
-    return true
   }
 }
 
-function compare(a: StreamRange, b: StreamRange): number {
-  return a.generation - b.generation || +a.isDeleted - +b.isDeleted || a.end - b.end
+function later(known: StreamRange, other: StreamRange): StreamRange {
+  const order = other.generation - known.generation || +other.isDeleted - +known.isDeleted || other.end - known.end
+  return order > 0 ? other : known
+}
+
+function covering(known: StreamRange, { generation, end }: StreamRange): StreamRange {
+  if (generation <= known.generation && end <= known.end) return known
+  return { generation: Math.max(generation, known.generation), end: Math.max(end, known.end), isDeleted: true }
 }

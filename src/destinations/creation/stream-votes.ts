@@ -1,11 +1,12 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { previousRanges } from '../../previous-release/replicated-tables.ts'
 import { whyFull } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { type Directory, noteAnnouncement } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
-import { type RangeRow, type StreamRange, StreamRanges } from './stream-ranges.ts'
+import { StreamRanges } from './stream-ranges.ts'
 import { voterKey, Voters } from './voters.ts'
 
 // A stream is created on one side of a partition only. So is a queue, and the buffer of an output.
@@ -21,7 +22,6 @@ import { voterKey, Voters } from './voters.ts'
 
 /** A frame, as JSON. */
 type VoteFrame =
-  | { readonly type: 'ranges'; readonly rows: readonly RangeRow[] }
   | VoteRequest
   | { readonly type: 'vote'; readonly address: string; readonly round: number; readonly why?: string | undefined }
 
@@ -49,14 +49,13 @@ interface Ballot {
   why: string
 }
 
-export type VoteParts = Pick<BrokerServices, 'cluster' | 'store' | 'clock' | 'host'>
+export type VoteParts = Pick<BrokerServices, 'cluster' | 'store' | 'clock' | 'host' | 'replicatedTables'>
 
 /** The address in the vote by which a node becomes a voter. */
 const admission = 'admission'
 /** In the list of possible creators: the setting `node` was absent. */
 const anyMajority = ''
 const ballotMs = 5000
-const rowsPerFrame = 500
 
 /** Decides whether this node may create a destination. */
 export class StreamVotes {
@@ -80,8 +79,13 @@ export class StreamVotes {
     // Other nodes may still have a claim of the last start.
     this.#number = Math.floor(Math.abs(clock.wall())) % 2 ** 30
     const channel = (this.channel = cluster.channel(ChannelKind.creation, {
-      frame: (from, reader) => this.#receive(from, JSON.parse(reader.text()) as VoteFrame),
-      linked: (node) => this.#sendRanges(node, this.ranges.rows),
+      frame: (from, reader) => {
+        const frame = JSON.parse(reader.text()) as VoteFrame
+        if (frame.type === 'ask') this.#vote(from, frame)
+        else if (frame.type === 'vote') this.#count(from, frame.address, frame.round, frame.why)
+        else previous.frame(frame)
+      },
+      linked: (node) => previous.linked(node),
       unlinked: (node) => {
         for (const ballot of this.#ballots.values()) if (ballot.open?.has(node)) ballot.open = undefined
       },
@@ -90,9 +94,8 @@ export class StreamVotes {
     this.formerHosts = new FormerHosts(parts)
     this.#voters = new Voters(channel, store.table('stream-voter', numberCodec))
     this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
-    this.ranges = new StreamRanges(store.table('stream-ranges', jsonCodec<StreamRange>()), (row) => {
-      for (const node of channel.nodes()) this.#sendRanges(node, [row])
-    })
+    this.ranges = new StreamRanges(parts.replicatedTables)
+    const previous = previousRanges(this.ranges.rows, channel)
   }
 
   /** Call it after the cluster was restored, and before the first link. */
@@ -199,8 +202,7 @@ export class StreamVotes {
       if (rival !== undefined) why ??= `node ${rival} may be creating it`
     }
     if (store.stalled) why ??= whyFull(store)
-    const range = this.ranges.of(address)
-    if (range) this.#sendRanges(from, [[address, range]])
+    this.ranges.resend(address)
     const send = (): void => void this.#send(from, { type: 'vote', address, round, why })
     if (why !== undefined) send()
     else store.whenDurable(store.sync(), send)
@@ -232,17 +234,6 @@ export class StreamVotes {
     if (key === voterKey) return this.#voters.announced(node, value !== 0)
     if (key.includes(' ')) return this.onAnnounced(node, key, value)
     noteAnnouncement(this.#claims, key, node, value)
-  }
-
-  #receive(from: string, frame: VoteFrame): void {
-    if (frame.type === 'ranges') for (const row of frame.rows) this.ranges.merge(...row)
-    else if (frame.type === 'ask') this.#vote(from, frame)
-    else if (frame.type === 'vote') this.#count(from, frame.address, frame.round, frame.why)
-  }
-
-  #sendRanges(node: string, rows: readonly RangeRow[]): void {
-    for (let at = 0; at < rows.length; at += rowsPerFrame)
-      this.#send(node, { type: 'ranges', rows: rows.slice(at, at + rowsPerFrame) })
   }
 
   #send(node: string, frame: VoteFrame): boolean {

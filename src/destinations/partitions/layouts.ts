@@ -1,14 +1,15 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { previousLayouts } from '../../previous-release/replicated-tables.ts'
+import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
-import type { Table } from '../../store/tables/table.ts'
 import type { ClientDefinition } from '../definition.ts'
 import { noteAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
 import { withoutImpliedSize } from './implied-size.ts'
 
-type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'limits' | 'host'>
+type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'replicatedTables' | 'limits' | 'host'>
 
 /** What all nodes know of a partitioned queue or stream. */
 export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
@@ -19,7 +20,7 @@ export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
   readonly active: number
 }
 
-interface LayoutRow {
+export interface LayoutRow {
   /** Its Unix time in milliseconds, but above that of the row before. */
   readonly revision: number
   /** Undefined: it is deleted. */
@@ -34,19 +35,19 @@ const deletionMs = 600_000
 const keptRows = 10_000
 
 /**
- * Each node stores and announces the newest layouts that it knows, so they outlast any one node. They travel in the same table as
- * subscriptions: a node that knows the subscription of a partition also knows its layout.
+ * The layouts are a replicated table, so they outlast any one node, and a node knows a layout before the subscriptions of its partitions.
+ * Each node also announces the layouts that it follows, which shows the others whether it has missed a deletion.
  */
 export class Layouts {
   readonly channel: Channel
-  readonly #rows: Table<LayoutRow>
+  readonly #rows: ReplicatedTable<LayoutRow>
   readonly #parts: LayoutParts
   /** The revisions of the layouts that other nodes announce, by address and node. */
   readonly #elsewhere = new Map<string, Map<string, number>>()
 
   /**
    * @param adopted called after another node has changed a layout
-   * @param frame gets the other frames of the channel, each of which begins with JSON
+   * @param frame gets the frames of the channel, each of which begins with JSON
    */
   constructor(
     parts: LayoutParts,
@@ -54,35 +55,36 @@ export class Layouts {
     frame: (node: string, head: unknown, rest: RecordReader) => void = () => {},
   ) {
     this.#parts = parts
-    this.#rows = parts.store.table('partition-layouts', jsonCodec<LayoutRow>())
-    const adopt = (base: string, row: LayoutRow): void => {
-      const own = this.#rows.get(base)
-      if (own ? !replaces(row, own) : row.layout === undefined && this.size >= keptRows) return
-      this.#store(base, this.#upgraded(base, row) ?? row)
-      if (row.layout ?? own?.layout) adopted()
-    }
+    this.#rows = parts.replicatedTables.open<LayoutRow>({
+      name: 'partition-layouts',
+      isStored: true,
+      codec: jsonCodec(),
+      merge: (known, other) => (replaces(other, known) ? other : known),
+    })
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
       frame: (node, reader) => {
         const head: unknown = JSON.parse(reader.text())
-        if (Array.isArray(head)) adopt(...(head as [string, LayoutRow]))
-        else frame(node, head, reader)
+        if (!previous.frame(head)) frame(node, head, reader)
       },
-      // The table may arrive after the messages that have waited for the node, which would take them for later ones than the deletion.
-      beforeLinked: (node) => {
-        for (const entry of this.#rows)
-          if (this.isOutdatedOn(node, entry[0])) this.channel.send(node, (writer) => writer.text(JSON.stringify(entry)))
-      },
+      beforeLinked: (node) => previous.linked(node),
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
           noteAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
-        if (value !== 0) adopt(base, row)
+        if (value !== 0) previous.announced(node, base, row)
       },
     })
+    const previous = previousLayouts(this.#rows, this.channel)
+    this.#rows.onChange(({ key: base, row, before, cause }) => {
+      this.#announce(base, row, 1)
+      this.#announce(base, before, 0)
+      if (cause !== 'received' || row === undefined) return
+      this.#upgrade(base, row)
+      if (row.layout ?? before?.layout) adopted()
+    })
     for (const [base, row] of [...this.#rows]) {
-      const upgraded = this.#upgraded(base, row)
-      if (upgraded) this.#rows.set(base, upgraded)
-      this.channel.announce(JSON.stringify([base, upgraded ?? row]), 1)
+      this.#announce(base, row, 1)
+      this.#upgrade(base, row)
     }
   }
 
@@ -95,7 +97,7 @@ export class Layouts {
   }
 
   isDeleted(base: string): boolean {
-    return this.#rows.has(base) && this.get(base) === undefined
+    return this.#rows.get(base) !== undefined && this.get(base) === undefined
   }
 
   revisionOf(base: string): number | undefined {
@@ -128,7 +130,7 @@ export class Layouts {
     if (JSON.stringify(layout) === JSON.stringify(this.get(base))) return false
     const before = this.#rows.get(base)
     const revision = Math.max(Math.floor(this.#parts.clock.wall()), (before?.revision ?? 0) + 1)
-    this.#store(base, { revision, layout, after: layout && (before?.layout ? before.after : before?.revision) })
+    this.#rows.replace(base, { revision, layout, after: layout && (before?.layout ? before.after : before?.revision) })
     return true
   }
 
@@ -138,35 +140,29 @@ export class Layouts {
     for (const [base, { revision, layout }] of [...this.#rows].sort((a, b) => a[1].revision - b[1].revision)) {
       if (this.size <= keptRows) return
       if (layout !== undefined || clock.wall() < revision + deletionMs || !cluster.ready) continue
-      if (this.channel.reachesAll() && !this.#elsewhere.has(base)) this.#store(base, undefined)
+      if (this.channel.reachesAll() && !this.#elsewhere.has(base)) this.#rows.forget(base)
     }
   }
 
   /**
    * Corrects a Kafka topic of 0.4.0. With the next revision, the result replaces the row on all nodes, also on those of 0.4.0, but never
-   * a later change or deletion that this node has missed. Undefined: the row stays.
+   * a later change or deletion that this node has missed.
    */
-  #upgraded(base: string, row: LayoutRow): LayoutRow | undefined {
+  #upgrade(base: string, row: LayoutRow): void {
     const { layout, revision } = row
-    if (layout?.origin !== 'client') return undefined
+    if (layout?.origin !== 'client') return
     const { limits, host } = this.#parts
     const definition = withoutImpliedSize(layout.definition, limits.clientQueueBytes)
-    if (definition === undefined) return undefined
+    if (definition === undefined) return
     host.log.info(
       { address: base, maxBytes: layout.definition.maxBytes },
       'the default size limit of a Kafka topic is removed: it now uses the share of its user',
     )
-    return { ...row, revision: revision + 1, layout: { ...layout, definition } }
+    this.#rows.replace(base, { ...row, revision: revision + 1, layout: { ...layout, definition } })
   }
 
-  #store(base: string, row: LayoutRow | undefined): void {
-    const before = this.#rows.get(base)
-    if (row === undefined) this.#rows.delete(base)
-    else {
-      this.#rows.set(base, row)
-      this.channel.announce(JSON.stringify([base, row]), 1)
-    }
-    if (before !== undefined) this.channel.announce(JSON.stringify([base, before]), 0)
+  #announce(base: string, row: LayoutRow | undefined, value: 0 | 1): void {
+    if (row?.layout) this.channel.announce(JSON.stringify([base, row]), value)
   }
 }
 

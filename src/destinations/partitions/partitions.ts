@@ -13,7 +13,7 @@ import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
 import { PartitionRoute } from './routes.ts'
 
-type PartitionParts = DeletionParts & Pick<BrokerServices, 'host' | 'limits'>
+type PartitionParts = DeletionParts & Pick<BrokerServices, 'host' | 'limits' | 'replicatedTables'>
 
 /** Also the time in which all nodes learn of new partitions, before these get keys. */
 const reviewMs = 500

@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
+import { alone } from '../../../src/cluster/alone.ts'
 import { type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { type Layout, Layouts } from '../../../src/destinations/partitions/layouts.ts'
+import { ReplicatedTables } from '../../../src/replicated-tables/tables.ts'
+import { MemoryStore } from '../../../src/store/memory-store.ts'
 
 const layout: Layout = { definition: { ...streamDefaults, partitions: 2 }, origin: 'api', count: 2, active: 2 }
 
@@ -14,7 +17,7 @@ function node() {
   }
   const parts = {
     clock: { wall: () => (wallMs += 86_400_000) },
-    store: { table: () => new Map() },
+    replicatedTables: new ReplicatedTables(new MemoryStore(), alone, { wall: () => 0 }),
     cluster: { ready: true, channel },
   }
   const layouts = new Layouts(parts as never, () => {})
