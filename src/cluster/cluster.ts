@@ -51,7 +51,6 @@ import { OwnIncarnation } from './incarnation.ts'
 import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
 import { Membership } from './membership/membership.ts'
-import { oldestRelease } from './oldest-release.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { Readiness } from './readiness.ts'
@@ -148,7 +147,6 @@ export class ClusterNode implements Cluster {
         this.#channels.beforeLinked(other)
       },
       wire: wireVersions,
-      releaseCheck: oldestRelease,
       modules: this.#modules,
     })
     const { clock, random, log } = host

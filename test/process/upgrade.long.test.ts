@@ -1,62 +1,55 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import { oldestRelease } from '../../src/cluster/oldest-release.ts'
+import { releaseRefusal } from '../../src/cluster/transport/wire.ts'
 import { format } from '../../src/store/index/format.ts'
-import { passwordLine } from '../node/kit.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
 import { Load } from '../support/load.ts'
 import { main, root, run, temporary } from '../support/program.ts'
 
-/** With their store formats. */
-const releases = [
-  ['5f7f5628', 6],
-  ['850faa32', 8],
-] as const
-const tooOld = 'b4cd3568'
+/** 0.4.0, which writes store format 8. */
+const previousRelease = '850faa32'
+/** 0.3.0 sends the same hello as 0.4.0. Older releases are refused for their wire version alone. */
+const tooOld = '9159d7b1'
 /** A shallow clone or an archive does not have them. */
 const hasReleases = spawnSync('git', ['cat-file', '-e', `${tooOld}^{commit}`], { cwd: root }).status === 0
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasReleases).each(releases)(
-  'a rolling upgrade from %s under load loses nothing',
-  { timeout: 600_000 },
-  async (release, oldFormat) => {
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(release) }
-    const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
-    const { nodes } = cluster
-    // The clients of each queue and stream are on another node.
-    const states = nodes.map((node, at) => new NodeState(node, nodes[(at + 1) % nodes.length]!))
-    await Promise.all(states.map((state) => state.create()))
-    const load = await Load.start(nodes)
-    onTestFinished(() => load.kill())
-    const publishing = states.map((state) => state.publishUntilStopped())
-    const progress = () => Promise.all([load.untilAcknowledged(100), ...states.map((state) => state.untilRounds(3))])
+test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing', { timeout: 600_000 }, async () => {
+  const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
+  const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
+  const { nodes } = cluster
+  // The clients of each queue and stream are on another node.
+  const states = nodes.map((node, at) => new NodeState(node, nodes[(at + 1) % nodes.length]!))
+  await Promise.all(states.map((state) => state.create()))
+  const load = await Load.start(nodes)
+  onTestFinished(() => load.kill())
+  const publishing = states.map((state) => state.publishUntilStopped())
+  const progress = () => Promise.all([load.untilAcknowledged(100), ...states.map((state) => state.untilRounds(3))])
 
+  await progress()
+  for (const node of nodes) {
+    expect(formatOf(node)).toBe(8)
+    await (node.name === 'b' ? node.kill() : node.stop())
+    await load.untilAcknowledged(50)
+    node.main = main
+    await node.start()
+    await cluster.untilConnected()
     await progress()
-    for (const node of nodes) {
-      expect(formatOf(node)).toBe(oldFormat)
-      await (node.name === 'b' ? node.kill() : node.stop())
-      await load.untilAcknowledged(50)
-      node.main = main
-      await node.start()
-      await cluster.untilConnected()
-      await progress()
-      expect(formatOf(node)).toBe(format)
-    }
+    expect(formatOf(node)).toBe(format)
+  }
 
-    for (const state of states) state.isStopped = true
-    await Promise.all(publishing)
-    expect(await load.findErrors()).toEqual([])
-    await Promise.all(states.map((state) => state.expectWhole()))
-  },
-)
+  for (const state of states) state.isStopped = true
+  await Promise.all(publishing)
+  expect(await load.findErrors()).toEqual([])
+  await Promise.all(states.map((state) => state.expectWhole()))
+})
 
-test.skipIf(!hasReleases)(`a node of ${tooOld} is refused, and joins with its data after its upgrade`, async () => {
+test.skipIf(!hasReleases)('a node of 0.3.0 is refused, and joins with its data after its upgrade', async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
   const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
   const [a, b] = [cluster.node('a'), cluster.node('b')]
@@ -74,52 +67,13 @@ test.skipIf(!hasReleases)(`a node of ${tooOld} is refused, and joins with its da
 
   await upgrade(a)
   for (const { program } of [a, b])
-    await expect.poll(() => program.out.text + program.err.text, patient).toContain(oldestRelease.refusal('b'))
+    await expect.poll(() => program.out.text + program.err.text, patient).toContain(releaseRefusal('b'))
   expect((await a.status()).nodes.filter(({ version }) => version > 0)).toMatchObject([{ node: 'a' }])
 
   await upgrade(b)
   await cluster.untilConnected()
   await state.expectWhole()
 })
-
-test.skipIf(!hasReleases)(
-  'a new user of a file inherits no session on a node of 5f7f5628',
-  { timeout: 300_000 },
-  async () => {
-    const folder = temporary()
-    const [config, passwords] = [join(folder, 'godwit.yaml'), join(folder, 'passwd')]
-    const write = (users: readonly string[]) =>
-      writeFileSync(passwords, users.map((user) => passwordLine(user, 'x')).join(''), { mode: 0o600 })
-    // As a pattern, the first name would match the second.
-    const users = ['l*', 'lamp']
-    write(users)
-    writeFileSync(config, JSON.stringify({ auth: { mosquitto: { password_file: passwords } } }))
-    const place = { host: '127.0.0.1', commandPrefix: [] }
-    const old = { ...place, main: await buildRelease('5f7f5628') }
-    const cluster = await Cluster.start(['old', 'new'], (name) => (name === 'old' ? old : place), ['--config', config])
-    const reload = async (names: readonly string[]) => {
-      write(names)
-      for (const node of cluster.nodes) await node.ask('/v1/config/reload', 'POST', {})
-    }
-    const isResumed = async (node: string, username: string): Promise<boolean> => {
-      const client = connect(cluster.node(node).url, { clientId: username, username, password: 'x', clean: false })
-      onTestFinished(() => void client.end(true))
-      const isPresent = await new Promise<boolean>((resolve) =>
-        client.once('connect', ({ sessionPresent }) => resolve(sessionPresent)),
-      )
-      await client.endAsync()
-      return isPresent
-    }
-    for (const user of users) expect(await isResumed('old', user)).toBe(false)
-
-    await reload(['lamp'])
-    await expect
-      .poll(() => cluster.node('old').ask('/v1/sessions'), { timeout: 10_000 })
-      .toMatchObject({ items: [{ user: 'lamp' }] })
-    await reload(users)
-    expect([await isResumed('old', 'l*'), await isResumed('new', 'lamp')]).toEqual([false, true])
-  },
-)
 
 /** Compiles the release from the history of the repository. @returns its `main.js` */
 async function buildRelease(release: string): Promise<string> {

@@ -1,11 +1,12 @@
 import type { ByteStream, StreamEvents } from '../../host.ts'
+import { ReleaseCheck } from '../../previous-release/release-check.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../../store/records/codec.ts'
 import type { DialTarget } from './dialer.ts'
 import { LinkFrameDecoder, type LinkFrameSink } from './frame-decoder.ts'
 import { type FramePagePool, LinkFrameEncoder } from './frame-encoder.ts'
 import { type Hello, maxHelloBytes, readHello } from './hello.ts'
 import type { NodeId } from './peers.ts'
-import { FrameType, WireError } from './wire.ts'
+import { FrameType, releaseRefusal, WireError } from './wire.ts'
 
 /** Why a link has ended. Some of these are sent to the peer: do not rename them. */
 export const linkEnds = [
@@ -32,16 +33,7 @@ export const linkEnds = [
 ] as const
 export type LinkEnd = (typeof linkEnds)[number]
 
-/** Tells supported releases from older ones that have the same wire version. */
-export interface ReleaseCheck {
-  readonly version: number
-  /** Whether only a supported release sends this frame. It must do so on each new link, without being asked. */
-  isProof(frame: Uint8Array): boolean
-  refusal(node: NodeId): string
-}
-
 export interface LinkOwner {
-  readonly releaseCheck: ReleaseCheck | undefined
   readonly pages: FramePagePool
   /** Our hello frame, and the window in it. */
   readonly hello: Uint8Array
@@ -65,8 +57,7 @@ export interface LinkOwner {
  *
  *   state      until
  *   hello      the hello of the peer was received and accepted
- *   welcomed   the peer has accepted ours
- *   checking   the peer has passed the `ReleaseCheck`, if its wire version needs one
+ *   welcomed   the peer has accepted ours, and has passed the `ReleaseCheck` if it needs one
  *   up         the link ends
  *   over
  *
@@ -74,7 +65,7 @@ export interface LinkOwner {
  * counted from the beginning of the link.
  */
 export class Link implements StreamEvents, LinkFrameSink {
-  state: 'hello' | 'welcomed' | 'checking' | 'up' | 'over' = 'hello'
+  state: 'hello' | 'welcomed' | 'up' | 'over' = 'hello'
   /** The hello of the peer; set when the state is not `hello`. */
   hello!: Hello
   version = 0
@@ -89,8 +80,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   readonly #stream: ByteStream
   readonly #decoder = new LinkFrameDecoder(maxHelloBytes)
   readonly #reader = new RecordReader()
-  /** Frames that have arrived in the state `checking`, so that no module sees those of a refused node. */
-  readonly #held: Uint8Array[] = []
+  #releaseCheck: ReleaseCheck | undefined = undefined
   #windowBytes = 0
   /** Bytes of publish frames to the peer: sent, and handled there. */
   #sentBytes = 0
@@ -156,8 +146,8 @@ export class Link implements StreamEvents, LinkFrameSink {
   frame(bytes: Uint8Array, start: number, end: number): boolean {
     const reader = this.#reader.over(bytes, start, end)
     if (this.state === 'up') this.#handle(reader.u8(), reader, end - start)
+    else if (this.#releaseCheck) this.#check(this.#releaseCheck, reader, bytes.subarray(start, end))
     else if (this.state === 'welcomed') this.#answered(reader)
-    else if (this.state === 'checking') this.#check(reader, Buffer.from(bytes.subarray(start, end)))
     else {
       this.hello = readHello(reader)
       this.#decoder.maxBytes = this.#owner.frameBytes
@@ -180,20 +170,21 @@ export class Link implements StreamEvents, LinkFrameSink {
     const type = reader.u8()
     if (type === FrameType.goodbye) return this.#goodbye(reader)
     if (type !== FrameType.welcome) throw new WireError(`a frame of type ${type} before welcome`)
-    if (this.version === this.#owner.releaseCheck?.version) this.state = 'checking'
-    else this.#up()
+    this.#releaseCheck = ReleaseCheck.begin(this)
+    if (this.#releaseCheck === undefined) this.#up()
   }
 
-  #check(reader: RecordReader, frame: Uint8Array): void {
+  #check(check: ReleaseCheck, reader: RecordReader, frame: Uint8Array): void {
     if (reader.u8() === FrameType.goodbye) return this.#goodbye(reader)
-    this.#held.push(frame)
-    if (this.#owner.releaseCheck?.isProof(frame)) this.#up()
+    if (!check.hold(frame)) return
+    this.#releaseCheck = undefined
+    this.#up()
+    for (const held of check.heldFrames) if (this.isOpen) this.frame(held, 0, held.length)
   }
 
   #up(): void {
     this.state = 'up'
     this.#owner.up(this)
-    for (const frame of this.#held.splice(0)) if (this.isOpen) this.frame(frame, 0, frame.length)
   }
 
   #goodbye(reader: RecordReader): void {
@@ -265,10 +256,9 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.#end(end, why, true)
   }
 
-  /** The link has not come up in time. A peer that has sent nothing after its welcome may only be slow. */
+  /** The link has not come up in time. */
   timeOut(): void {
-    const check = this.#owner.releaseCheck
-    if (check && this.#held.length > 0) this.refuse('refused', check.refusal(this.node))
+    if (this.#releaseCheck?.hasFailed) this.refuse('refused', releaseRefusal(this.node))
     else this.abort('timeout', 'no hello or welcome in time')
   }
 

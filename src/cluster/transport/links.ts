@@ -4,9 +4,9 @@ import type { ClusterOptions } from '../options.ts'
 import { Dialer, type DialTarget, type DialSettings } from './dialer.ts'
 import { FramePagePool } from './frame-encoder.ts'
 import { type Hello, writeHello } from './hello.ts'
-import { Link, type LinkEnd, linkEnds, type LinkOwner, type ReleaseCheck } from './link.ts'
+import { Link, type LinkEnd, linkEnds, type LinkOwner } from './link.ts'
 import type { NodeId, ClusterModule, Peers } from './peers.ts'
-import type { FrameType } from './wire.ts'
+import { type FrameType, releaseRefusal } from './wire.ts'
 
 export interface LinkLimits extends DialSettings {
   /** Longest frame that is accepted. */
@@ -45,7 +45,6 @@ export interface LinksOptions extends Pick<ClusterOptions, 'address' | 'clusterI
   /** A node refuses this start, because it knows one with this incarnation. */
   readonly superseded?: (incarnation: number) => void
   readonly wire: { readonly oldest: number; readonly newest: number }
-  readonly releaseCheck?: ReleaseCheck
   /** Read when a link comes up, so modules may be added after `Links` was created. */
   readonly modules: readonly ClusterModule[]
 }
@@ -79,7 +78,6 @@ export class Links implements Peers, LinkOwner {
   readonly hello: Uint8Array
   readonly creditBytes: number
   readonly frameBytes: number
-  readonly releaseCheck: ReleaseCheck | undefined
   /** Number of ended links by reason. */
   readonly endCounts = Object.fromEntries(linkEnds.map((end) => [end, 0])) as Record<LinkEnd, number>
   readonly #options: LinksOptions
@@ -114,7 +112,6 @@ export class Links implements Peers, LinkOwner {
     this.#clock = host.clock
     this.#log = host.log
     this.self = self
-    this.releaseCheck = options.releaseCheck
     this.creditBytes = creditBytes
     this.frameBytes = frameBytes
     this.hello = writeHello({ clusterId, ...wire, node: self, incarnation, address, creditBytes })
@@ -314,7 +311,7 @@ export class Links implements Peers, LinkOwner {
 
   /** Why the peer cannot belong to this cluster. */
   #refusalReason(hello: Hello, node: NodeId): string | undefined {
-    const { clusterId, wire, self, releaseCheck } = this.#options
+    const { clusterId, wire, self } = this.#options
     const { address, oldest, newest } = hello
     if (hello.clusterId !== clusterId) return `it is of cluster ${hello.clusterId}, and not of ${clusterId}`
     if (hello.node !== node) return `it calls itself ${hello.node}, and its certificate says ${node}`
@@ -324,9 +321,8 @@ export class Links implements Peers, LinkOwner {
     const isAnswering = linked !== undefined && linked.silentTicks * tickMs < this.#limits.silenceMs / 2
     if (isAnswering && linked.hello.address !== address && linked.hello.incarnation < hello.incarnation)
       return `another node, at ${linked.hello.address}, is called ${node}, too, and is running: each needs a name of its own`
-    if (releaseCheck && newest < releaseCheck.version) return releaseCheck.refusal(node)
-    if (oldest > wire.newest || newest < wire.oldest)
-      return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`
+    if (newest < wire.oldest) return releaseRefusal(node)
+    if (oldest > wire.newest) return `${node} speaks wire ${rangeText(hello)}, and ${self} speaks ${rangeText(wire)}`
     return undefined
   }
 

@@ -8,7 +8,18 @@
 // Frames of unknown types, and bytes after the known fields, are ignored. Newer versions use this to add frames and fields.
 
 /** Wire versions of this release. Two nodes use the newest version that both support; if there is none, they do not connect. */
-export const wireVersions = { oldest: 2, newest: 4 } as const
+export const wireVersions = { oldest: 3, newest: 4 } as const
+
+/** The oldest release that can be in a cluster with this one. */
+const oldestRelease = '0.4.0'
+
+/** Why a node of an older release is refused, and what the operator can do. */
+export function releaseRefusal(node: string): string {
+  return (
+    `${node} runs a release before ${oldestRelease}. Upgrade all nodes to ${oldestRelease} first, one at a time, ` +
+    'or stop all nodes and start them with the new release'
+  )
+}
 
 /** The high nibble selects the module that handles the frame (`ClusterModule.family`). */
 export const FrameType = {

@@ -1,7 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { ChannelKind } from '../../../src/cluster-port/channel.ts'
-import { oldestRelease } from '../../../src/cluster/oldest-release.ts'
-import { FrameType, wireVersions } from '../../../src/cluster/transport/wire.ts'
+import { FrameType, releaseRefusal, wireVersions } from '../../../src/cluster/transport/wire.ts'
 import { Node, VirtualNet } from './virtual-net.ts'
 
 function pair(seed: number, options: ConstructorParameters<typeof Node>[3] = {}) {
@@ -121,31 +119,19 @@ describe('a link', () => {
 describe('the release of a peer', () => {
   function connected(newest: number) {
     const net = new VirtualNet(9)
-    const a = new Node(net, 'a', 'a:1', { wire: wireVersions, releaseCheck: oldestRelease })
+    const a = new Node(net, 'a', 'a:1', { wire: wireVersions })
     const b = new Node(net, 'b', 'b:1', { wire: { oldest: 1, newest } })
     a.links.connect('b', 'b:1')
     net.run(100)
     return { net, a, b }
   }
 
-  test.each([1, 2])('is refused before 0.2.0, and no module sees it: wire version %i', (version) => {
+  test.each([1, 2])('is refused with wire version %i, and no module sees it', (version) => {
     const { net, a, b } = connected(version)
     b.send('a', 10)
     net.run(6000)
     expect([a.recorder.lines, a.recorder.runs]).toEqual([[], []])
-    expect(a.unexpectedWarnings).toEqual([oldestRelease.refusal('b')])
-  })
-
-  test('is accepted with the first frame of collections, and no earlier frame is lost', () => {
-    const { net, a, b } = connected(2)
-    b.send('a', 10)
-    b.send('a', 100_000)
-    b.links.begin('a', FrameType.channel)!.u8(ChannelKind.collections)
-    b.links.end()
-    b.send('a', 10)
-    net.run(10_000)
-    expect(a.recorder.runs).toMatchObject([{ numbers: [0, 1, 2] }])
-    expect([a.peers, a.unexpectedWarnings]).toEqual([['b'], []])
+    expect(a.unexpectedWarnings).toEqual([releaseRefusal('b')])
   })
 })
 
