@@ -23,6 +23,6 @@ export interface Holding {
   readonly kind: HoldingKind
   /** The address of a destination, or the node for which messages wait. */
   readonly name?: string | undefined
-  /** For a destination: its messages. Undefined: the release of the node does not report it. */
+  /** For a destination: its messages. Undefined: the node has not reported it. */
   readonly count: number | undefined
 }

@@ -184,7 +184,6 @@ export class ClusterNode implements Cluster {
       channel: this.channel,
       drainables: this.#drainables,
       forwarding: this.forwarding,
-      storedTables: tables,
       now: () => clock.now(),
       broker: () => this.broker,
     })

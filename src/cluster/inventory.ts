@@ -5,8 +5,6 @@ import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Session } from '../sessions/session.ts'
 import { Entry, isAlive } from '../store/port.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
-import { KeyKind } from './gossip/keys.ts'
-import { type ClusterTables, rowKey } from './tables.ts'
 import type { NodeId } from './transport/peers.ts'
 
 export interface InventoryParts {
@@ -15,7 +13,6 @@ export interface InventoryParts {
   readonly broker: () => Pick<BrokerSide, 'sessions' | 'stored'>
   readonly drainables: readonly Drainable[]
   readonly forwarding: Forwarding
-  readonly storedTables: ClusterTables
 }
 
 /** A holding, and the node that stores it. */
@@ -24,6 +21,11 @@ export interface StoredHolding extends Holding {
 }
 
 type SessionCounts = Record<'sessions' | 'session-messages' | 'shared-messages' | 'wills', number>
+
+/** What a node may have whose counts have never arrived here. */
+const unreported: Holding[] = (
+  ['sessions', 'session-messages', 'wills', 'delayed-messages', 'dead-letters', 'transactions'] as const
+).map((kind) => ({ kind, count: undefined }))
 
 const announceMs = 1000
 /** The work of a tick, in entries of queues. */
@@ -60,8 +62,7 @@ export class Inventory {
     const own = node === self ? this.#holdings(this.#countAllSessions(), true) : this.#waiting(true)
     const all = new Map([...this.#announced].map(([other, values]) => [other, Array.from(values, holdingOf)]))
     all.set(self, own)
-    if (this.#channel.members().some((member) => member.node === node && !member.hasFeature))
-      all.set(node, this.#ofEarlierRelease(node))
+    if (this.#channel.members().some((member) => member.node === node && !member.hasFeature)) all.set(node, unreported)
     const isForNode = ({ kind, name }: Holding): boolean => kind === 'waiting-messages' && name === node
     return [...all]
       .flatMap(([at, holdings]) => holdings.map((holding) => ({ ...holding, node: at })))
@@ -114,26 +115,6 @@ export class Inventory {
       const count = isExact ? queue.pending : queue.storing ? queue.messages : 0
       return count === 0 ? [] : [{ kind: 'waiting-messages', name: queue.node, count } as const]
     })
-  }
-
-  /** Its stored table has its sessions and the names of its destinations. */
-  #ofEarlierRelease(node: NodeId): Holding[] {
-    const prefix = rowKey(node, '')
-    const rows = [...this.#parts.storedTables.peerValues.keys()].filter((row) => row.startsWith(prefix))
-    const keys = rows.map((row) => row.slice(prefix.length))
-    const sessions = keys.filter((key) => key.startsWith(KeyKind.claim)).length
-    const destinations = keys.flatMap((key): Holding[] => {
-      const name = key.slice(2)
-      if (!key.startsWith(`${KeyKind.channel}${ChannelKind.queues}$`) || name.includes(' ')) return []
-      const kind = name.startsWith('$queue/') ? 'queue' : name.startsWith('$stream/') ? 'stream' : 'output-buffer'
-      return [{ kind, name, count: undefined }]
-    })
-    const unknown = ['session-messages', 'wills', 'delayed-messages', 'dead-letters', 'transactions'] as const
-    return [
-      { kind: 'sessions', count: sessions },
-      ...destinations,
-      ...unknown.map((kind) => ({ kind, count: undefined })),
-    ]
   }
 
   #announce(holdings: readonly Holding[], nowMs: number): void {

@@ -35,8 +35,7 @@ export interface SettingsDifference {
 const digestVersion = 1
 
 /**
- * Each node sends its settings to all others, on a new link and after a change. Nodes of earlier releases send none, and are
- * not compared.
+ * Each node sends its settings to all others, on a new link and after a change.
  *
  *   frame   version u8 · count varint · ( section · key · digest · effect u8 )…
  */

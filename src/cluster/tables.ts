@@ -72,7 +72,7 @@ export function storedPeers(store: Store): Iterable<NodeId> {
 
 const ownName = 'name\0'
 
-/** The node that has last used the store. Earlier releases have not recorded it. */
+/** The node that has last used the store. Undefined: no name is stored. */
 export function storedName(store: Store): { node: NodeId; clusterId: string } | undefined {
   const row = [...clusterTables(store).node.keys()].find((key) => key.startsWith(ownName))
   if (row === undefined) return undefined

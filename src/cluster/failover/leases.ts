@@ -12,8 +12,6 @@ const majorityMs = 10_000
 const renewMs = 500
 /** After a longer time between two ticks, what this node knows of the others is outdated. */
 const pauseMs = 1000
-/** The first wire version with leases. */
-const leaseVersion = 3
 
 interface LeaseParts {
   readonly clock: Clock
@@ -151,13 +149,9 @@ export class Leases implements ClusterModule {
   }
 
   #request(nowMs: number): void {
-    const { peers, membership } = this.#parts
     this.#isNeeded = false
     this.#requestedMs = nowMs
-    for (const node of peers.linked())
-      if (peers.version(node) >= leaseVersion) this.#send(node, FrameType.leaseRequest, nowMs)
-      // An earlier release answers only the probes of the membership.
-      else if (membership.state(node) === 'alive' && this.#isCurrent()) this.#of(node).heldSinceMs = nowMs
+    for (const node of this.#parts.peers.linked()) this.#send(node, FrameType.leaseRequest, nowMs)
   }
 
   #count(): void {

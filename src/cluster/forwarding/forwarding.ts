@@ -464,7 +464,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#subscriptions.full.forget(this.queueTo(node))
     this.queueTo(node).linkUp()
     this.#ownFull.linked(node)
-    // The answer contains the serial up to which everything was received. Earlier releases did not store it.
+    // The answer contains the serial up to which everything was received.
     if (receiver.lastSerial === 0) this.barrier(node, 'sent', () => {})
   }
 

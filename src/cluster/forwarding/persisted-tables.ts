@@ -100,7 +100,7 @@ export class PersistedTables {
     }
   }
 
-  /** Both numbers are 0 in a store of an earlier release. */
+  /** Both numbers are 0 if the store has no version of the table. */
   versionOf(node: NodeId): TableVersion {
     return this.#versions.get(node) ?? { incarnation: 0, version: 0 }
   }

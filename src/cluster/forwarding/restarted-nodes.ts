@@ -55,16 +55,15 @@ export class RestartedNodes {
     const before = this.#before.get(node)
     const table = gossip.replica(node)!
     const state = table.get(KeyKind.start)
-    if (before === undefined || table.incarnation < this.#startOf(node) || state === StartState.restoring) return
+    if (before === undefined || table.incarnation < this.#startOf(node) || state !== StartState.restored) return
     if (before.some((one) => one.mayDiffer())) return void this.#differing.add(node)
     const isAnnounced = (kind: ChannelKind, key: string): boolean => table.get(channelKey(kind, clientIdOf(key))) !== 0
     const lost = before.filter(
       ({ key }) => !isAnnounced(ChannelKind.queues, key) && !isAnnounced(ChannelKind.deletions, key),
     )
-    // The table of an earlier release does not tell whether more keys follow.
-    if (lost.length > 0 && state === StartState.restored) this.#keepFor(node, lost)
+    if (lost.length > 0) this.#keepFor(node, lost)
     const wasPaused = forwarding.findQueue(node)?.isPaused === true
-    if (wasPaused && state === StartState.restored) lostRelays.copyLost(node, table)
+    if (wasPaused) lostRelays.copyLost(node, table)
     this.forget(node)
     this.#compared.set(node, table.incarnation)
     if (wasPaused) forwarding.queueTo(node).pump()

@@ -49,8 +49,6 @@ export interface HandoverParts extends Pick<
 /** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
 export const progressTimeoutMs = 8000
 export const confirmTimeoutMs = 5000
-/** From this wire version on, nodes merge more than the queue, and announce the sessions that a clean start has ended. */
-export const mergeVersion = 3
 /** With a replica, a node that is missing at our start has returned or was taken over after this time. */
 const failoverMs = 90_000
 

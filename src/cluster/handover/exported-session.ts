@@ -5,7 +5,7 @@ import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
 import { ExportStatus } from './states.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
-import { type HandoverContext, mergeVersion } from './context.ts'
+import { type HandoverContext } from './context.ts'
 import { longQueueBytes } from './disk-room.ts'
 
 /** Limits of what was sent and not yet reported as received. */
@@ -54,8 +54,6 @@ export class ExportedSession {
   /** No entry is sent after so many bytes. Infinity: the queue does not wait for room. */
   #allowedBytes = Infinity
   #isPaused = false
-  /** The receiver does not continue the retained messages of the session, so they are sent as part of the queue. */
-  readonly #queuesRetained: boolean
   readonly #entries: EntryWriter
   readonly #context: HandoverContext
   /** `complete` was sent: the receiver may own the session from now on. */
@@ -75,7 +73,6 @@ export class ExportedSession {
     this.#entries = new EntryWriter(context.parts.peers.self)
     this.#next = session.outbox?.head ?? 0
     this.progressMs = context.now
-    this.#queuesRetained = isOffer || context.parts.peers.version(to) < mergeVersion
   }
 
   /** A long queue is sent only as far as the receiver reports room for it. */
@@ -133,11 +130,14 @@ export class ExportedSession {
       else if (!this.#send(this.#next)) return
       else this.#next++
     }
-    if (this.#queuesRetained && this.#queueRetained()) return
+    if (this.isOffer && this.#queueRetained()) return
     if (this.state.is('pastBarrier')) this.#complete()
   }
 
-  /** Adds some retained messages to the queue, and continues in the next turn. False if none were left. */
+  /**
+   * An offer has no snapshot, so the retained messages that the session still lacks travel in its queue. Adds some of them, and
+   * continues in the next turn. False if none were left.
+   */
   #queueRetained(): boolean {
     if (this.#isScheduled) return true
     const { broker, clock } = this.#context.parts
@@ -164,8 +164,6 @@ export class ExportedSession {
     writer.varint(this.id)
     writer.u8(this.unreachable.length > 0 ? 1 : 0)
     writer.list(this.unreachable, (node) => writer.text(node))
-    // Tells release 0.2.0 that `released` will follow.
-    writer.u8(1)
     this.#context.parts.peers.end()
     this.completedTo = this.#next
     this.#completed(this)

@@ -206,7 +206,6 @@ export class SessionExporter {
         this.#context.directSinceOf(session),
         duplicates.summaryOf(session),
         now,
-        this.#context.parts.peers.version(to),
       ),
     )
     const heldIds = this.#context.heldIds.of(session)

@@ -69,13 +69,13 @@ import { FrameType } from '../transport/wire.ts'
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
 
-/** From earlier releases, the progress of a merge has no list of nodes. */
+/** Only the progress of a merge says for how much there is room. */
 function readProgress(reader: RecordReader): ExportProgress {
   return {
     entries: reader.varint(),
     bytes: reader.varint(),
     confirmed: reader.u8() === 1,
-    uninformed: reader.left > 0 ? reader.list(() => reader.text()) : [],
+    uninformed: reader.list(() => reader.text()),
     roomBytes: reader.left > 0 ? reader.varint() : Infinity,
   }
 }

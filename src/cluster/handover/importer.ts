@@ -4,7 +4,7 @@ import { Entry, type RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { ImportedSession } from './imported-session.ts'
 import type { SessionClaim } from './claims.ts'
-import { longQueueBytes, roomForQueues } from './disk-room.ts'
+import { roomForQueues } from './disk-room.ts'
 import { emptyMessage, readEntry } from './entry-frame.ts'
 import type { SessionSnapshot, ReceivedSummary } from './snapshot-frame.ts'
 import {
@@ -29,8 +29,6 @@ import { FrameType } from '../transport/wire.ts'
 
 /** An import waits for about six commits, one after the other. Imports that run at the same time share them. */
 const maxImports = 512
-/** The size of a queue that was not announced is estimated when it has taken this part of the free disk space. */
-const sampleOfRoom = 0.1
 
 interface PendingImport {
   readonly state: ImportStatus
@@ -46,10 +44,8 @@ interface PendingImport {
   /** Set from the state `adopted` on. */
   session: Session | undefined
   heldIds: readonly HeldId[]
-  /** As in the snapshot, or estimated. */
+  /** As in the snapshot. */
   queueBytes: number
-  /** Set if the snapshot has no size: the end of the queue, and the free disk space at that time. */
-  unannounced?: { readonly queueNext: number; readonly spareBytes: number }
   /** The client waits for `released`. */
   awaitsRelease: boolean
   /** The nodes that were asked to confirm the new subscriptions. */
@@ -178,8 +174,6 @@ export class SessionImporter {
     if (snapshot.queueBytes > 0 && !this.#hasDiskSpace()) return this.#refuseForSpace(pending)
     const { store, broker, topics } = this.#context.parts
     if (store.stalled && snapshot.expirySeconds > 0) return this.#refuseForSpace(pending)
-    if (snapshot.queueBytes === 0)
-      pending.unannounced = { queueNext: snapshot.queueNext, spareBytes: store.spareBytes ?? Infinity }
     const number = snapshot.expirySeconds > 0 ? store.newSessionNumber() : 0
     const imported = new ImportedSession(pending.clientId, snapshot, number, this.#context.parts)
     pending.imported = imported
@@ -230,21 +224,6 @@ export class SessionImporter {
     const entry = readEntry(reader, peers.self, topics, this.#context.now)
     pending.imported!.add(entry)
     pending.progress.received(entry.message)
-    if (!this.#restFits(pending, entry.seq)) this.#refuseForSpace(pending)
-  }
-
-  /** Earlier releases do not announce the size of a queue, so it is estimated from the entries up to `seq`. */
-  #restFits(pending: PendingImport, seq: number): boolean {
-    const { unannounced, progress } = pending
-    if (unannounced === undefined || progress.bytes < longQueueBytes) return true
-    const spareBytes = this.#context.parts.store.spareBytes ?? Infinity
-    // The free space is not measured after each record, and other imports use it, too.
-    const leftBytes = Math.min(spareBytes, unannounced.spareBytes - progress.bytes)
-    // A few large messages at the start say little about the rest.
-    if (leftBytes >= unannounced.spareBytes * (1 - sampleOfRoom)) return true
-    const restBytes = (Math.max(0, unannounced.queueNext - seq - 1) * progress.bytes) / progress.entries
-    pending.queueBytes = progress.bytes + restBytes
-    return restBytes <= leftBytes - unannounced.spareBytes * (1 - roomForQueues) && this.#hasDiskSpace()
   }
 
   /** @param unreachable nodes that the owner could not reach: their messages may still arrive there */

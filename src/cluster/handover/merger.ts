@@ -7,14 +7,7 @@ import type { SessionExporter } from './exporter.ts'
 import { Resumptions } from './resumptions.ts'
 import { readEntry, type TransferredEntry } from './entry-frame.ts'
 import { epochAbove, hasEnded, isLater, mayBeResumed } from './epochs.ts'
-import {
-  confirmTimeoutMs,
-  type HandoverContext,
-  HandoverRefusal,
-  mergeVersion,
-  progressTimeoutMs,
-  transferKey,
-} from './context.ts'
+import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { isUndecided, mayStillGet } from './late-recipients.ts'
 import { longQueueBytes, mergeRoomBytes } from './disk-room.ts'
@@ -41,8 +34,6 @@ interface OfferedSession {
   readonly progress: TransferProgress
   /** Set when the live nodes know the merged subscriptions: the other nodes. */
   uninformed?: readonly NodeId[]
-  /** What the last `progress` has reported as received. */
-  reported: Pick<TransferProgress, 'entries' | 'bytes'>
   /** The last `progress` has reported that there is no room. */
   isPaused: boolean
   wasPaused: boolean
@@ -120,7 +111,7 @@ export class SessionMerger {
   /** Deletes an older copy, ends the session, or offers it to the other session of the client. */
   #supersede(session: Session, node: NodeId, epoch: number): void {
     const { now, parts, sessions } = this.#context
-    const isOlderCopy = this.#isOlderCopy(session, node, epoch)
+    const isOlderCopy = this.#isOlderCopy(session, epoch)
     if (isOlderCopy && !this.#awaitsCommit(session, node)) return this.#exporter.onClaimed(session, node)
     const sinceMs = this.#superseded.get(session) ?? now
     this.#superseded.set(session, sinceMs)
@@ -129,11 +120,8 @@ export class SessionMerger {
     if (this.#context.isEnded(session.clientId, session.epoch)) return this.#applyEnd(session, node)
     sessions.closeFor(node, session)
     if (!this.#superseded.has(session)) return
-    if (hasEnded(epoch, session.epoch)) {
-      if (this.#isEarlierRelease(node)) return this.#exporter.end(session, node)
-      // The announcement of the end may be in a table that has not arrived yet.
-      if (now - sinceMs < delayMs || !parts.nodes.isCurrent(node)) return
-    }
+    // The announcement of the end may be in a table that has not arrived yet.
+    if (hasEnded(epoch, session.epoch) && (now - sinceMs < delayMs || !parts.nodes.isCurrent(node))) return
     this.#offer(session, node)
   }
 
@@ -173,15 +161,10 @@ export class SessionMerger {
   }
 
   /** The same birth is not enough: nodes that do not know each other can give it to different sessions. */
-  #isOlderCopy(session: Session, node: NodeId, epoch: number): boolean {
+  #isOlderCopy(session: Session, epoch: number): boolean {
     if (!isLater(epoch, session.epoch)) return false
     if (this.#exporter.wasExported(session)) return true
-    return mayBeResumed(epoch, session.epoch) && (this.#context.unused.has(session) || this.#isEarlierRelease(node))
-  }
-
-  #isEarlierRelease(node: NodeId): boolean {
-    const version = this.#context.parts.peers.version(node)
-    return version > 0 && version < mergeVersion
+    return mayBeResumed(epoch, session.epoch) && this.#context.unused.has(session)
   }
 
   /** The session keeps its subscriptions until the other one has them, and all its messages. */
@@ -193,10 +176,8 @@ export class SessionMerger {
       writeOfferedState(writer, session, this.#context),
     )
     this.#context.sessions.pauseTimers(session)
-    if (!this.#isEarlierRelease(node)) exported.awaitRoom()
+    exported.awaitRoom()
     this.#exporter.add(exported)
-    // It ignores the state, and so does not confirm it.
-    if (this.#isEarlierRelease(node) && exported.state.is('sending')) this.#exporter.startBarrier(exported, [])
   }
 
   // ── node with the newer session ────────────────────────────────────────────────────────────────────────────────
@@ -235,7 +216,6 @@ export class SessionMerger {
       isRelayed,
       epoch,
       progress,
-      reported: { entries: 0, bytes: 0 },
       isPaused: false,
       wasPaused: false,
     }
@@ -335,11 +315,9 @@ export class SessionMerger {
         'the merge of a session waits for disk space; the rest of its queue stays on the other node',
       )
     }
-    // An earlier release ignores the room, and stops when its window is full.
-    if (!offer.isPaused || !this.#isEarlierRelease(from) || bytes < longQueueBytes) offer.reported = { entries, bytes }
     this.#context.send(from, FrameType.progress, id, (writer) => {
-      writer.varint(offer.reported.entries)
-      writer.varint(offer.reported.bytes)
+      writer.varint(entries)
+      writer.varint(bytes)
       writer.u8(uninformed ? 1 : 0)
       writer.varint(uninformed?.length ?? 0)
       for (const node of uninformed ?? []) writer.text(node)
@@ -353,9 +331,6 @@ export class SessionMerger {
     if (!this.#isOpen(offer)) return this.#refuse(offer)
     this.remove(offer)
     counts.merged++
-    // For earlier releases, which lack `OfferedState.epochs`.
-    const claim = this.#context.claimsOf(session.clientId).find(({ node }) => node === from)
-    if (claim && !offer.isRelayed) this.#context.duplicates.inherit(session, claim.epoch)
     parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(session.clientId) === session) parts.claims.claim(session)
       this.#context.send(from, FrameType.committed, id, (writer) => writer.u8(1))

@@ -16,7 +16,7 @@ export interface OfferedState extends Pick<
   'subscriptions' | 'conditions' | 'expirySeconds' | 'endLeftMs'
 > {
   readonly heldIds: readonly HeldId[]
-  /** Its epoch, and those that it has inherited. Earlier releases send none. */
+  /** Its epoch, and those that it has inherited. */
   readonly epochs: readonly number[]
 }
 
@@ -40,7 +40,7 @@ export function readOfferedState(reader: RecordReader): OfferedState {
     expirySeconds: reader.f64(),
     endLeftMs: reader.f64(),
     heldIds: readHeldIds(reader),
-    epochs: reader.left > 0 ? reader.list(() => reader.f64()) : [],
+    epochs: reader.list(() => reader.f64()),
   }
 }
 

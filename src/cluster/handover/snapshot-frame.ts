@@ -6,7 +6,6 @@ import type { SessionHead } from '../../store/port.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { longQueueBytes } from './disk-room.ts'
-import { decodeRuns, encodeRuns } from './serial-set.ts'
 import type { NodeId } from '../transport/peers.ts'
 
 /** The serial of the last message of a node that was received. Each node numbers the messages that are published there. */
@@ -48,7 +47,7 @@ export interface SessionSnapshot
   readonly conditions: ReadonlyMap<string, Conditions>
   /** Undefined: no retained messages are left to send. */
   readonly feeds?: FeedProgress | undefined
-  /** The size of a long queue. 0: it is short, or the node is of an earlier release. */
+  /** The size of a long queue. 0: it is short. */
   readonly queueBytes: number
   /** QoS 2 packet ids that the client has sent and not released. */
   readonly incoming: readonly number[]
@@ -65,8 +64,8 @@ export interface SessionSnapshot
   readonly directSince: readonly LastReceived[]
 }
 
-/** The most single serials that a node of wire version 2 remembers for a session. */
-const maxSerials = 65_536
+/** A byte of the frame that has no meaning. */
+const unusedField = 0
 const noFeeds: FeedProgress = { positions: [], updated: [] }
 
 /** Due times are sent as the time left, since the clocks of two nodes differ. */
@@ -77,7 +76,6 @@ export function writeSessionSnapshot(
   directSince: Iterable<LastReceived>,
   received: ReceivedSummary,
   nowMs: number,
-  wireVersion: number,
 ): void {
   const { outbox, will } = session
   writeSubscriptions(writer, session)
@@ -89,14 +87,12 @@ export function writeSessionSnapshot(
   writer.f64(session.endDueMs - nowMs)
   writer.f64(session.willDueMs - nowMs)
   writer.u8(will ? 1 : 0)
-  if (will) writeWill(writer, will, wireVersion >= 3)
+  if (will) writeWill(writer, will, true)
   // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
   writeLastReceived(writer, [...receivedUpTo])
   writeLastReceived(writer, [...directSince])
-  writeSerials(writer, wireVersion >= 3 ? [] : received.runs)
+  writer.u8(unusedField)
   writeRanges(writer, received.ranges)
-  // Version 2 would take the empty text for the name of a listener.
-  if (wireVersion < 3) return session.authName === undefined ? undefined : writer.text(session.authName)
   writer.text(session.authName ?? '')
   writer.text(session.account ?? '')
   writeFeeds(writer, session.retainedProgress ?? noFeeds)
@@ -154,37 +150,6 @@ function readLastReceived(reader: RecordReader): LastReceived[] {
   return reader.list(() => [reader.text(), reader.varint()] as const)
 }
 
-/** The form of wire version 2: the highest serials of each node, sorted and written as differences. */
-function writeSerials(writer: RecordWriter, runs: readonly ReceivedRuns[]): void {
-  const all = new Map(runs.map(([node]): [NodeId, number[]] => [node, []]))
-  for (const [node, text] of runs.toReversed()) {
-    const serials = all.get(node)!
-    const bounds = serials.length < maxSerials ? decodeRuns(text) : []
-    for (let at = bounds.length - 2; at >= 0; at -= 2)
-      for (let serial = bounds[at + 1]!; serial >= bounds[at]! && serials.length < maxSerials; serial--)
-        serials.push(serial)
-  }
-  writer.varint(all.size)
-  for (const [node, serials] of all) {
-    writer.text(node)
-    writer.varint(serials.length)
-    let before = 0
-    for (const serial of serials.reverse()) {
-      writer.varint(serial - before)
-      before = serial
-    }
-  }
-}
-
-function readSerials(reader: RecordReader): ReceivedRuns[] {
-  return reader.list(() => {
-    const node = reader.text()
-    let before = 0
-    const serials = reader.list(() => (before += reader.varint()))
-    return [node, encodeRuns(serials.flatMap((serial) => [serial, serial]))] as const
-  })
-}
-
 function writeRanges(writer: RecordWriter, all: readonly SerialRange[]): void {
   writer.list(all, ([node, after, upTo]) => {
     writer.text(node)
@@ -199,7 +164,7 @@ function readRanges(reader: RecordReader): SerialRange[] {
 
 /** @throws CorruptRecordError */
 export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
-  const snapshot: SessionSnapshot = {
+  const head = {
     epoch: reader.varint(),
     expirySeconds: reader.f64(),
     username: reader.u8() === 1 ? reader.text() : undefined,
@@ -212,13 +177,17 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     will: reader.u8() === 1 ? readWill(reader) : undefined,
     receivedUpTo: readLastReceived(reader),
     directSince: readLastReceived(reader),
-    runs: readSerials(reader),
-    ranges: readRanges(reader),
-    authName: (reader.left > 0 && reader.text()) || undefined,
-    account: (reader.left > 0 && reader.text()) || undefined,
-    feeds: reader.left > 0 ? readFeeds(reader) : undefined,
-    queueBytes: reader.left > 0 ? reader.varint() : 0,
   }
-  const runs = reader.left > 0 ? reader.list(() => [reader.text(), reader.text()] as const) : []
-  return { ...snapshot, runs: [...snapshot.runs, ...runs], recordsDirect: reader.left > 0 && reader.u8() === 1 }
+  // `unusedField`
+  reader.u8()
+  return {
+    ...head,
+    ranges: readRanges(reader),
+    authName: reader.text() || undefined,
+    account: reader.text() || undefined,
+    feeds: readFeeds(reader),
+    queueBytes: reader.varint(),
+    runs: reader.list(() => [reader.text(), reader.text()] as const),
+    recordsDirect: reader.u8() === 1,
+  }
 }

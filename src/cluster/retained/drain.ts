@@ -19,8 +19,6 @@ interface RetainedTransfer {
   readonly fromBytes: number
   toBytes?: number
   result?: 'stored' | 'refused'
-  /** Without a receipt: the buckets that still differ, with a hash that the node had after the batch. */
-  unproven?: Map<number, number>
 }
 
 /**
@@ -43,7 +41,6 @@ export class RetainedDrain implements Drainable {
     if (this.#isEmpty) return
     for (const node of targets) {
       const flow = this.#parts.flows.get(node)
-      if (this.#transfers.get(node)?.unproven?.size) this.#parts.requestDigest(node)
       if (flow === undefined || this.#transfers.has(node)) continue
       this.#transfers.set(node, { fromBytes: flow.sentBytes })
       this.#parts.requestDigest(node)
@@ -63,8 +60,6 @@ export class RetainedDrain implements Drainable {
 
   describe(): string[] {
     const full = this.#withResult('refused').join(', ')
-    if (this.#targets.some((node) => this.#transfers.get(node)?.unproven?.size))
-      return [`retained messages that ${full} did not keep: check the limits and clocks`]
     return [full ? `retained messages, for which there is no room on ${full}` : 'retained messages']
   }
 
@@ -77,15 +72,12 @@ export class RetainedDrain implements Drainable {
     const { buckets, requestDigest } = this.#parts
     const transfer = this.#transfers.get(node)
     if (transfer === undefined || digest.wantsAnswer) return
-    if (transfer.result !== undefined && !transfer.unproven?.size) return
-    if (digest.durable && buckets.hasRoot(digest.root)) {
-      transfer.result = 'stored'
-      transfer.unproven?.clear()
-    } else if (transfer.toBytes !== undefined) {
+    if (transfer.result !== undefined) return
+    if (digest.durable && buckets.hasRoot(digest.root)) transfer.result = 'stored'
+    else if (transfer.toBytes !== undefined) {
       const { receipt } = digest
       if (!digest.durable) requestDigest(node)
-      else if (receipt === undefined) this.#compareAgain(node, transfer, digest.buckets)
-      else if (receipt.handled >= transfer.toBytes)
+      else if (receipt && receipt.handled >= transfer.toBytes)
         transfer.result = receipt.refused > transfer.fromBytes ? 'refused' : 'stored'
     } else if (digest.buckets !== undefined)
       transfer.batch ??= flow.enqueue([...this.#differing(digest.buckets)], () => {
@@ -93,15 +85,6 @@ export class RetainedDrain implements Drainable {
         requestDigest(node)
       })
     else if (transfer.batch === undefined) requestDigest(node)
-  }
-
-  /** A node of 0.2.0 does not report what it has refused. A bucket that keeps changing there may never agree, so it is not awaited. */
-  #compareAgain(node: NodeId, transfer: RetainedTransfer, theirs: ArrayLike<number> | undefined): void {
-    if (theirs === undefined) return this.#parts.requestDigest(node)
-    transfer.unproven ??= new Map(Array.from({ length: bucketCount }, (_, bucket) => [bucket, theirs[2 * bucket]!]))
-    for (const [bucket, hash] of transfer.unproven)
-      if (this.#parts.buckets.agrees(bucket, theirs) || hash !== theirs[2 * bucket]) transfer.unproven.delete(bucket)
-    transfer.result = transfer.unproven.size > 0 ? 'refused' : 'stored'
   }
 
   get #isEmpty(): boolean {

@@ -33,7 +33,7 @@ export interface RetainedDigest {
   readonly topics: number
   readonly root: ArrayLike<number>
   readonly buckets: ArrayLike<number> | undefined
-  /** Undefined: the node has an earlier release. */
+  /** Undefined: the sender has no state for the link yet. */
   readonly receipt: LinkReceipt | undefined
 }
 

@@ -87,7 +87,7 @@ test('after a clean start, the client gets no messages of the ended session', ()
   cluster.audit()
 })
 
-test('an old node of an earlier release does not name the session of forwarded messages: all are delivered', () => {
+test('a relay that an older format has stored without its epoch delivers all messages', () => {
   const announceRelay = Reflect.get<SessionClaims, 'announceRelay'>(SessionClaims.prototype, 'announceRelay')
   const earlier = vi.spyOn(SessionClaims.prototype, 'announceRelay').mockImplementation(function (
     this: SessionClaims,

@@ -1,5 +1,5 @@
 // @run slow
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
 // What a session brings into a merge besides a short queue. Each case runs in both directions, so either session wins.
@@ -29,11 +29,6 @@ function collect(cluster: TestCluster, node: string, ms = 5000): string[] {
   cluster.run(ms)
   client.disconnect()
   return client.texts
-}
-
-/** The node takes the other one for an earlier release. */
-function seesVersion2(cluster: TestCluster, node: string): void {
-  vi.spyOn(cluster.node(node).links, 'version').mockReturnValue(2)
 }
 
 /** The client gets the first of 50 retained messages, and does not acknowledge it. */
@@ -70,14 +65,6 @@ describe.each(directions)('an unfinished delivery of retained messages on %s', (
     cluster.breakLinks('a', 'b')
     cluster.run(15_000)
     expect(collect(cluster, other)).toEqual(texts)
-  })
-
-  test('continues after a move to an earlier release', () => {
-    const cluster = new TestCluster(['a', 'b'], { limits: { queueMessages: 5 } })
-    const texts = beginRetained(cluster, one)
-    seesVersion2(cluster, one)
-    expect(collect(cluster, other)).toEqual(texts)
-    cluster.audit()
   })
 })
 
@@ -151,16 +138,15 @@ describe('a queue that is larger than the disk of the other node', () => {
     expect([other.texts, cluster.machine('b').store.full]).toEqual([['served'], false])
   }
 
-  test.each([3, 2])('is merged as fast as the client makes room, from wire version %i', (version) => {
+  test('is merged as fast as the client makes room', () => {
     const cluster = replaced(texts, false)
-    cluster.machine('b').disk.capacity = version === 3 ? capacity : 1.5 * capacity
-    if (version === 2) for (const node of ['a', 'b']) seesVersion2(cluster, node)
+    cluster.machine('b').disk.capacity = capacity
     heal(cluster)
     cluster.run(15_000)
     expectServed(cluster)
     const refused = cluster.dial('a', 's', persistent)
     cluster.run(9000)
-    expect(refused.reason).toBe(version === 3 ? 0x97 : 0x88)
+    expect(refused.reason).toBe(0x97)
     expect(heads(collect(cluster, 'b', 60_000))).toEqual(heads(texts))
     expect(cluster.machine('a').broker.sessions.get('s')).toBeUndefined()
     cluster.audit()
@@ -169,12 +155,11 @@ describe('a queue that is larger than the disk of the other node', () => {
   test.each([
     [capacity, 0x97, 'a'],
     [3 * capacity, 0, 'b'],
-  ])('moves from an earlier release only if there is room: %i bytes', (bytes, reason, home) => {
+  ])('moves only if there is room: %i bytes', (bytes, reason, home) => {
     const cluster = new TestCluster(['a', 'b'])
     cluster.machine('b').disk.capacity = bytes
     cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('a', 'p'), 't', texts)
-    seesVersion2(cluster, 'a')
     for (let attempt = 0; attempt < 3; attempt++) {
       const client = cluster.dial('b', 's', { ...persistent, acks: false })
       cluster.run(3000)

@@ -73,16 +73,3 @@ test.each([
     cluster.crash('a')
   }
 })
-
-test.each([1, 3])('a drain to a node that sends no receipts needs room there (limit %i)', (retainedMessages) => {
-  const cluster = new TestCluster(['a', 'b'])
-  const { retained } = cluster.node('a')
-  const own = retained.drain()
-  const digest = own.digest.bind(own)
-  own.digest = (node, flow, received) => digest(node, flow, { ...received, receipt: undefined })
-  retained.drain = () => own
-  Object.assign(cluster.machine('b').broker.parts.limits, { retainedMessages })
-  retain(cluster, 'a', ['t', ...numbered(2)], 'x')
-  const client = cluster.client('b', 'b')
-  expect(drain(cluster, () => client.publish('t', 'x', 0, { retain: true })).done).toBe(retainedMessages === 3)
-})
