@@ -2,7 +2,6 @@ import { changeBridgeId, topicChange } from '../routing/bridge-id.ts'
 import { copyInto, varintLength, writeVarint } from '../message/bytes.ts'
 import { producerOffsetProperty } from '../message/producer-offset.ts'
 import type { Message } from '../message/message.ts'
-import { isOutdated, isUnretained } from '../message/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../message/topic.ts'
 import { type OutputRecord, RecordError } from '../expressions/record.ts'
 import type { Batch, Position, SendResult } from '../outputs/sink.ts'
@@ -118,7 +117,7 @@ export class BridgeBatch implements Batch {
     if (topic === undefined)
       throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
     const { properties, source, payloadStart: from, payloadEnd: to, expiresAtMs } = message
-    const retain = message.retain && !isOutdated(message.sender)
+    const retain = message.retain && !message.origin.isOutdated
     if (retain && !this.context.onRetained(message)) return
     const start = this.#used
     const markStart = start + (properties?.length ?? 0)
@@ -145,7 +144,7 @@ export class BridgeBatch implements Batch {
       localTopic: message.topic.name,
       qos,
       retain,
-      isUnretained: retain && isUnretained(message.sender),
+      isUnretained: retain && message.origin.isUnretained,
       expiresAtMs,
       start,
       payloadStart,

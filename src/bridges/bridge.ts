@@ -1,7 +1,6 @@
 import type { Broker } from '../broker/broker.ts'
 import type { Host } from '../host.ts'
 import { Message } from '../message/message.ts'
-import { senderNote } from '../message/sender-note.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 import type { SinkContext } from '../outputs/definition.ts'
 import type { Batch, OpenResult, Sink } from '../outputs/sink.ts'
@@ -19,6 +18,7 @@ import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
 import { noteStateTopic } from './state-topics.ts'
 import { MqttError } from '../message/reason.ts'
+import { noOrigin } from '../message/origin.ts'
 
 const tickMs = 50
 const toItself = 'the bridge is connected to its own broker; check the host and port of its URL'
@@ -206,7 +206,7 @@ export class Bridge implements Sink {
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, Buffer.from(state))
     // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
     const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)
-    if (state === '0' || isSentDirectly) message.sender = senderNote(this.#settings.name, '', '')
+    if (state === '0' || isSentDirectly) message.origin = { ...noOrigin, output: this.#settings.name }
     if (!(this.#broker.publishing.submit('bridge', message) instanceof MqttError)) this.#state = state
   }
 }

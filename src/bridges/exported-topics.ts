@@ -1,7 +1,7 @@
 import { Message } from '../message/message.ts'
-import { isUnretained } from '../message/sender-note.ts'
 import { bridgeIdOf, retainedCopyId } from '../routing/bridge-id.ts'
 import type { TopicFilter } from '../message/topic.ts'
+import { noOrigin } from '../message/origin.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { SinkContext } from '../outputs/definition.ts'
 import type { OutgoingMessage } from './batch.ts'
@@ -87,10 +87,10 @@ export class ExportedTopics {
 
   /** The buffer has a retained message. False: it is a deletion of the review, which a message before it has made obsolete. */
   read(message: Message): boolean {
-    const { topic, sender, payloadLength, expiresAtMs } = message
-    const isOfReview = payloadLength === 0 && sender === undefined && bridgeIdOf(message) === retainedCopyId
+    const { topic, origin, payloadLength, expiresAtMs } = message
+    const isOfReview = payloadLength === 0 && origin === noOrigin && bridgeIdOf(message) === retainedCopyId
     if (isOfReview && this.#isTracked(topic.name)) return this.#topics.has(topic.name)
-    if (isUnretained(sender) && expiresAtMs > this.#parts.now()) this.#remove(topic.name)
+    if (origin.isUnretained && expiresAtMs > this.#parts.now()) this.#remove(topic.name)
     else this.#add(topic.name)
     return true
   }

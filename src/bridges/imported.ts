@@ -1,6 +1,6 @@
 import { bridgeIdOf, retainedCopyId, retainOnlyId, withBridgeId } from '../routing/bridge-id.ts'
 import { Message } from '../message/message.ts'
-import { senderNote } from '../message/sender-note.ts'
+import { noOrigin, type Origin } from '../message/origin.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { PeerSession } from '../connections/peer.ts'
@@ -27,7 +27,7 @@ export class ImportedMessages {
   /** Stands for a session. */
   readonly #publisher: { readonly clientId: string; readonly connection: object }
   /** Keeps the messages out of the buffer of this bridge. */
-  readonly #sender: string
+  readonly #origin: Origin
 
   constructor(name: string, mark: LoopMark, broker: Broker) {
     const clientId = bridgeClientId(name)
@@ -35,7 +35,7 @@ export class ImportedMessages {
     this.#broker = broker
     this.#mark = mark
     this.#publisher = { clientId, connection: { hold: () => this.holds++, release } }
-    this.#sender = senderNote(name, clientId, '')
+    this.#origin = { ...noOrigin, output: name, client: clientId }
     broker.parts.mesh.addPublisher(this.#publisher)
   }
 
@@ -60,7 +60,7 @@ export class ImportedMessages {
       expiresAtMs,
       publisher,
     )
-    message.sender = this.#sender
+    message.origin = this.#origin
     return message
   }
 

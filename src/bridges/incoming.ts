@@ -14,8 +14,8 @@ import {
 } from '../message/properties.ts'
 import { ByteReader, malformed } from '../message/reader.ts'
 import { allowedReason, MqttError, publishReasons, Reason } from '../message/reason.ts'
-import { senderNote } from '../message/sender-note.ts'
 import { maxTopicBytes, type QoS, type Topic } from '../message/topic.ts'
+import { noOrigin } from '../message/origin.ts'
 import { invalidTopic } from '../publish/admission/address.ts'
 import { bridgeClientId } from '../outputs/definition.ts'
 import type { OutputState } from '../outputs/states.ts'
@@ -332,7 +332,7 @@ export class BridgeIncoming {
     // A retained message comes again with each connection.
     if (isCopy && memory.tooLarge.get(message.topic.name) === sum) return error
     if (message.retain) memory.tooLarge.set(message.topic.name, sum)
-    message.sender = senderNote('', bridgeClientId(name), '')
+    message.origin = { ...noOrigin, client: bridgeClientId(name) }
     this.#broker.parts.births.withheld(undefined, message.topic)
     this.#broker.parts.deadLetters.add(loss, bufferAddress(name), message, 1, `an incoming message: ${why}`)
     return error

@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import { Message } from '../message/message.ts'
 import { MqttError } from '../message/reason.ts'
-import { senderNote } from '../message/sender-note.ts'
+import { noOrigin } from '../message/origin.ts'
 import type { LoadedOutput } from '../outputs/definition.ts'
 import type { OutputState, OutputStates } from '../outputs/states.ts'
 import { BridgeKey } from './state.ts'
@@ -63,7 +63,7 @@ export class StateTopics {
     if (this.#used.has(topic) || payload === undefined || !/^[01]$/.test(Buffer.from(payload).toString())) return true
     const message = new Message(parts.topics.named(topic), 1, true, Buffer.alloc(0))
     // The buffer of a removed bridge must not get it as an unsent message.
-    message.sender = senderNote(name, '', '')
+    message.origin = { ...noOrigin, output: name }
     return !(publishing.submit('bridge', message) instanceof MqttError)
   }
 }

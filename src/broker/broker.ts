@@ -213,11 +213,11 @@ export class Broker implements BrokerSide {
   }
 
   deliverForwarded(forwardedMessage: ForwardedMessage, unserved: (group: string) => void): Lsn {
-    const { topic, origin } = forwardedMessage.message
+    const { topic, firstNode } = forwardedMessage.message
     const { activity } = this.parts
     // The node of the publisher counts the message. This one lists the topic for its subscribers.
     if (activity.active) activity.list(topic.name, true)
-    if (origin !== undefined) this.forwardedFrom?.set(origin, (this.forwardedFrom.get(origin) ?? 0) + 1)
+    if (firstNode !== undefined) this.forwardedFrom?.set(firstNode, (this.forwardedFrom.get(firstNode) ?? 0) + 1)
     return this.publishing.router.deliverForwarded(forwardedMessage, unserved)
   }
 

@@ -170,7 +170,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const { self, earlyMessages } = this.#broker.destinations
     return absences
       .filter(({ filters, node, exists }) => !exists && node === self && takes(filters, message.topic))
-      .filter(({ address }) => !earlyMessages.keepersOf(address).includes(message.origin!))
+      .filter(({ address }) => !earlyMessages.keepersOf(address).includes(message.firstNode!))
       .map(({ address }) => this.#backlogOf(address))
       .map((backlog) => backlog.add(message))
       .includes(true)

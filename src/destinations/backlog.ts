@@ -1,5 +1,4 @@
 import { Message } from '../message/message.ts'
-import { markRetained } from '../message/sender-note.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession } from '../store/port.ts'
@@ -39,8 +38,8 @@ export class Backlog extends StoredMessages {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
     // The retained message was set when it was published.
     const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    copy.sender = message.retain ? markRetained(message.sender) : message.sender
-    copy.origin = message.origin
+    copy.origin = message.retain ? { ...message.origin, wasRetained: true } : message.origin
+    copy.firstNode = message.firstNode
     copy.serial = message.serial
     return copy
   }

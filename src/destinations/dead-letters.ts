@@ -2,11 +2,12 @@ import type { Clock } from '../host.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
 import { MqttError, orRefusal } from '../message/reason.ts'
-import { birthNoteOf, type FirstArrival, firstArrivalOf, noteAbout, parseSenderNote } from '../message/sender-note.ts'
 import { asPropertyText } from '../message/text.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { timeText } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../message/topic.ts'
+import { type FirstArrival, noOrigin, type Origin, originAbout, shareUserOf } from '../message/origin.ts'
+import { parseLetterNote } from '../older-formats/dead-letters.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'
@@ -46,21 +47,21 @@ export interface DeadLetter {
   readonly publisher?: { readonly client: string; readonly user: string } | undefined
   /** What a replay restores of such a message. Letters of earlier releases do not have it. */
   readonly birthNote?: string | undefined
-  readonly arrival?: FirstArrival | undefined
+  readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
 }
 
 /** What is stored with a letter, and not published. */
-export interface LetterNote {
+export interface LetterDetails {
   readonly owner: string
   /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
   readonly seconds: number | undefined
-  /** `Message.sender`, in the letter of an output. */
-  readonly sender?: string | undefined
+  /** That of the message, if an output has rejected it. Otherwise `noOrigin`. */
+  readonly origin: Origin
 }
 
-type OwnedLetter = readonly [letter: Message, owner: string, sender?: string | undefined]
+type OwnedLetter = readonly [letter: Message, owner: string]
 
 export interface DeadLetterContext extends StoredContext {
   readonly publish: (letter: Message) => void
@@ -128,7 +129,10 @@ export class DeadLetters extends StoredMessages {
 
   override restore(session: RecoveredSession): void {
     super.restore(session)
-    for (const seq of super.numbers()) this.#charge(seq, parseLetterNote(this.copyOf(seq, true)?.note).owner)
+    for (const seq of super.numbers()) {
+      const copy = this.copyOf(seq, true)
+      this.#charge(seq, copy === undefined ? anonymous : letterDetailsOf(copy).owner)
+    }
   }
 
   override remove(seq: number): boolean {
@@ -151,13 +155,13 @@ export class DeadLetters extends StoredMessages {
     if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
     const letter = this.#letter(loss, clientIdOf(key), message, undefined)
-    letter.sender = letterSender(owner, message)
     this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
     if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner])
     else this.#keep([letter, owner])
-    if (this.#unpublished.push(letter) === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
+    if (this.#unpublished.push(publishedLetter(letter, owner, message)) === 1)
+      this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
     if (this.#isTurnFull()) this.context.readsLost = false
     return true
@@ -198,10 +202,10 @@ export class DeadLetters extends StoredMessages {
     const letter = this.#letter(loss, source, message, failures, detail)
     const isRejected = detail !== undefined
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
-    letter.sender = letterSender(owner, message)
-    this.#keep([letter, owner, isRejected ? message.sender : undefined])
+    if (isRejected) letter.origin = message.origin
+    this.#keep([letter, owner])
     // A queue for `$dlq/#` would get its own dead letters without end.
-    if (!isDeadLetter(message.topic)) this.#context.publish(letter)
+    if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, owner, message))
   }
 
   /** Whether the letters of an output would be stored on disk without replacing others. */
@@ -212,16 +216,17 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** A message that an output has rejected uses the share of its publisher, so that it replaces no letter of another user. */
-  #ownerOfRejected(destination: string, { sender, topic: { tenantPrefix } }: Message): string {
-    const { shareUser: user } = parseSenderNote(sender)
+  #ownerOfRejected(destination: string, { origin, topic: { tenantPrefix } }: Message): string {
+    const user = shareUserOf(origin)
     if (user === '' || !this.#context.queues.quotas.verifiesUsers()) return this.ownerOfDestination(destination)
     return ownerOf(tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix), user)
   }
 
   /** Stores a dead letter of another node, without making room for it or publishing it. */
-  adopt(letter: Message, note: LetterNote): void {
+  adopt(letter: Message, { owner, seconds, origin }: LetterDetails): void {
+    letter.origin = origin
     letter.persistent = this.context.store.hasDisk
-    this.#append(letter, note)
+    this.#append(letter, owner, seconds)
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -234,11 +239,11 @@ export class DeadLetters extends StoredMessages {
 
   /** Reads a dead letter, from the disk if necessary. Undefined: it is gone or damaged. */
   letter(seq: number): DeadLetter | undefined {
-    const { message: stored, note } = this.copyOf(seq, true) ?? {}
-    if (stored === undefined) return undefined
-    const { sender } = parseLetterNote(note)
-    const { client, user } = parseSenderNote(sender)
-    const arrival = firstArrivalOf(sender)
+    const copy = this.copyOf(seq, true)
+    if (copy === undefined) return undefined
+    const stored = copy.message
+    const { origin } = letterDetailsOf(copy)
+    const { client, user, birth, firstArrival, wasRetained } = origin
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
     // A client that gets the message again learns how often it has failed.
@@ -258,8 +263,8 @@ export class DeadLetters extends StoredMessages {
       topic,
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
-      ...(sender !== undefined && { publisher: { client, user }, birthNote: birthNoteOf(sender) }),
-      ...(arrival && { arrival }),
+      ...(origin !== noOrigin && { publisher: { client, user }, birthNote: birth }),
+      ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }
@@ -269,7 +274,7 @@ export class DeadLetters extends StoredMessages {
     const { clock } = this.#context
     const copy = this.copyOf(seq, true)
     if (copy === undefined) return undefined
-    const { seconds } = parseLetterNote(copy.note)
+    const { seconds } = letterDetailsOf(copy)
     if (seconds === undefined) return (clock.wall() - Date.parse(this.letter(seq)!.at)) / 1000
     return Math.max(0, seconds - (copy.message.expiresAtMs - clock.now()) / 1000)
   }
@@ -302,7 +307,7 @@ export class DeadLetters extends StoredMessages {
     return topic instanceof MqttError ? topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`) : topic
   }
 
-  #keep([letter, owner, sender]: OwnedLetter): void {
+  #keep([letter, owner]: OwnedLetter): void {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
@@ -311,15 +316,15 @@ export class DeadLetters extends StoredMessages {
     // The limit was lowered.
     while (this.size >= this.countQuota.limit) this.#drop(this.head)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
-    letter.persistent = store.hasDisk && (!store.full || sender !== undefined)
-    this.#append(letter, { owner, seconds, sender })
+    letter.persistent = store.hasDisk && (!store.full || letter.origin !== noOrigin)
+    this.#append(letter, owner, seconds)
   }
 
-  #append(letter: Message, { owner, seconds, sender }: LetterNote): void {
+  #append(letter: Message, owner: string, seconds: number | undefined): void {
     const { store } = this.context
     const seq = this.next
-    const note = seconds === undefined ? owner : ['', seconds, owner, sender ?? []].flat().join('\0')
-    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), note))
+    const details = JSON.stringify({ owner, seconds })
+    if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
       this.#lastLsn = store.endMessage(letter)
     this.#charge(seq, owner)
   }
@@ -364,16 +369,19 @@ export class DeadLetters extends StoredMessages {
   }
 }
 
-/** @param note `OWNER`, or `NUL SECONDS NUL OWNER [NUL SENDER]` */
-export function parseLetterNote(note: string = anonymous): LetterNote {
-  if (!note.startsWith('\0')) return { owner: note, seconds: undefined }
-  const [, seconds, owner, ...sender] = note.split('\0')
-  return { owner: owner!, seconds: Number(seconds), ...(sender.length > 0 && { sender: sender.join('\0') }) }
+/** @param copy a result of `DeadLetters.copyOf`, here or on another node */
+export function letterDetailsOf({ message, note }: { message: Message; note: string | undefined }): LetterDetails {
+  if (note?.startsWith('{') !== true) return parseLetterNote(note)
+  const { owner, seconds } = JSON.parse(note) as Omit<LetterDetails, 'origin'>
+  return { owner, seconds, origin: message.origin }
 }
 
 /** In the buffer of an output, a letter counts for its owner. If that is no user, it counts as the lost message did. */
-function letterSender(owner: string, lost: Message): string | undefined {
-  return noteAbout(userOfOwner(owner) || parseSenderNote(lost.sender).shareUser)
+function publishedLetter(letter: Message, owner: string, lost: Message): Message {
+  const published = copyOf(letter, letter.topic, letter.properties, letter.expiresAtMs)
+  published.markKept()
+  published.origin = originAbout(userOfOwner(owner) || shareUserOf(lost.origin))
+  return published
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

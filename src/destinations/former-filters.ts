@@ -67,7 +67,7 @@ export class FormerFilters {
       const filter = formerMatch(hosted, message)
       if (filter === undefined || isSubscribed(hosted, message)) continue
       const source = this.sourceInUse(address) ?? hosted
-      if (source === hosted) this.#noteArrival(hosted, filter, message.origin!)
+      if (source === hosted) this.#noteArrival(hosted, filter, message.firstNode!)
       else if (isSubscribed(source, message) || formerMatch(source, message) !== undefined) continue
       if (hosted.deliver(message)) isRecorded = true
     }
@@ -115,8 +115,8 @@ export class FormerFilters {
   }
 }
 
-function formerMatch({ state }: HostedDestination, { origin, topic }: Message): string | undefined {
-  return state.formerFilters?.find(({ filter, done }) => !done.includes(origin!) && topicMatches(filter, topic.name))
+function formerMatch({ state }: HostedDestination, { firstNode, topic }: Message): string | undefined {
+  return state.formerFilters?.find(({ filter, done }) => !done.includes(firstNode!) && topicMatches(filter, topic.name))
     ?.filter
 }
 

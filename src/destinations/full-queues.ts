@@ -1,6 +1,6 @@
 import type { Message } from '../message/message.ts'
-import { parseSenderNote } from '../message/sender-note.ts'
 import { topicMatches } from '../message/topic.ts'
+import { noOrigin, type Origin, shareUserOf } from '../message/origin.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
 import { Reservations } from '../store/reservations.ts'
 import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
@@ -62,38 +62,35 @@ export class FullQueues {
     this.any = this.#queues.size + this.#shares.size > 0
   }
 
-  /**
-   * What is full and would get a message on this topic: the address of a queue, or a share of a buffer.
-   * @param sender as in `Message`
-   */
-  matching(topic: string, sender?: string, ignoresShares = false): string | undefined {
-    const address = addressIn(this.#queues, topic, sender)
-    return address !== undefined || ignoresShares ? address : this.#usedUpShare(topic, sender)
+  /** What is full and would get a message on this topic: the address of a queue, or a share of a buffer. */
+  matching(topic: string, origin = noOrigin, ignoresShares = false): string | undefined {
+    const address = addressIn(this.#queues, topic, origin)
+    return address !== undefined || ignoresShares ? address : this.#usedUpShare(topic, origin)
   }
 
-  /** Whether a buffer would refuse the message only for its user. It must have its `sender`. */
+  /** Whether a buffer would refuse the message only for its user. It must have its `origin`. */
   exceedsShare(message: Message): boolean {
-    if (this.#usedUpShare(message.topic.name, message.sender) !== undefined) return true
+    if (this.#usedUpShare(message.topic.name, message.origin) !== undefined) return true
     return (
       message.bytes > this.rooms.smallBytes && this.rooms.refusal(message, true, this.reservations.ahead) !== undefined
     )
   }
 
-  #usedUpShare(topic: string, sender: string | undefined): string | undefined {
+  #usedUpShare(topic: string, origin: Origin): string | undefined {
     if (this.#shares.size === 0) return undefined
-    const { shareUser: user } = parseSenderNote(sender)
+    const user = shareUserOf(origin)
     const shares = this.#shares.get(user)
-    const buffer = shares && addressIn(shares, topic, sender)
+    const buffer = shares && addressIn(shares, topic, origin)
     return buffer && `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
   }
 }
 
 /** An output does not get its own messages, and must not wait for its own buffer. */
-function addressIn(queues: Map<string, FullFilter>, topic: string, sender: string | undefined): string | undefined {
+function addressIn(queues: Map<string, FullFilter>, topic: string, origin: Origin): string | undefined {
   for (const { address, filter } of queues.values()) {
     const output = outputOfAddress(address)
     if (output === undefined && topic === topicOfAddress(address)) return address
-    if (topicMatches(filter, topic) && (output === undefined || output !== parseSenderNote(sender).output))
+    if (topicMatches(filter, topic) && (output === undefined || output !== origin.output))
       return partitionOfTopic(address) ?? address
   }
   return undefined

@@ -24,7 +24,6 @@ import {
 import type { Definition } from './definition.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
-import { isPartitioned } from '../message/sender-note.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { RecoveredSession } from '../store/port.ts'
@@ -255,7 +254,7 @@ export class HostedDestination extends InternalSubscriber {
   override deliver(message: Message): boolean {
     const { address } = this.destination
     const { earlyMessages } = this.#context
-    if (this.destination.ignores(message) || isPartitioned(message.sender, address)) return false
+    if (this.destination.ignores(message) || message.origin.partitioned.includes(address)) return false
     if (this.state.takesUnrouted && this.#context.parts.partitionRoutes.failsConditions(address, message)) return false
     if (this.#hasRival && isSentToOthers(message) && this.#context.directory.isTakenElsewhere(address)) return false
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
@@ -408,6 +407,6 @@ export class HostedDestination extends InternalSubscriber {
 }
 
 /** Whether this node forwards the message. Some topics that begin with `$` stay on their node. */
-function isSentToOthers({ origin, topic }: Message): boolean {
-  return origin === undefined && /^(?!\$)|^\$(queue|stream)\//.test(topic.name.slice(topic.tenantPrefix.length))
+function isSentToOthers({ firstNode, topic }: Message): boolean {
+  return firstNode === undefined && /^(?!\$)|^\$(queue|stream)\//.test(topic.name.slice(topic.tenantPrefix.length))
 }

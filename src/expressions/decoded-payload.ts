@@ -1,10 +1,10 @@
 import { isTombstone } from '../formats/kafka-record.ts'
 import type { Formats, PayloadFormat } from '../formats/formats.ts'
-import { birthNoteOf, deletionNote, streamNoteOf } from '../message/sender-note.ts'
 import type { Steps } from '../util/steps.ts'
 import type { Value } from './expression.ts'
 import { addWork, pauseIfDue } from './pausable.ts'
 import { type OutputRecord, RecordError } from './record.ts'
+import { deletesRetained } from '../message/origin.ts'
 
 const workPerStep = 10_000
 
@@ -24,14 +24,14 @@ export class DecodedPayload {
   }
 
   contentBytes({ message }: OutputRecord): number {
-    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), birthNoteOf(message.sender))
+    this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), message.origin.birth)
     return this.#contentBytes ?? message.payloadLength
   }
 
   /** It can pause. @throws RecordError */
   value({ message }: OutputRecord): Value {
     // A copy, because the result has views of it.
-    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), birthNoteOf(message.sender))
+    this.#steps ??= this.#format.decode(Buffer.from(message.payload()), message.origin.birth)
     while (this.#outcome === undefined) this.#step(this.#steps)
     if (this.#outcome instanceof RecordError) throw this.#outcome
     return this.#outcome
@@ -58,7 +58,7 @@ export function decodedPayload(
   formats: Formats | undefined,
   message: OutputRecord['message'],
 ): DecodedPayload | undefined {
-  const deletes = message.payloadLength === 0 && (streamNoteOf(message) === deletionNote || isTombstone(message))
+  const deletes = message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))
   const format = formats?.ofMessage(message.topic.name, deletes, message.payloadLength)
   return format && new DecodedPayload(format)
 }

@@ -1,7 +1,7 @@
 import { copyBytes, copyInto } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import type { QoS, Topic } from './topic.ts'
-import { birthNoteBytes } from './sender-note.ts'
+import { noOrigin, type Origin } from './origin.ts'
 
 /**
  * Estimated memory of a message in addition to its bytes. It counts for all byte limits, so that they also limit tiny
@@ -9,13 +9,12 @@ import { birthNoteBytes } from './sender-note.ts'
  */
 export const overheadBytes = 120
 
-class MessageOrigin {
+class RareFields {
   stamp: Stamp | undefined = undefined
-  origin: string | undefined = undefined
+  firstNode: string | undefined = undefined
   serial = 0
-  sender: string | undefined = undefined
-  owner: string | undefined = undefined
-  birthNoteBytes = 0
+  origin = noOrigin
+  birthBytes = 0
 }
 
 /**
@@ -35,7 +34,7 @@ export class Message {
   /** Whether the store keeps the message for persistent sessions. */
   persistent = false
   /** Fields that only a cluster, an output or a retained message needs. One more field in each message would make a single broker 1 % slower. */
-  #clusterData: MessageOrigin | undefined = undefined
+  #rare: RareFields | undefined = undefined
   #isOwnCopy = false
 
   // Without `declare`, each field would first be set to undefined. Two need that: V8 would allocate a number for `expiresAtMs`, and
@@ -79,50 +78,41 @@ export class Message {
 
   /** For changes of retained messages in a cluster. */
   get stamp(): Stamp | undefined {
-    return this.#clusterData?.stamp
+    return this.#rare?.stamp
   }
 
   set stamp(stamp: Stamp | undefined) {
-    if (stamp !== this.stamp) (this.#clusterData ??= new MessageOrigin()).stamp = stamp
+    if (stamp !== this.stamp) (this.#rare ??= new RareFields()).stamp = stamp
   }
 
   /** The node where the message was published, in a cluster; undefined: this node. */
-  get origin(): string | undefined {
-    return this.#clusterData?.origin
+  get firstNode(): string | undefined {
+    return this.#rare?.firstNode
   }
 
-  set origin(node: string | undefined) {
-    if (node !== this.origin) (this.#clusterData ??= new MessageOrigin()).origin = node
+  set firstNode(node: string | undefined) {
+    if (node !== this.firstNode) (this.#rare ??= new RareFields()).firstNode = node
   }
 
-  /** Sequence number of the message at its origin, in a cluster; 0: none. */
+  /** Sequence number of the message on its first node, in a cluster; 0: none. */
   get serial(): number {
-    return this.#clusterData === undefined ? 0 : this.#clusterData.serial
+    return this.#rare === undefined ? 0 : this.#rare.serial
   }
 
   set serial(serial: number) {
-    if (serial !== this.serial) (this.#clusterData ??= new MessageOrigin()).serial = serial
+    if (serial !== this.serial) (this.#rare ??= new RareFields()).serial = serial
   }
 
-  /** Who has published it, if an output may need that: a result of `senderNote`. */
-  get sender(): string | undefined {
-    return this.#clusterData?.sender
+  /** Who has published it, and what has happened to it since. It names a client only while the cluster has an output. */
+  get origin(): Origin {
+    return this.#rare === undefined ? noOrigin : this.#rare.origin
   }
 
-  set sender(sender: string | undefined) {
-    if (sender === this.sender) return
-    const data = (this.#clusterData ??= new MessageOrigin())
-    data.sender = sender
-    data.birthNoteBytes = birthNoteBytes(sender)
-  }
-
-  /** Whose share it uses as a retained message: a result of `ownerOf`. Undefined: that of anonymous clients. */
-  get owner(): string | undefined {
-    return this.#clusterData?.owner
-  }
-
-  set owner(owner: string | undefined) {
-    if (owner !== this.owner) (this.#clusterData ??= new MessageOrigin()).owner = owner
+  set origin(origin: Origin) {
+    if (origin === this.origin) return
+    const rare = (this.#rare ??= new RareFields())
+    rare.origin = origin
+    rare.birthBytes = origin.birth === undefined ? 0 : origin.birth.length
   }
 
   get payloadLength(): number {
@@ -132,8 +122,8 @@ export class Message {
   /** Memory that the message counts for limits. */
   get bytes(): number {
     // The names of Sparkplug metrics can be many times as large as the payload.
-    const noteBytes = this.#clusterData === undefined ? 0 : this.#clusterData.birthNoteBytes
-    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0) + noteBytes
+    const birthBytes = this.#rare === undefined ? 0 : this.#rare.birthBytes
+    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0) + birthBytes
   }
 
   /** Bytes of the topic, payload and properties. */

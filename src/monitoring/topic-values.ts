@@ -1,7 +1,7 @@
 import { asBuffer } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
 import type { QoS } from '../message/topic.ts'
-import { birthNoteOf, deletionNote, streamNoteOf } from '../message/sender-note.ts'
+import { deletesRetained } from '../message/origin.ts'
 
 /** A copy of a message for operators. Bytes are kept as Latin-1 text, which takes far less memory than a buffer. */
 export interface SeenValue {
@@ -14,7 +14,7 @@ export interface SeenValue {
   /** The first bytes of the payload; undefined: there was no room. */
   readonly start: string | undefined
   readonly properties: string | undefined
-  /** A result of `birthNoteOf`, if the whole payload is kept. */
+  /** `Origin.birth`, if the whole payload is kept. */
   readonly birthNote: string | undefined
   /** A session key. */
   readonly publisher: string | undefined
@@ -28,11 +28,11 @@ export function seenValue(message: Message, atMs: number, mostBytes: number, wit
   return {
     atMs,
     qos,
-    retain: message.retain || (bytes === 0 && streamNoteOf(message) === deletionNote),
+    retain: message.retain || deletesRetained(message),
     bytes,
     start: hasRoom ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,
-    birthNote: hasRoom && bytes <= mostBytes ? birthNoteOf(message.sender) : undefined,
+    birthNote: hasRoom && bytes <= mostBytes ? message.origin.birth : undefined,
     publisher: hasRoom ? (message.publisher as { readonly clientId: string } | undefined)?.clientId : undefined,
   }
 }

@@ -198,7 +198,7 @@ export class Tracing {
    * @param from undefined: the broker itself or another node
    */
   route<T>(message: Message, from: PeerSession | undefined, match: Match<LocalSubscriber>, route: () => T): T {
-    const { topic, qos, retain, payloadLength, origin } = message
+    const { topic, qos, retain, payloadLength, firstNode } = message
     const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
       if (recipients.length >= maxRecipients) break
@@ -220,7 +220,7 @@ export class Tracing {
     }
     add(from, {
       step: 'PUBLISH',
-      detail: `${payloadLength} bytes${retain ? ', retain' : ''}${origin === undefined ? '' : `, from node ${origin}`}`,
+      detail: `${payloadLength} bytes${retain ? ', retain' : ''}${firstNode === undefined ? '' : `, from node ${firstNode}`}`,
     })
     this.#routed = message
     const result = route()

@@ -32,7 +32,7 @@ export function isSuperseded(message: Message, retained: RetainedValues): boolea
 export function withoutRetain(message: Message): Message {
   const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
   const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
-  copy.sender = message.sender
+  copy.origin = message.origin
   return copy
 }
 

@@ -4,10 +4,10 @@ import { asBuffer } from '../message/bytes.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import { birthNoteOf, withBirthNote, parseSenderNote, senderNote } from '../message/sender-note.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { type QoS, type Topic, TopicTable } from '../message/topic.ts'
 import { userPropertyOf } from '../message/user-properties.ts'
+import { samePublisher, shareUserOf } from '../message/origin.ts'
 import { withoutBrokerProperties } from '../publish/admission/admission.ts'
 import { republishedBy } from '../publish/admission/origins.ts'
 import { sessionKey } from '../sessions/client-key.ts'
@@ -180,8 +180,8 @@ export class TopicSink implements Sink {
     try {
       const topic = this.#topics.named(this.#topicOf(record))
       // The deletion of a retained message has no fields to compute a payload from.
-      const isDeletion = retain && message.retain && message.payloadLength === 0
-      const computed = isDeletion ? undefined : this.#payloadOf(record)
+      const deletes = retain && message.retain && message.payloadLength === 0
+      const computed = deletes ? undefined : this.#payloadOf(record)
       const payload = Buffer.from(computed ?? message.payload())
       const properties = propertiesOf(message, [...trail, name].join(), computed !== undefined)
       const publisher = retain ? tenantPublisher(topic, this.#context.broker) : undefined
@@ -196,9 +196,10 @@ export class TopicSink implements Sink {
         message.expiresAtMs,
         publisher,
       )
-      copy.sender = senderNote(name, record.client, record.user, parseSenderNote(message.sender).shareUser)
-      const birthNote = computed === undefined ? birthNoteOf(message.sender) : undefined
-      if (birthNote !== undefined) copy.sender = withBirthNote(copy.sender, birthNote)
+      const origin = { ...samePublisher(message.origin), output: name }
+      const { birth, isDeletion } = message.origin
+      // These two describe the payload, so they do not apply to a computed one.
+      copy.origin = computed === undefined ? { ...origin, birth, isDeletion } : origin
       return copy
     } catch (error) {
       throw error instanceof MqttError
@@ -284,7 +285,7 @@ export class TopicSink implements Sink {
     const { clock } = this.#context.host
     const endMs = clock.now() + maxHoldMs
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)
-    source.shares.hold(parseSenderNote(message.sender).shareUser, lasts)
+    source.shares.hold(shareUserOf(message.origin), lasts)
     return publishing.submit('output', message, { ignoresShares: true })
   }
 

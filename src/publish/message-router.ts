@@ -4,7 +4,6 @@ import type { DeadLetters } from '../destinations/dead-letters.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
 import type { Senders } from '../destinations/output/senders.ts'
 import type { Message } from '../message/message.ts'
-import { allOutputs, markOutdated, markUnretained } from '../message/sender-note.ts'
 import { parseFilter, type Topic } from '../message/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
 import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-port/cluster-port.ts'
@@ -207,7 +206,7 @@ export class MessageRouter {
       partitionRoutes.any && message !== this.#partitioned ? partitionRoutes.targetsOf(message) : undefined
     if (targets !== undefined)
       return this.#routeWithPartitions(message, targets, publisher, packetId, durability, repeatedBy)
-    if (senders.isActive) senders.noteAll(message)
+    if (senders.isActive) senders.setOriginAndBirth(message)
     const account = ledger.topics.of(message.topic)
     const copiesBefore = ledger.copies
     account.published++
@@ -261,7 +260,7 @@ export class MessageRouter {
 
   /** True: the store's record of the message has begun and must be completed. */
   #deliver(message: Message, delivery: Delivery<LocalSubscriber>): boolean {
-    if (message.retain && message.sender?.[0] === allOutputs && !this.#parts.mesh.isForBridge(delivery)) return false
+    if (message.retain && message.origin.isRetainOnly && !this.#parts.mesh.isForBridge(delivery)) return false
     return delivery.subscriber.deliver(message, delivery, delivery.retainAsPublished && message.retain)
   }
 
@@ -402,9 +401,9 @@ export class MessageRouter {
   #noteOutdated(message: Message): void {
     const { retained, senders } = this.#parts
     const { topic, stamp } = message
-    const current = senders.areNoted ? retained.stampOf(topic.name) : undefined
+    const current = senders.areNeeded ? retained.stampOf(topic.name) : undefined
     if (stamp && current && current.node !== stamp.node && !retained.admits(topic.name, stamp))
-      message.sender = markOutdated(message.sender)
+      message.origin = { ...message.origin, isOutdated: true }
   }
 
   /** False: not retained, because there is no room or another node has a newer message for the topic. */
@@ -418,7 +417,7 @@ export class MessageRouter {
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     message.stamp = undefined
-    if (this.#parts.senders.areNoted) message.sender = markUnretained(message.sender)
+    if (this.#parts.senders.areNeeded) message.origin = { ...message.origin, isUnretained: true }
     ledger.notRetained++
     ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
     return false
@@ -452,14 +451,14 @@ export class MessageRouter {
     ignoresShares: boolean,
   ): Refusal | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
-    if (fullQueues.any) this.#parts.senders.note(message, publisher)
+    if (fullQueues.any) this.#parts.senders.setOrigin(message, publisher)
     const queue =
       fullQueues.any && message.qos > 0
-        ? fullQueues.matching(message.topic.name, message.sender, ignoresShares)
+        ? fullQueues.matching(message.topic.name, message.origin, ignoresShares)
         : undefined
     if (queue !== undefined) return noRoom(`${queue} is full`, remedies.destinationFull)
     if (message.bytes > fullQueues.rooms.smallBytes && message.qos > 0 && !ignoresShares) {
-      this.#parts.senders.note(message, publisher)
+      this.#parts.senders.setOrigin(message, publisher)
       const lack = fullQueues.rooms.refusal(message, publisher === undefined, fullQueues.reservations.ahead)
       if (lack !== undefined) return noRoom(lack, remedies.destinationFull)
     }

@@ -1,8 +1,8 @@
 import { fitQuotas } from '../store/quotas.ts'
-import { type DeadLetters, parseLetterNote } from '../destinations/dead-letters.ts'
+import { type DeadLetters, letterDetailsOf } from '../destinations/dead-letters.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { ownerOfPublisher, parsePublisher } from '../access/authorization/stored-publisher.ts'
-import type { RecordReader } from '../store/records/codec.ts'
+import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import type { DelayedMessages } from './delayed/delayed.ts'
 import {
   type ArrivingItems,
@@ -13,6 +13,7 @@ import {
   readToEnd,
   writeNoted,
 } from '../cluster-port/transfer/movable.ts'
+import { letterNoteOf, takesSenderNotes } from '../previous-release/sender-note.ts'
 
 interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
   readonly delayed: DelayedMessages
@@ -100,14 +101,14 @@ export class MovableDeadLetters implements MovableState {
   *next(): Iterable<MovableItem> {
     const { deadLetters } = this.#parts
     for (const seq of deadLetters.numbers())
-      yield messageItem(this.#parts, deadLetters, seq, deadLetters.copyOf(seq, true))
+      yield messageItem(this.#parts, deadLetters, seq, deadLetters.copyOf(seq, true), writeLetter)
   }
 
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
     const { deadLetters, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
-      const { message, note } = readNoted(reader, topics, store.offsetMs - shiftMs)
-      return { message, ...parseLetterNote(note), bytes: message.bytes }
+      const copy = readNoted(reader, topics, store.offsetMs - shiftMs)
+      return { message: copy.message, ...letterDetailsOf(copy), bytes: copy.message.bytes }
     })
     const add = (): void => {
       for (const item of items) deadLetters.adopt(item.message, item)
@@ -116,15 +117,21 @@ export class MovableDeadLetters implements MovableState {
   }
 }
 
+function writeLetter(writer: RecordWriter, { message, note }: NotedMessage, offsetMs: number): void {
+  if (takesSenderNotes(writer)) note = letterNoteOf(letterDetailsOf({ message, note }))
+  writeNoted(writer, { message, note }, offsetMs)
+}
+
 /** @param copy undefined: it is damaged */
 function messageItem(
   { store, ledger }: MovableMessagesParts,
   messages: DelayedMessages | DeadLetters,
   seq: number,
   copy: NotedMessage | undefined,
+  write = writeNoted,
 ): MovableItem {
   return {
-    write: (writer) => copy && writeNoted(writer, copy, store.offsetMs),
+    write: (writer) => copy && write(writer, copy, store.offsetMs),
     remove() {
       messages.remove(seq)
       if (copy === undefined) ledger.loseUncounted('damaged', messages)

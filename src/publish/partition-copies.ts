@@ -3,7 +3,6 @@ import { destinationKey } from '../destinations/address.ts'
 import { unwrap, wrap } from '../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../destinations/partitions/routes.ts'
 import type { Message } from '../message/message.ts'
-import { withPartitioned } from '../message/sender-note.ts'
 import type { Topic } from '../message/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
@@ -29,13 +28,9 @@ export class PartitionCopies {
     route: () => AwaitedStorage,
   ): AwaitedStorage {
     const { cluster, store, senders, tree, absentDestinations } = this.#parts
-    senders.note(message)
+    senders.setOrigin(message)
     // Partition 0 may still get the message itself, by the filters that it had without partitions.
-    if (!cluster.alone)
-      message.sender = withPartitioned(
-        message.sender,
-        targets.map(({ base }) => base),
-      )
+    if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
     return store.atomically(() => {
       const awaited = route()
       let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited

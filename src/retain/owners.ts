@@ -1,5 +1,4 @@
 import type { Message } from '../message/message.ts'
-import { parseSenderNote } from '../message/sender-note.ts'
 import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import { ownerOf } from '../store/quotas.ts'
 import { publisherOf } from '../store/records/records.ts'
@@ -16,8 +15,9 @@ export function publishingOwner({ publisher }: Message): string | undefined {
  * itself. Undefined for other messages.
  */
 export function relayedOwner(message: Message, verifiesUsers: () => boolean): string | undefined {
-  if (message.sender === undefined || message.origin !== undefined) return undefined
-  const { output, client, user } = parseSenderNote(message.sender)
+  if (message.firstNode !== undefined) return undefined
+  const { output, client, user, isRetainOnly } = message.origin
+  if (isRetainOnly) return defaultOwner(message.topic.name)
   if (output === '') return undefined
   const tenant = tenantNameOf(message.topic.name)
   // Not by `client`, which a client chooses.

@@ -239,7 +239,7 @@ export class RetainedStore {
   /**
    * Replaces the topic's message; an empty message clears the topic. Returns false, without a change, when a limit
    * would be exceeded. A message that is not larger than the previous one is always accepted, even if a limit was
-   * lowered. Sets `Message.owner`, for the store and the other nodes.
+   * lowered. Sets `Origin.retainedOwner`, for the store and the other nodes.
    * @param quota limits of the tenant
    */
   set(message: Message, quota?: RetainedLimits): boolean {
@@ -247,11 +247,11 @@ export class RetainedStore {
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
     const owner = this.#limitedOwner(message)
-    packed.owner = message.owner
+    packed.owner = message.origin.retainedOwner
     const refusal = this.#refusal(packed, kept, quota, owner)
     if (refusal === undefined) {
-      if (owner !== undefined && owner !== anonymous) message.owner = owner
-      packed.owner = message.owner
+      if (owner !== undefined && owner !== anonymous) message.origin = { ...message.origin, retainedOwner: owner }
+      packed.owner = message.origin.retainedOwner
       this.#store(packed, kept)
     } else if (!refusal.isQuota && owner !== undefined)
       this.#quotas?.[refusal.limit === 'retainedBytes' ? 'bytes' : 'messages'].countRefusal(owner)

@@ -88,8 +88,7 @@ export function withProperties(message: Message, properties: Uint8Array | undefi
   if (properties === message.properties) return message
   const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
-  copy.sender = message.sender
-  copy.owner = message.owner
+  copy.origin = message.origin
   return copy
 }
 

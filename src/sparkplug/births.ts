@@ -1,5 +1,5 @@
 // Only the node that a Sparkplug message arrives at sees it in order with its birth. So that node writes the names and types into the
-// sender note, which stays with the message in buffers, streams and dead letters, and on other nodes.
+// origin, which stays with the message in buffers, streams and dead letters, and on other nodes.
 
 import type { BrokerServices } from '../broker-services.ts'
 import type { Peer, PeerSession } from '../connections/peer.ts'
@@ -8,7 +8,6 @@ import { sparkplugFormat } from '../formats/formats.ts'
 import type { EdgeNode } from '../formats/sparkplug/edge-nodes.ts'
 import { birthTopic, certificateTopic, parseSparkplugTopic, type SparkplugTopic } from '../formats/sparkplug/topic.ts'
 import { Message } from '../message/message.ts'
-import { allOutputs, birthNoteOf, parseSenderNote, withBirthNote } from '../message/sender-note.ts'
 import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '../message/topic.ts'
 import { defaultOwner, publishingOwner, relayedOwner } from '../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
@@ -75,25 +74,23 @@ export class SparkplugBirths {
   }
 
   /** Call it once for each message that is published on this node, before its record begins. */
-  note(message: Message): void {
+  addBirth(message: Message): void {
     const topic = this.#topicOf(message.topic)
-    const { retain, sender } = message
-    if (topic === undefined || (retain && (message.payloadLength === 0 || sender?.[0] === allOutputs))) return
+    const { retain, origin } = message
+    if (topic === undefined || (retain && (message.payloadLength === 0 || origin.isRetainOnly))) return
     if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
     // An output has copied it with its names.
-    if (birthNoteOf(sender) !== undefined && topic.kind !== 'BIRTH') return
-    const origin = (message.publisher as PeerSession | undefined)?.connection
-    // That of a bridge is no peer.
-    const connection = origin?.state === undefined ? undefined : origin
-    const isLate = this.#late.has(message) || (retain && origin === undefined)
-    let note: string | undefined = outOfOrderNote
-    if (!isLate || topic.kind === 'DEATH') note = this.#follow(message, topic, connection)
+    if ((origin.birth !== undefined || origin.isDeletion) && topic.kind !== 'BIRTH') return
+    const source = (message.publisher as PeerSession | undefined)?.connection
+    // The connection of a bridge is no peer.
+    const connection = source?.state === undefined ? undefined : source
+    const isLate = this.#late.has(message) || (retain && source === undefined)
+    let birth: string | undefined = outOfOrderNote
+    if (!isLate || topic.kind === 'DEATH') birth = this.#follow(message, topic, connection)
     else if (retain || topic.kind === 'BIRTH') this.#store.edges.miss(topic, outOfOrder)
     this.#awaitStore(message.qos > 0 ? connection : undefined)
-    if (note === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
-    // An earlier release would not recognise the name of the bridge, and would send the message back.
-    if (connection === undefined && parseSenderNote(sender).output !== '' && this.#parts.hasEarlierRelease()) return
-    message.sender = withBirthNote(sender, note)
+    if (birth !== undefined && this.#parts.formats.ofTopic(message.topic.name) === sparkplugFormat)
+      message.origin = { ...origin, birth }
   }
 
   /** The message is about to be published, but was sent earlier. */
@@ -274,7 +271,7 @@ export class SparkplugBirths {
         birth.expiresAtMs,
         birth.publisher,
       )
-      certificate.sender = birth.sender
+      certificate.origin = birth.origin
       publish(certificate.keep())
     }
     retain(birth.payload())

@@ -371,7 +371,7 @@ export class DiskStore implements Store {
     this.#writer = this.log.begin(RecordType.message)
     this.#openMessage = this.log.next
     this.#recipients.reset()
-    writeBody(this.#writer, message, this.offsetMs, message.owner)
+    writeBody(this.#writer, message, this.offsetMs)
   }
 
   #recordQos2Held(publisher: number, packetId: number, durability: Durability): Lsn {

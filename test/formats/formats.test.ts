@@ -10,7 +10,6 @@ import { FormatError } from '../../src/formats/decoded.ts'
 import { cborFormat, Formats, type PayloadFormat, sparkplugFormat } from '../../src/formats/formats.ts'
 import { EdgeNodes } from '../../src/formats/sparkplug/edge-nodes.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'
-import { withBirthNote } from '../../src/message/sender-note.ts'
 import { DecodedPayload, decodedPayload } from '../../src/expressions/decoded-payload.ts'
 import { isLarge } from '../../src/expressions/each.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
@@ -21,6 +20,7 @@ import { nodeHost } from '../../src/platform/host.ts'
 import { finish } from '../../src/util/steps.ts'
 import { recordOf } from '../support/http-outputs.ts'
 import { birth, encoded } from './sparkplug-payloads.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
 const json = (format: PayloadFormat, bytes: Uint8Array, note?: string): string =>
@@ -318,7 +318,7 @@ describe('Sparkplug', () => {
     const edges = new EdgeNodes({ resize: () => true })
     edges.follow({ edge: 'e', device: '', kind: 'BIRTH' }, first, '')
     const sent = recordOf(payload)
-    sent.message.sender = withBirthNote(undefined, edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, ''))
+    sent.message.origin = { ...noOrigin, birth: edges.follow({ edge: 'e', device: '', kind: 'DATA' }, payload, '') }
     const decoded = decodedPayload(new Formats([{ filter: '#', format: sparkplugFormat }]), sent.message)
     const metrics = compileExpression('sparkplug.flatten(payload.metrics)').evaluate({ ...sent, decoded })
     expect((metrics as { name: string }[]).map(({ name }) => name)).toEqual(names)

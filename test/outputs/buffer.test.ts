@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { Message } from '../../src/message/message.ts'
-import { senderNote } from '../../src/message/sender-note.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
@@ -112,7 +112,7 @@ describe('a buffer', () => {
     const { broker, process } = cluster.machine('a')
     for (const output of ['out', 'outer']) {
       const message = new Message(broker.parts.topics.named('t/a'), 1, false, Buffer.from(output))
-      message.sender = senderNote(output, '', '')
+      message.origin = { ...noOrigin, output }
       process.enter(() => broker.publishing.submit('library', message))
     }
     cluster.publish(cluster.client('a', 'out', { username: 'out' }), 't/a', ['client'])

@@ -4,7 +4,6 @@ import { adminMethods } from '../../src/admin/methods.ts'
 import { type FullLetter, resend } from '../../src/api/resend.ts'
 import type { ApiCall } from '../../src/api/index.ts'
 import { loadConfig } from '../../src/config/config.ts'
-import { firstArrivalOf, parseSenderNote, replayNote, senderNote } from '../../src/message/sender-note.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
@@ -63,18 +62,6 @@ test('a drain moves the arrival of a letter with it', { tags: ['slow'] }, () => 
   cluster.machine('a').process.enter(() => cluster.node('a').drain(1000, () => {}))
   cluster.until(() => letters('b').length === 1, 60_000)
   expect(letters('b')).toMatchObject([{ arrival, publisher }])
-})
-
-test.each(['', 'ann', '\u0003,\u0003', '\u0001'])('no name is mistaken for a part of the note: %j', (name) => {
-  const user = `${name}\0`
-  expect(firstArrivalOf(senderNote('', name, user))).toBeUndefined()
-  for (const retain of [false, true]) {
-    const note = replayNote(name, user, { atMs: -1.5, offset: 7, retain })
-    expect(parseSenderNote(note)).toEqual({ output: '', client: name, user, shareUser: user })
-    const shared = replayNote(name, '', { atMs: 0, offset: 0, retain }, user)
-    expect(parseSenderNote(shared)).toEqual({ output: '', client: name, user: '', shareUser: user })
-    expect(firstArrivalOf(note)).toEqual({ atMs: -1.5, offset: 7, retain })
-  }
 })
 
 test('a node of an earlier release gets a replay without the field that it does not know', async () => {

@@ -1,24 +1,26 @@
 import { expect, test } from 'vitest'
 import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { Message } from '../../src/message/message.ts'
-import { senderNote } from '../../src/message/sender-note.ts'
 import { TopicTable } from '../../src/message/topic.ts'
+import { noOrigin, type Origin } from '../../src/message/origin.ts'
 import { relayedOwner } from '../../src/retain/owners.ts'
 import { RetainedStore } from '../../src/retain/retained.ts'
 import { anonymous, ownerOf, Quotas } from '../../src/store/quotas.ts'
-import { RecordWriter } from '../../src/store/records/codec.ts'
-import { MessageReader, writeBody } from '../../src/store/records/message.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
 const topics = new TopicTable()
 const eve = ownerOf(undefined, 'eve')
 const limits = { retainedMessages: 20, sharePercent: 50 }
 
-function retainedMessage(topic: string, clientId?: string, sender?: string): Message {
+function retainedMessage(topic: string, clientId?: string, origin = noOrigin): Message {
   const publisher = clientId === undefined ? undefined : { clientId }
   const message = new Message(topics.named(topic), 1, true, Buffer.from('x'), 0, 1, undefined, Infinity, publisher)
-  message.sender = sender
+  message.origin = origin
   return message
+}
+
+function originOf(output: string, client: string, user: string): Origin {
+  return { ...noOrigin, output, client, user }
 }
 
 function usedBy(cluster: TestCluster, node: string, owner: string): number {
@@ -35,40 +37,26 @@ function retain(cluster: TestCluster, node: string, username: string, prefix: st
   return client.acked.filter(({ reason }) => reason < 0x80).length
 }
 
-test('a record keeps the client id, the owner and the sender note apart', () => {
-  for (const clientId of [undefined, 'lamp', '\u0002'])
-    for (const sender of [undefined, senderNote('', '', ''), senderNote('o', 'c', 'u\0\u0002')])
-      for (const owner of [undefined, eve, '$bridge/b']) {
-        const writer = new RecordWriter()
-        writeBody(writer, retainedMessage('t', clientId, sender), 0, owner)
-        const body = writer.view()
-        const reader = new MessageReader().overBody(body, 0, body.length)
-        const [queued, retained] = [reader.message(topics, 0), reader.retained(topics, 0)]
-        expect([queued.sender, queued.owner, retained.owner]).toEqual([sender, owner, owner])
-        expect(retained.publisher).toEqual(clientId && { clientId })
-      }
+test.for([
+  ['the user of the original message', 't', undefined, originOf('o', 'c', 'eve'), eve],
+  ['an anonymous client with the id of a bridge', 't', undefined, originOf('o', '$bridge/o', ''), anonymous],
+  ['an output that reads a stream', 't', undefined, originOf('o', '', ''), '$output/o'],
+  ['a bridge', 't', '$bridge/b', originOf('b', '$bridge/b', ''), '$bridge/b'],
+  ['a bridge of a tenant', '$tenant/n/t', '$bridge/b', originOf('b', '$bridge/b', ''), ownerOf('n', '$bridge/b')],
+  ['no output', 't', undefined, originOf('', 'c', 'eve'), undefined],
+] as const)('the owner of a relayed message: %s', ([, topic, clientId, origin, owner]) => {
+  expect(relayedOwner(retainedMessage(topic, clientId, origin), () => true)).toBe(owner)
 })
 
 test.for([
-  ['the user of the original message', 't', undefined, senderNote('o', 'c', 'eve'), eve],
-  ['an anonymous client with the id of a bridge', 't', undefined, senderNote('o', '$bridge/o', ''), anonymous],
-  ['an output that reads a stream', 't', undefined, senderNote('o', '', ''), '$output/o'],
-  ['a bridge', 't', '$bridge/b', senderNote('b', '$bridge/b', ''), '$bridge/b'],
-  ['a bridge of a tenant', '$tenant/n/t', '$bridge/b', senderNote('b', '$bridge/b', ''), ownerOf('n', '$bridge/b')],
-  ['no output', 't', undefined, senderNote('', 'c', 'eve'), undefined],
-] as const)('the owner of a relayed message: %s', ([, topic, clientId, sender, owner]) => {
-  expect(relayedOwner(retainedMessage(topic, clientId, sender), () => true)).toBe(owner)
-})
-
-test.for([
-  ['output', undefined, senderNote('o', 'c', 'eve'), eve],
-  ['bridge', '$bridge/b', senderNote('b', '$bridge/b', ''), '$bridge/b'],
-] as const)('above the share, the %s goes on and retains nothing more', ([origin, clientId, sender, owner]) => {
+  ['output', undefined, originOf('o', 'c', 'eve'), eve],
+  ['bridge', '$bridge/b', originOf('b', '$bridge/b', ''), '$bridge/b'],
+] as const)('above the share, the %s goes on and retains nothing more', ([producer, clientId, origin, owner]) => {
   const cluster = new TestCluster(['a'], { logIns: true, limits })
   const { broker, process } = cluster.machine('a')
   for (let at = 0; at < 20; at++)
     process.enter(() =>
-      expect(broker.publishing.submit(origin, retainedMessage(`r/${at}`, clientId, sender))).toBeTypeOf('number'),
+      expect(broker.publishing.submit(producer, retainedMessage(`r/${at}`, clientId, origin))).toBeTypeOf('number'),
     )
   expect([usedBy(cluster, 'a', owner), broker.ledger.notRetained]).toEqual([10, 10])
   expect(retain(cluster, 'a', 'ann', 'ann')).toBe(5)
@@ -119,7 +107,7 @@ test.each([
   const store = new RetainedStore({ messages: 20, bytes: Infinity }, 5)
   store.share(new Quotas(limits), { ...limits, retainedBytes: Infinity })
   const remove = (name: string, owner: string | undefined, ms: number): void => {
-    if (owner !== undefined) store.set(Object.assign(retainedMessage(name), { owner }))
+    if (owner !== undefined) store.set(retainedMessage(name, undefined, { ...noOrigin, retainedOwner: owner }))
     store.clear({ name }, { ms, count: 0, node: 'a' })
   }
   remove('$tenant/north/door', ownerOf('north', 'kim'), 0)

@@ -10,8 +10,8 @@ import { sparkplugFormat } from '../../src/formats/formats.ts'
 import { EdgeNodes } from '../../src/formats/sparkplug/edge-nodes.ts'
 import { certificateTopic } from '../../src/formats/sparkplug/topic.ts'
 import { Message } from '../../src/message/message.ts'
-import * as notes from '../../src/message/sender-note.ts'
 import { TopicTable } from '../../src/message/topic.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import { BirthStore } from '../../src/sparkplug/birth-store.ts'
 import { DiskStore } from '../../src/store/disk-store.ts'
 import { ownerOf } from '../../src/store/quotas.ts'
@@ -281,28 +281,13 @@ test.each([true, false])('a user cannot take the room of others; connected: %s',
   expect(fits('other', 'ann', birth(0, ...Array<string>(1000).fill('a')))).toBe(false)
 })
 
-test('a birth note leaves the rest of a note as it is, and no name is mistaken for one', () => {
-  const name = '\u0006[]\u0006'
-  const replay = notes.replayNote(name, name, { atMs: 1, offset: 2, retain: true })
-  for (const note of [
-    undefined,
-    replay,
-    notes.withPartitioned(notes.senderNote('out', name, '', name), ['$stream/s']),
-  ]) {
-    const changed = notes.withPartitioned(notes.markOutdated(notes.withBirthNote(note, '[0]')), [])
-    expect([notes.birthNoteOf(note), notes.birthNoteOf(changed)]).toEqual([undefined, '[0]'])
-    expect(notes.parseSenderNote(changed)).toEqual(notes.parseSenderNote(note))
-    expect(notes.firstArrivalOf(changed)).toEqual(notes.firstArrivalOf(note))
-  }
-})
-
-test('a segment has birth notes outside its packets, and they count in the size of a message', () => {
+test('a segment has origins outside its packets, and a birth counts in the size of a message', () => {
   const topics = new TopicTable(0)
   const message = new Message(topics.named('a'), 0, false, Buffer.from('x'))
   const encoder = new SegmentEncoder(0)
-  for (const [index, note] of ['[0]', undefined, '[0,0]'].entries()) {
+  for (const [index, birth] of ['[0]', undefined, '[0,0]'].entries()) {
     encoder.add(index, message, 0, 0)
-    encoder.addBirthNote(index, note)
+    encoder.addOrigin(index, birth === undefined ? noOrigin : { ...noOrigin, birth })
   }
   const content = new SegmentContent(encoder.finish(true), 3)
   expect([0, 1, 2].map((index) => content.message(index, topics, 0).bytes - message.bytes)).toEqual([3, 0, 5])

@@ -2,7 +2,6 @@ import { gzipSync } from 'node:zlib'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'
 import { sparkplugFormat } from '../../src/formats/formats.ts'
-import { birthNoteOf } from '../../src/message/sender-note.ts'
 import { Bridge } from '../../src/bridges/bridge.ts'
 import type { BridgeRule } from '../../src/bridges/settings.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
@@ -59,12 +58,12 @@ function packetOf(step: string, wallStartMs = 0) {
 
 /** @returns gives the name that each message of data has got; ?: none */
 function watchNames(): () => string {
-  const note = vi.spyOn(SparkplugBirths.prototype, 'note')
-  onTestFinished(() => note.mockRestore())
+  const addBirth = vi.spyOn(SparkplugBirths.prototype, 'addBirth')
+  onTestFinished(() => addBirth.mockRestore())
   return () =>
-    note.mock.calls
+    addBirth.mock.calls
       .filter(([{ topic }]) => /^spBv1.*(DATA|CMD)/.test(topic.name))
-      .map(([{ sender }]) => /^\[\["(\w)"/.exec(birthNoteOf(sender) ?? '')?.[1] ?? '?')
+      .map(([{ origin }]) => /^\[\["(\w)"/.exec(origin.birth ?? '')?.[1] ?? '?')
       .join('')
 }
 

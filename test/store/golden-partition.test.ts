@@ -102,7 +102,7 @@ function expectPartition(golden: string): void {
   cluster.run(20_000)
   expect(outputs.table('far').rows).toMatchObject([{ text: 'QoS 0', user: 'ann' }])
   for (const { broker } of cluster.machines.values())
-    expect(broker.parts.retained.get('site/name')!.owner).toBe(ownerOf(undefined, 'ann'))
+    expect(broker.parts.retained.get('site/name')!.origin.retainedOwner).toBe(ownerOf(undefined, 'ann'))
   expect(cluster.machine('a').broker.parts.accounts.hasEnded('gone', undefined)).toBe(true)
   expect(cluster.machine('a').broker.parts.pastBans.since({ client: 'banned' }, 0)).toBeDefined()
   expect(storedOutputs(cluster).get('stored')).toEqual(golden.includes('state-7') ? undefined : stored)

@@ -4,7 +4,6 @@ import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
 import { resolvedStart } from '../../destinations/stream/start.ts'
 import type { Message } from '../../message/message.ts'
-import { replayNote, withBirthNote, senderNote } from '../../message/sender-note.ts'
 import type { ConfiguredOutput, HostedOutput, OutputControl, OutputStats } from '../../outputs/control.ts'
 import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../expressions/fields.ts'
@@ -18,6 +17,7 @@ import { untilDurable } from '../messages/publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 import { MqttError } from '../../message/reason.ts'
+import { noOrigin } from '../../message/origin.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 
 /** A preview ends when messages of this size were read. */
@@ -105,8 +105,14 @@ export class OutputAdmin {
     if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
     const message = addedMessage(this.#broker, topic, tenant, content)
     if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
-    message.sender = arrival ? replayNote(client, user, arrival) : senderNote('', client, user)
-    message.sender = withBirthNote(message.sender, arrival?.birthNote)
+    message.origin = {
+      ...noOrigin,
+      client,
+      user,
+      birth: arrival?.birthNote,
+      firstArrival: arrival && { atMs: arrival.atMs, offset: arrival.offset },
+      wasRetained: arrival?.retain === true,
+    }
     await this.#durably(name, () => {
       if (!output.add(message)) throw new AdminProblem(409, 'full', `the output ${name} has no room for the message`)
     })
@@ -115,7 +121,7 @@ export class OutputAdmin {
   /** The dead letter of an incoming message is for this broker, not for the remote one. */
   async #publishIncoming(name: string, message: Message): Promise<void> {
     const { publishing, parts } = this.#broker
-    message.sender = senderNote(name, bridgeClientId(name), '')
+    message.origin = { ...noOrigin, output: name, client: bridgeClientId(name) }
     parts.births.markLate(message)
     const result = publishing.submit('bridge', message)
     if (result instanceof MqttError) throw new AdminProblem(409, 'full', result.message)

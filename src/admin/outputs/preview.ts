@@ -4,6 +4,7 @@ import type { Definition } from '../../destinations/definition.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../message/topic.ts'
+import { noOrigin } from '../../message/origin.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { isUnreadable, judge } from '../../outputs/reader/draft.ts'
 import { whyNoValue } from '../../expressions/expression.ts'
@@ -17,7 +18,6 @@ import { payloadOf, propertiesOf } from '../messages/messages.ts'
 import { parseField } from '../http/problem.ts'
 import { decodedPayload } from '../../expressions/decoded-payload.ts'
 import type { Formats } from '../../formats/formats.ts'
-import { withBirthNote } from '../../message/sender-note.ts'
 
 // What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
 
@@ -36,7 +36,7 @@ export function sampleRecord(
   const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
-  message.sender = withBirthNote(undefined, sample.birthNote)
+  message.origin = { ...noOrigin, client, user, birth: sample.birthNote }
   return { message, offset: 0, atMs, client, user, decoded: decodedPayload(formats, message), id: () => 'sample' }
 }
 

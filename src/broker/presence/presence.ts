@@ -1,5 +1,5 @@
 import { Message } from '../../message/message.ts'
-import { noteAbout } from '../../message/sender-note.ts'
+import { originAbout } from '../../message/origin.ts'
 import type { Client } from '../../connections/mqtt-client.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -183,7 +183,7 @@ export class Presence {
       sequence: this.#sequence.next(),
     })
     const message = new Message(topics.named(eventTopic(event, key)), 1, false, Buffer.from(text))
-    message.sender = noteAbout(visit.user ?? '')
+    message.origin = originAbout(visit.user ?? '')
     this.#publishing.submit('presence', message)
     this.#peers.tell(event === 'connected' ? ['online', key, visit] : ['offline', key, node])
   }

@@ -1,5 +1,4 @@
 import type { Message } from '../../message/message.ts'
-import { parseSenderNote } from '../../message/sender-note.ts'
 import { publishingOwner, tenantNameOf } from '../../retain/owners.ts'
 import { isAlive, type QueueView } from '../../store/port.ts'
 import { anonymous, ownerOf, type Quota, type Quotas } from '../../store/quotas.ts'
@@ -104,6 +103,8 @@ function hasLargestShare(quota: Quota, owner: string, ahead = 0): boolean {
 function ownerOfMessage(message: Message): string {
   const owner = publishingOwner(message)
   if (owner !== undefined) return owner
-  const { output } = parseSenderNote(message.sender)
-  return ownerOf(tenantNameOf(message.topic.name), output === '' ? undefined : `$output/${output}`)
+  const { output, client, isRetainOnly } = message.origin
+  const tenant = tenantNameOf(message.topic.name)
+  if (isRetainOnly) return ownerOf(tenant, client)
+  return ownerOf(tenant, output === '' ? undefined : `$output/${output}`)
 }

@@ -2,6 +2,9 @@ import { copyBytes } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { QoS, Topic, TopicTable } from '../../message/topic.ts'
+import { noOrigin } from '../../message/origin.ts'
+import { readOrigin, writeOrigin } from '../../store/records/origin.ts'
+import { readNoteAndOwner, takesSenderNotes, writeNoteAndOwner } from '../../previous-release/sender-note.ts'
 import type { HeldPublisher } from '../../sessions/backpressure.ts'
 import { readStamp, writeStamp } from '../../store/records/message.ts'
 import { type Durability, lowerDurability, type Store } from '../../store/port.ts'
@@ -13,13 +16,13 @@ import { WireError } from '../transport/wire.ts'
 // A `publish` frame:
 //
 //   flags u8 · more u8 · [position] · serial varint · topic · [expiry in ms varint] · [properties] · [stamp] · [publisher]
-//   · [count varint · groups] · payload · [origin · serial varint · [sender note, or empty · [owner]]]
+//   · [count varint · groups] · payload · [first node · serial varint · [origin]]
 //
 //   position   QoS 1 and 2 only: stream varint, an index into the `streams` frame · seq varint · seq - resendFrom varint
 //   topic      a number that this link has assigned, or the next number and the name that it is assigned to, or 0 and the name.
 //              In a queue that moves to another node (`entry-frame.ts`): only the name
-//   serial     0 for a message that was published on a third node: its origin and serial follow at the end.
-//              They also precede a sender note
+//   serial     0 for a message that was published on a third node: its first node and serial follow at the end.
+//              They also precede an origin
 
 const Flags = { qos: 3, retain: 4, dup: 8, plain: 16, stored: 32, expires: 64, properties: 128 } as const
 const More = { durability: 3, groups: 4, stamp: 8, publisher: 16, split: 32 } as const
@@ -87,7 +90,7 @@ export class PublishWriter {
   readonly #isEntry: boolean
   readonly #self: NodeId | undefined
 
-  /** @param self this node; undefined: the message is part of an `entry` frame, which contains its origin */
+  /** @param self this node; undefined: the message is part of an `entry` frame, which contains its first node and no origin */
   constructor(self: NodeId | undefined) {
     this.#isEntry = self === undefined
     this.#self = self
@@ -103,7 +106,7 @@ export class PublishWriter {
     nowMs: number,
   ): void {
     const { properties, expiresAtMs, stamp, serial } = message
-    const origin = this.#isEntry ? undefined : message.origin
+    const firstNode = this.#isEntry ? undefined : message.firstNode
     const publisher = message.retain ? publisherOf(message) : undefined
     const expires = expiresAtMs !== Infinity
     const groups = recipients.groups.length
@@ -128,7 +131,7 @@ export class PublishWriter {
       writer.varint(position.seq)
       writer.varint(position.seq - position.resendFrom)
     }
-    writer.varint(origin === undefined ? serial : 0)
+    writer.varint(firstNode === undefined ? serial : 0)
     this.#topic(writer, message.topic)
     if (expires) writer.varint(Math.max(0, Math.ceil(expiresAtMs - nowMs)))
     if (properties) writer.block(properties, 0, properties.length)
@@ -139,13 +142,13 @@ export class PublishWriter {
       for (const group of recipients.groups) writer.text(group)
     }
     writer.block(message.source, message.payloadStart, message.payloadEnd)
-    const sender = this.#isEntry ? undefined : message.sender
-    const owner = this.#isEntry ? undefined : message.owner
-    if (origin === undefined && sender === undefined && owner === undefined) return
-    writer.text(origin ?? this.#self!)
+    const { origin } = message
+    if (this.#self === undefined || (firstNode === undefined && origin === noOrigin)) return
+    writer.text(firstNode ?? this.#self)
     writer.varint(serial)
-    if (sender !== undefined || owner !== undefined) writer.text(sender ?? '')
-    if (owner !== undefined) writer.text(owner)
+    if (origin === noOrigin) return
+    if (takesSenderNotes(writer)) return writeNoteAndOwner(writer, origin)
+    writeOrigin(writer, origin)
   }
 
   #topic(writer: RecordWriter, topic: Topic): void {
@@ -181,7 +184,7 @@ export class PublishReader implements PublishRecipients {
   readonly #table: TopicTable
 
   constructor(
-    readonly origin: NodeId,
+    readonly from: NodeId,
     /** Stands for the publisher, which sessions here may slow down. */
     readonly source: HeldPublisher,
     table: TopicTable,
@@ -230,10 +233,9 @@ export class PublishReader implements PublishRecipients {
       publisher,
     )
     const isOfSender = reader.left === 0
-    this.message.origin = isOfSender ? this.origin : reader.text()
+    this.message.firstNode = isOfSender ? this.from : reader.text()
     this.message.serial = isOfSender ? serial : reader.varint()
-    if (reader.left > 0) this.message.sender = reader.text() || undefined
-    if (reader.left > 0) this.message.owner = reader.text()
+    if (reader.left > 0) this.message.origin = readOrigin(reader, readNoteAndOwner)
     this.message.stamp = stamp
   }
 

@@ -245,9 +245,9 @@ export class HandoverContext {
 
   /** `isDirect` for a message that was meant for this session, and not for another one of its client. */
   comesDirectly(session: Session, message: Message): boolean {
-    const { origin = this.parts.peers.self, qos, serial } = message
+    const { firstNode = this.parts.peers.self, qos, serial } = message
     if (qos === 0 || serial === 0) return false
-    const since = this.directSince.get(session)?.get(origin) ?? Infinity
+    const since = this.directSince.get(session)?.get(firstNode) ?? Infinity
     return serial > since || this.duplicates.hadBeforeImport(session, message)
   }
 

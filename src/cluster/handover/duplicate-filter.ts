@@ -174,9 +174,9 @@ export class DuplicateFilter {
   }
 
   /** Did the session receive the message on another node, by a subscription that is not shared? */
-  hadBeforeImport(session: Session, { qos, serial, origin }: Message): boolean {
+  hadBeforeImport(session: Session, { qos, serial, firstNode }: Message): boolean {
     if (qos === 0 || serial === 0) return false
-    return this.#sessions.get(session)?.received.inRanges(origin ?? this.#parts.self, serial) ?? false
+    return this.#sessions.get(session)?.received.inRanges(firstNode ?? this.#parts.self, serial) ?? false
   }
 
   /**
@@ -188,14 +188,15 @@ export class DuplicateFilter {
     return this.#record(session, message, group)
   }
 
-  #record(session: Session, { qos, serial, origin = this.#parts.self }: Message, group?: string): boolean {
+  #record(session: Session, { qos, serial, firstNode = this.#parts.self }: Message, group?: string): boolean {
     const received = this.#sessions.get(session)?.received
     if (received === undefined || qos === 0 || serial === 0) return true
     received.makeRoomFor(session.pending)
-    if (group !== undefined) return received.add(`${origin}\0${group}`, serial, qos === 2)
+    if (group !== undefined) return received.add(`${firstNode}\0${group}`, serial, qos === 2)
     // `HandoverContext.isDirect` drops relayed copies of these.
-    if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(origin) ?? Infinity)) return true
-    return received.add(origin, serial, qos === 2)
+    if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(firstNode) ?? Infinity))
+      return true
+    return received.add(firstNode, serial, qos === 2)
   }
 
   /**

@@ -7,7 +7,7 @@ import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publ
 
 // An `entry` frame, one message of a queue that is sent to another node:
 //
-//   transfer id varint · entry u8 · origin text · [count varint · subscription ids] · message as in a `publish` frame
+//   transfer id varint · entry u8 · first node text · [count varint · subscription ids] · message as in a `publish` frame
 //
 //   entry   the state and the flags of `Entry`, and 0x80 if there are subscription ids
 //
@@ -33,7 +33,7 @@ export class EntryWriter {
   ): void {
     const { subscriptionIds: ids, shared } = options
     writer.u8((entry & 0x1f) | (ids ? withIds : 0))
-    writer.text(message.origin ?? this.#self)
+    writer.text(message.firstNode ?? this.#self)
     if (ids) {
       writer.list(ids, (id) => writer.varint(id))
     }
@@ -69,7 +69,7 @@ export function readEntry(reader: RecordReader, self: NodeId, topics: TopicTable
   const publish = new PublishReader(origin, noPublisher, topics, true)
   publish.read(reader, nowMs)
   const { message, seq, groups } = publish
-  if (origin === self) message.origin = undefined
+  if (origin === self) message.firstNode = undefined
   return { seq, entry: bits & 0x1f, message, options: { subscriptionIds: ids, shared: groups[0] }, origin }
 }
 

@@ -143,8 +143,8 @@ export class ImportedSession {
     let seq = Math.max(session.outbox?.next ?? 0, this.#snapshot.queueNext)
     for (const { message, flags, subscriptionIds } of this.#buffer.messages) {
       if (session.excludes(message)) continue
-      const { serial, origin = this.#self } = message
-      if (serial !== 0 && (this.#received.inRanges(origin, serial) || !this.#received.add(origin, serial, false)))
+      const { serial, firstNode = this.#self } = message
+      if (serial !== 0 && (this.#received.inRanges(firstNode, serial) || !this.#received.add(firstNode, serial, false)))
         continue
       this.#noteUpdate(message)
       if (message.retain) this.appendedRetained.push(message)

@@ -1,6 +1,5 @@
 import { parseFilter } from '../../message/topic.ts'
 import type { Message } from '../../message/message.ts'
-import { allOutputs } from '../../message/sender-note.ts'
 import { type Delivery, unpackGrant } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { convertPropertyEntry } from '../../sessions/format-4.ts'
@@ -62,10 +61,10 @@ class RelayedSession extends Session {
     return this.#isLate(message) && super.deliver(message, delivery, retain)
   }
 
-  #isLate({ origin, serial }: Message): boolean {
-    if (origin === undefined) return false
-    const isPending = this.passedNodes ? !this.passedNodes.has(origin) : this.pendingNodes.has(origin)
-    return isPending && serial > (this.#floors.get(origin) ?? 0)
+  #isLate({ firstNode, serial }: Message): boolean {
+    if (firstNode === undefined) return false
+    const isPending = this.passedNodes ? !this.passedNodes.has(firstNode) : this.pendingNodes.has(firstNode)
+    return isPending && serial > (this.#floors.get(firstNode) ?? 0)
   }
 }
 
@@ -185,8 +184,8 @@ export class LateMessageRelay implements Drainable {
     }
     this.#copySubscriptions(relayed, moved)
     this.#subscribe(relayed)
-    const isFor = ({ origin, serial }: Message) =>
-      origin !== undefined && pendingNodes.includes(origin) && serial > (floors.get(origin) ?? 0)
+    const isFor = ({ firstNode, serial }: Message) =>
+      firstNode !== undefined && pendingNodes.includes(firstNode) && serial > (floors.get(firstNode) ?? 0)
     const { outbox } = moved
     for (let seq = Math.max(completedTo, outbox?.head ?? 0); outbox && seq < outbox.next; seq++)
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
@@ -288,7 +287,7 @@ export class LateMessageRelay implements Drainable {
    */
   deliverCopy(message: Message, durability: Durability): Lsn {
     // Only a bridge needs it, and that subscribes again when it connects.
-    if (message.sender?.[0] === allOutputs) return 0
+    if (message.origin.isRetainOnly) return 0
     const { broker, store } = this.#context.parts
     message.persistent = store.hasDisk && durability !== 'memory'
     // The notes of the duplicate filters must not be stored without the message.

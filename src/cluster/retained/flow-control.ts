@@ -65,7 +65,7 @@ export class RetainedFlowControl {
     const { peers, clock } = this.#options
     const writer = peers.begin(this.#node, FrameType.retained)
     if (writer === undefined) return
-    writeBody(writer, message, -clock.now(), message.owner)
+    writeBody(writer, message, -clock.now())
     peers.end()
     this.#sentBytes += message.bytes
   }

@@ -103,13 +103,13 @@ export class RetainedReplication implements ClusterModule {
   /** See `Cluster.retained.retains`. */
   retains(message: Message): boolean {
     const { topic, stamp } = message
-    if (isOfNode(topic.name)) return message.origin === undefined
-    if (message.origin === undefined) message.stamp = this.stampFor(message)
+    if (isOfNode(topic.name)) return message.firstNode === undefined
+    if (message.firstNode === undefined) message.stamp = this.stampFor(message)
     else if (stamp === undefined || !this.#isNewer(topic.name, stamp) || this.#overrulesWill(message)) return false
     // Shares the string of the node's name, which would otherwise be kept for each stamp.
-    else if (stamp.node === message.origin) message.stamp = { ...stamp, node: message.origin }
+    else if (stamp.node === message.firstNode) message.stamp = { ...stamp, node: message.firstNode }
     this.#durability.note(this.#options.store.next, this.#options.durability(topic))
-    if (message.origin === undefined) this.#options.corrections?.cancel(topic.name)
+    if (message.firstNode === undefined) this.#options.corrections?.cancel(topic.name)
     return true
   }
 

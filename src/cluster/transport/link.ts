@@ -214,7 +214,9 @@ export class Link implements StreamEvents, LinkFrameSink {
   begin(type: number): RecordWriter {
     if (!this.isDirty) this.#markDirty()
     this.#isPublish = type === FrameType.publish
-    return this.encoder.begin(type)
+    const writer = this.encoder.begin(type)
+    writer.wireVersion = this.version
+    return writer
   }
 
   end(): void {

@@ -83,9 +83,10 @@ export class EarlyMessages {
 
   /** Remembers a message for a destination for which `has` is true. @returns whether it was known */
   add(address: string, message: Message): boolean {
-    const { origin, serial, qos } = message
-    if (origin === undefined || serial === 0 || qos === 0 || !this.#awaited.get(address)!.has(origin)) return false
-    const key = `${address}\0${origin}\0${serial}`
+    const { firstNode, serial, qos } = message
+    if (firstNode === undefined || serial === 0 || qos === 0 || !this.#awaited.get(address)!.has(firstNode))
+      return false
+    const key = `${address}\0${firstNode}\0${serial}`
     let hash = hashOf(message.topic.name)
     for (const byte of message.payload()) hash = fnvStep(hash, byte) >>> 0
     if (this.#rows.get(key) === hash) return true

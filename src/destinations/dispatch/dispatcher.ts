@@ -1,6 +1,5 @@
 import { assert } from '../../message/reason.ts'
 import type { Message } from '../../message/message.ts'
-import { copyNote } from '../../message/sender-note.ts'
 import { backOff } from '../../util/back-off.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
@@ -280,7 +279,7 @@ export class Dispatcher {
       const entry = member && log.read(lane.cursor)
       if (entry === undefined) return false
       const { message } = entry
-      if (mayBeCopy && message.sender === copyNote) {
+      if (mayBeCopy && message.origin.isKafkaCopy) {
         lane.cursor++
         continue
       }

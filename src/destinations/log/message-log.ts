@@ -3,6 +3,7 @@ import { type Message, overheadBytes } from '../../message/message.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import type { AddedProperties } from '../../message/added-properties.ts'
+import { originInStream } from '../../message/origin.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import { partitionPoint } from '../../util/search.ts'
@@ -13,7 +14,6 @@ import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } fro
 import { LogSegment, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
 import { Tail, type LogEntry } from './tail.ts'
-import { streamNoteOf } from '../../message/sender-note.ts'
 
 export interface LogContext extends StoredContext {
   readonly tables: DestinationTables
@@ -31,7 +31,7 @@ export interface LogOwner {
   /** A tail with more offsets or bytes is packed into segments. */
   readonly tailLimit: { readonly offsets: number; readonly bytes: number }
   readonly definition: { readonly compress: boolean }
-  /** Segments have the retain flag and the sender note of each message, and are never sent as they are. */
+  /** Segments have the retain flag and the whole origin of each message, and are never sent as they are. */
   readonly keepsSenders: boolean
   /** Adds what consumers get with a message to `LogContext.properties`. @param atMs its arrival time */
   addProperties?(offset: number, atMs: number): AddedProperties
@@ -492,10 +492,10 @@ export class MessageLog {
 
   #encode(encoder: SegmentEncoder, first: number, { offset, atMs, message }: LogEntry): void {
     encoder.noteTime(message, atMs)
-    if (this.#owner.keepsSenders) return encoder.addWithSender(offset - first, message, atMs)
+    if (this.#owner.keepsSenders) return encoder.addWithOrigin(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
-    encoder.addBirthNote(offset - first, streamNoteOf(message))
+    encoder.addOrigin(offset - first, originInStream(message))
   }
 
   #write(segment: LogSegment, encoder: SegmentEncoder): void {

@@ -1,20 +1,22 @@
 import { sameBytes, varintLength, viewOf } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../message/topic.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { withShortenedTopic } from './long-topics.ts'
 import { timestampOf } from '../../formats/kafka-record.ts'
-import { withBirthNote } from '../../message/sender-note.ts'
+import { readOrigin, writeOrigin } from '../../store/records/origin.ts'
+import { parseSenderNote, parseStreamNote } from '../../older-formats/sender-note.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
 //
-//   content   encoding u8 · PUBLISH packets · birth notes · a row for each packet · number of rows u32     encoding 1: the rest is deflated
-//   note      offset in the segment u16 · text                                         earlier releases skip them
+//   content   encoding u8 · PUBLISH packets · origins · a row for each packet · number of rows u32     encoding 1: the rest is deflated
+//   origins   for each message that has one: offset in the segment u16 · origin
 //   row       offset in the segment u16 · QoS u8 · bytes of properties that the broker added u8 · bytes of the packet u32
 //             · arrival time f64 · expiry in the store's time f64
 //
-// In the buffer of an output, the QoS has the retain flag beside it, and the sender note follows the packet and counts as part of it.
+// In the buffer of an output, the QoS has the retain flag beside it, and the origin follows the packet and counts as part of it.
 
 const Encoding = { plain: 0, deflate: 1 } as const
 const Row = { index: 0, qos: 2, added: 3, length: 4, atMs: 8, expiry: 16, bytes: 24 } as const
@@ -33,7 +35,7 @@ export class SegmentEncoder {
   latestMs = 0
   readonly #packets = new RecordWriter(segmentBytes + 4096)
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
-  readonly #birthNotes = new RecordWriter(64)
+  readonly #origins = new RecordWriter(64)
   readonly #offsetMs: number
   /** The last message for `noteTime`, and its arrival time. */
   #timed: Message | undefined = undefined
@@ -46,7 +48,7 @@ export class SegmentEncoder {
   }
 
   get bytes(): number {
-    return this.#packets.at + this.#rows.at + this.#birthNotes.at
+    return this.#packets.at + this.#rows.at + this.#origins.at
   }
 
   noteTime(message: Message, atMs: number): void {
@@ -64,17 +66,17 @@ export class SegmentEncoder {
     this.#addRow(index, message, message.qos, atMs, addedBytes, start)
   }
 
-  /** For a message without its sender. */
-  addBirthNote(index: number, note: string | undefined): void {
-    if (note === undefined) return
-    this.#birthNotes.u16(index)
-    this.#birthNotes.text(note)
+  /** For a message of `add`. */
+  addOrigin(index: number, origin: Origin): void {
+    if (origin === noOrigin) return
+    this.#origins.u16(index)
+    writeOrigin(this.#origins, origin)
   }
 
-  addWithSender(index: number, message: Message, atMs: number): void {
+  addWithOrigin(index: number, message: Message, atMs: number): void {
     const start = this.#packets.at
     this.#addPacket(message)
-    if (message.sender !== undefined) this.#packets.text(message.sender)
+    if (message.origin !== noOrigin) writeOrigin(this.#packets, message.origin)
     this.#addRow(index, message, message.qos | (message.retain ? Flags.retain : 0), atMs, 0, start)
   }
 
@@ -90,7 +92,7 @@ export class SegmentEncoder {
 
   finish(compresses: boolean): Buffer {
     const rows = this.#rows
-    this.#packets.bytes(this.#birthNotes.buffer, 0, this.#birthNotes.at)
+    this.#packets.bytes(this.#origins.buffer, 0, this.#origins.at)
     this.#packets.bytes(rows.buffer, 0, rows.at)
     this.#packets.u32(rows.at / Row.bytes)
     const plain = this.#packets.view()
@@ -123,8 +125,8 @@ export class SegmentContent {
   /** Where the row and the packet of each message begin, by index. */
   readonly #rows: Uint32Array
   readonly #packets: Uint32Array
-  /** Where the birth note of each message begins; 0: it has none. */
-  #birthNotes: Uint32Array | undefined = undefined
+  /** Where the origin of each message begins; 0: it has none. */
+  #origins: Uint32Array | undefined = undefined
   readonly #reader = new RecordReader()
   /** Of the packet whose topic was read last. */
   #payloadEnd = 0
@@ -176,9 +178,9 @@ export class SegmentContent {
     const retain = (bytes[row + Row.qos]! & Flags.retain) !== 0
     const message = new Message(topic, qos, retain, bytes, payloadStart, this.#payloadEnd, properties, expiresAtMs)
     reader.at = this.#payloadEnd
-    if (reader.left > 0) message.sender = reader.text()
-    const noteAt = this.#birthNotes?.[index]
-    if (noteAt) message.sender = withBirthNote(undefined, reader.over(bytes, noteAt, bytes.length).text())
+    if (reader.left > 0) message.origin = readOrigin(reader, parseSenderNote)
+    const originAt = this.#origins?.[index]
+    if (originAt) message.origin = readOrigin(reader.over(bytes, originAt, bytes.length), parseStreamNote)
     return message
   }
 
@@ -202,8 +204,8 @@ export class SegmentContent {
     }
     for (const reader = this.#reader.over(this.#bytes, at, rowsStart); reader.left > 0; reader.block()) {
       const index = reader.u16()
-      this.#birthNotes ??= new Uint32Array(this.#rows.length)
-      this.#birthNotes[index] = reader.at
+      this.#origins ??= new Uint32Array(this.#rows.length)
+      this.#origins[index] = reader.at
     }
   }
 

@@ -18,13 +18,13 @@ export class SerialMarks {
     return [...this.#serials]
   }
 
-  add({ origin = this.#self, qos, serial }: Message): void {
-    let serials = this.#serials.get(origin)
-    if (serials === undefined) this.#serials.set(origin, (serials = [0, 0, 0]))
+  add({ firstNode = this.#self, qos, serial }: Message): void {
+    let serials = this.#serials.get(firstNode)
+    if (serials === undefined) this.#serials.set(firstNode, (serials = [0, 0, 0]))
     if (serial > serials[qos]!) serials[qos] = serial
   }
 
-  covers({ origin = this.#self, qos, serial }: Message): boolean {
-    return serial <= (this.#serials.get(origin)?.[qos] ?? -1)
+  covers({ firstNode = this.#self, qos, serial }: Message): boolean {
+    return serial <= (this.#serials.get(firstNode)?.[qos] ?? -1)
   }
 }

@@ -1,6 +1,6 @@
 import type { Message } from '../../message/message.ts'
-import { parseSenderNote } from '../../message/sender-note.ts'
 import { topicMatches } from '../../message/topic.ts'
+import { shareUserOf } from '../../message/origin.ts'
 import { ownerOf, ownerText } from '../../store/quotas.ts'
 import type { ReservedAhead } from '../../store/reservations.ts'
 import { outputOfAddress } from '../address.ts'
@@ -52,12 +52,12 @@ export class BufferRooms {
   }
 
   /**
-   * Why a message with its sender does not fit.
+   * Why a message with its origin does not fit.
    * @param waits it is tried again until it fits. Then a user without unsent messages may exceed its share, or it would wait forever
    */
   refusal(message: Message, waits: boolean, ahead: ReservedAhead): string | undefined {
-    const { output, shareUser: user } = parseSenderNote(message.sender)
-    for (const address of this.#buffersOf(message, output))
+    const user = shareUserOf(message.origin)
+    for (const address of this.#buffersOf(message, message.origin.output))
       if (!this.#fits(address, user, sizeOf(message) + ahead(`${address}\0${user}`).bytes, waits))
         return `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${address} has no room for this message`
     return undefined

@@ -1,5 +1,5 @@
 import type { Message } from '../../message/message.ts'
-import { parseSenderNote } from '../../message/sender-note.ts'
+import { shareUserOf } from '../../message/origin.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { anonymous, ownerOf, type Quota, type Quotas, type Share, userOfOwner } from '../../store/quotas.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
@@ -69,9 +69,6 @@ export class BufferShares {
   /** A message up to this size is accepted while any of the share is left. */
   #smallBytes = Infinity
   #bytesUntilRooms = 0
-  // Messages come in runs from one client.
-  #note: string | undefined = undefined
-  #user = ''
 
   /** @param limit of the bytes of all users */
   constructor(log: MessageLog, quotas: Quotas, limit: () => number) {
@@ -96,13 +93,13 @@ export class BufferShares {
   }
 
   isFullFor(message: Message, refuses: boolean): boolean {
-    if (this.#full.size > 0 && this.#full.has(this.#userOf(message))) return true
+    if (this.#full.size > 0 && this.#full.has(shareUserOf(message.origin))) return true
     // With a higher QoS the size was checked before the acknowledgement, or the message cannot be refused.
     return (
       message.qos === 0 &&
       refuses &&
       sizeOf(message) > this.#smallBytes &&
-      !this.admits(this.#userOf(message), sizeOf(message), false)
+      !this.admits(shareUserOf(message.origin), sizeOf(message), false)
     )
   }
 
@@ -235,7 +232,7 @@ export class BufferShares {
         const message = log.read(part.next)?.message
         if (message === undefined) return
         const offset = part.next++
-        const bytes = this.#userOf(message) === user ? sizeOf(message) : 0
+        const bytes = shareUserOf(message.origin) === user ? sizeOf(message) : 0
         part.bytes -= bytes
         share.add(-bytes)
         yield bytes === 0 ? undefined : [offset, message]
@@ -248,7 +245,7 @@ export class BufferShares {
   }
 
   #count(spans: MessageSpan[], message: Message, offset: number, refuses: boolean): void {
-    const user = this.#userOf(message)
+    const user = shareUserOf(message.origin)
     const bytes = sizeOf(message)
     let span = spans.at(-1)
     if (span === undefined || span.bytes >= this.#limit() / spansPerBuffer) {
@@ -303,10 +300,5 @@ export class BufferShares {
       this.#quota.release(share.owner, 0)
       if (!this.#held.has(user)) this.onFull(user, false)
     }
-  }
-
-  #userOf({ sender }: Message): string {
-    if (sender !== this.#note) this.#user = parseSenderNote((this.#note = sender)).shareUser
-    return this.#user
   }
 }

@@ -1,5 +1,4 @@
 import type { Message } from '../../message/message.ts'
-import { isNoteOf } from '../../message/sender-note.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import type { Quotas } from '../../store/quotas.ts'
@@ -70,8 +69,8 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   }
 
   /** A bridge must not send back what it has brought in. */
-  override ignores({ sender }: Message): boolean {
-    return sender !== undefined && isNoteOf(this.#name, sender)
+  override ignores({ origin }: Message): boolean {
+    return origin.output === this.#name
   }
 
   override isFullFor(message: Message): boolean {

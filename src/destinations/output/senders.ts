@@ -1,5 +1,5 @@
 import type { Message } from '../../message/message.ts'
-import { senderNote } from '../../message/sender-note.ts'
+import { noOrigin } from '../../message/origin.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 
 /** A session, or what stands for it. */
@@ -8,50 +8,49 @@ interface NamedPublisher {
   readonly username?: string | undefined
 }
 
-interface BirthNotes {
-  note(message: Message): void
+interface Births {
+  addBirth(message: Message): void
 }
 
-/** Notes the publisher in each message while the cluster has an output. */
+/** Gives each message of a client its origin while the cluster has an output. */
 export class Senders {
-  /** `noteAll` has work. A field, because each PUBLISH reads it. */
+  /** `setOriginAndBirth` has work. A field, because each PUBLISH reads it. */
   isActive = false
-  #areNoted = false
-  #births: BirthNotes | undefined = undefined
-  // Messages come in runs from one client, and share its note.
+  #areNeeded = false
+  #births: Births | undefined = undefined
+  // Messages come in runs from one client, and share its origin.
   #key = ''
-  #user = ''
-  #note = senderNote('', '', '')
+  #origin = noOrigin
 
-  get areNoted(): boolean {
-    return this.#areNoted
+  get areNeeded(): boolean {
+    return this.#areNeeded
   }
 
-  set areNoted(areNoted: boolean) {
-    this.#areNoted = areNoted
-    this.isActive = areNoted || this.#births !== undefined
+  set areNeeded(areNeeded: boolean) {
+    this.#areNeeded = areNeeded
+    this.isActive = areNeeded || this.#births !== undefined
   }
 
-  set births(births: BirthNotes | undefined) {
+  set births(births: Births | undefined) {
     this.#births = births
-    this.isActive = this.#areNoted || births !== undefined
+    this.isActive = this.#areNeeded || births !== undefined
   }
 
-  /** As `note`, and with what a Sparkplug birth says. Call it once for a message. */
-  noteAll(message: Message): void {
-    this.note(message)
-    this.#births?.note(message)
+  /** As `setOrigin`, and with what a Sparkplug birth says. Call it once for a message. */
+  setOriginAndBirth(message: Message): void {
+    this.setOrigin(message)
+    this.#births?.addBirth(message)
   }
 
-  /** Call it before the record of the message begins. A note that the message has already stays. */
-  note(message: Message, publisher = message.publisher as NamedPublisher | undefined): void {
-    if (!this.#areNoted || publisher?.clientId === undefined || message.sender !== undefined) return
+  /** Call it before the record of the message begins. An origin that the message has already stays. */
+  setOrigin(message: Message, publisher = message.publisher as NamedPublisher | undefined): void {
+    if (!this.#areNeeded || publisher?.clientId === undefined || message.origin !== noOrigin) return
     const { clientId: key, username: user = '' } = publisher
-    if (key !== this.#key || user !== this.#user) {
+    // Each fact of the origin must be compared here, because a client can connect again with other ones.
+    if (key !== this.#key || user !== this.#origin.user) {
       this.#key = key
-      this.#user = user
-      this.#note = senderNote('', clientIdOf(key), user)
+      this.#origin = { ...noOrigin, client: clientIdOf(key), user }
     }
-    message.sender = this.#note
+    message.origin = this.#origin
   }
 }

@@ -1,6 +1,5 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Message } from '../../message/message.ts'
-import { withPartitioned } from '../../message/sender-note.ts'
 import type { Lsn } from '../../store/port.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { baseAddress, destinationKey, partitionIndex, partitionTopic } from '../address.ts'
@@ -116,7 +115,7 @@ export class DeletedPartitions {
     const selected = isRecord(message) ? route?.targets[partitionIndex(address)] : undefined
     const target = selected ?? route?.targetOf(message) ?? { address: base, topic: topics.named(partitionTopic(base)) }
     const copy = wrap(message, { ...target, base, stamp: () => `0,${atMs}` })
-    copy.sender = withPartitioned(message.sender, [base])
+    copy.origin = { ...message.origin, partitioned: [base] }
     return absentDestinations.keep(destinationKey(target.address), copy)
   }
 

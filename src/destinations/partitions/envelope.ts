@@ -1,8 +1,8 @@
 import { asBuffer } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
-import { deletionNote, isPartitioned, withBirthNote, withPartitioned } from '../../message/sender-note.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import { endOfText } from '../../message/user-properties.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
 import { baseAddress, partitionOfTopic } from '../address.ts'
 import type { PartitionTarget } from './routes.ts'
 
@@ -23,14 +23,14 @@ export function wrap(message: Message, { topic: partition, stamp }: PartitionTar
     message,
     partition,
     Buffer.concat(properties ? [head, bytes, properties] : [head, bytes]),
-    message.retain && message.payloadLength === 0 ? withBirthNote(message.sender, deletionNote) : message.sender,
+    message.retain && message.payloadLength === 0 ? { ...message.origin, isDeletion: true } : message.origin,
   )
 }
 
-/** The address of the partition that a message is wrapped for. The note proves that no client of an earlier release has sent it. */
-export function wrappedFor({ topic, sender }: Message): string | undefined {
+/** The address of the partition that a message is wrapped for. The origin proves that no client has sent it. */
+export function wrappedFor({ topic, origin }: Message): string | undefined {
   const address = partitionOfTopic(topic.name)
-  return address !== undefined && isPartitioned(sender, baseAddress(address)) ? address : undefined
+  return address !== undefined && origin.partitioned.includes(baseAddress(address)) ? address : undefined
 }
 
 export function stampOf({ properties }: Message): string {
@@ -42,20 +42,16 @@ export function unwrap(message: Message, topics: TopicTable): Message {
   const valueAt = endOfText(block, nameAt)
   const end = endOfText(block, valueAt)
   const properties = end < block.length ? block.subarray(end) : undefined
-  return copyOf(message, topics.at(block, valueAt + 2, end), properties, withPartitioned(message.sender, []))
+  const origin = { ...message.origin, partitioned: noOrigin.partitioned }
+  return copyOf(message, topics.at(block, valueAt + 2, end), properties, origin)
 }
 
-function copyOf(
-  message: Message,
-  topic: Topic,
-  properties: Uint8Array | undefined,
-  sender: string | undefined,
-): Message {
+function copyOf(message: Message, topic: Topic, properties: Uint8Array | undefined, origin: Origin): Message {
   const { qos, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
   copy.persistent = message.persistent
-  copy.origin = message.origin
+  copy.firstNode = message.firstNode
   copy.serial = message.serial
-  copy.sender = sender
+  copy.origin = origin
   return copy
 }

@@ -1,5 +1,4 @@
 import type { Message } from '../../message/message.ts'
-import { allOutputs } from '../../message/sender-note.ts'
 import { type Topic, topicMatches, type TopicTable } from '../../message/topic.ts'
 import { conditionTest } from '../../sessions/property-filters.ts'
 import { partitionAddress, partitionTopic, topicOfAddress } from '../address.ts'
@@ -76,7 +75,7 @@ export class PartitionRoutes {
 
   /** One for each queue or stream that takes the message. Undefined: none does. */
   targetsOf(message: Message): PartitionTarget[] | undefined {
-    if (message.retain && message.sender?.[0] === allOutputs) return undefined
+    if (message.retain && message.origin.isRetainOnly) return undefined
     const direct = this.#byTopic.get(message.topic.name)
     let targets = direct?.applies() === true ? [direct.targetOf(message)] : undefined
     for (const route of this.#withFilters)

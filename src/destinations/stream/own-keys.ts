@@ -1,5 +1,4 @@
 import type { Message } from '../../message/message.ts'
-import { copyNote } from '../../message/sender-note.ts'
 import { compactionKeyOf, keyEntryBytes } from '../log/key-compaction.ts'
 import { ownKeyFunction, type OwnKeyOf } from '../message-key.ts'
 import type { MessageStream } from './stream.ts'
@@ -33,7 +32,7 @@ export class OwnKeys {
       const message = log.read(this.#next, true)?.message
       if (message === undefined) continue
       bytes += message.bytes
-      const key = message.sender === copyNote ? undefined : compactionKeyOf(message, this.#keyOf)
+      const key = message.origin.isKafkaCopy ? undefined : compactionKeyOf(message, this.#keyOf)
       if (key === undefined || this.#keys.has(key)) continue
       this.#keys.add(key)
       this.#bytes += keyEntryBytes + key.length

@@ -1,7 +1,7 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { Message } from '../../message/message.ts'
-import { copyNote } from '../../message/sender-note.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
@@ -32,6 +32,7 @@ interface Copying {
 }
 
 const repeatMs = 1000
+const kafkaCopy: Origin = { ...noOrigin, isKafkaCopy: true }
 
 /**
  * A node that returns after its eviction has an earlier part of a stream. MQTT readers and outputs read both parts, but a Kafka partition
@@ -153,7 +154,7 @@ export class ReturnedParts {
       next[id] = reader.varint() + 1
       const message = body.overBody(reader.buffer, reader.at, reader.end).message(topics, -clock.now())
       reader.at = body.payloadEnd
-      message.sender = copyNote
+      message.origin = kafkaCopy
       message.persistent = store.hasDisk
       if (!keys?.replaces(message)) batch.push(message)
     }

@@ -9,17 +9,7 @@ import { offsetOf } from '../../destinations/stream/start.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { OutputRow } from '../../destinations/tables.ts'
 import { Message } from '../../message/message.ts'
-import {
-  birthNoteOf,
-  copyNote,
-  withBirthNote,
-  firstArrivalOf,
-  parseSenderNote,
-  replayNote,
-  type Sender,
-  streamNoteOf,
-  wasRetained,
-} from '../../message/sender-note.ts'
+import { originInStream, samePublisher } from '../../message/origin.ts'
 import type { OutputStats } from '../control.ts'
 import { outputOfInstance } from '../instances.ts'
 import { LetterOffsets } from '../reader/letter-offsets.ts'
@@ -238,7 +228,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   #isDone(record: OutputRecord, row: OutputRow): boolean {
     const { offset } = record
-    if (record.message.sender === copyNote) return true
+    if (record.message.origin.isKafkaCopy) return true
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
     if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
     return !this.#stream.keepsSenders && this.others.give(record)
@@ -259,20 +249,16 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     return state && new LetterOffsets(state, this.hosted.state.id!, this.#row.rewind?.generation ?? 0)
   }
 
-  /** A copy whose note has all that a replay restores. */
+  /** A copy whose origin has all that a replay restores. */
   #letterAt(offset: number): Message | undefined {
     const stored = this.#entryAt(offset)
     if (stored === undefined) return undefined
-    const { client, user, atMs, firstOffset = offset, message } = this.#record(stored)
+    const { atMs, firstOffset = offset, message } = this.#record(stored)
     const { topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs } = message
     const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-    copy.sender = replayNote(
-      client,
-      user,
-      { atMs, offset: firstOffset, retain },
-      parseSenderNote(message.sender).shareUser,
-    )
-    copy.sender = withBirthNote(copy.sender, birthNoteOf(message.sender))
+    const { birth, isDeletion } = message.origin
+    const firstArrival = { atMs, offset: firstOffset }
+    copy.origin = { ...samePublisher(message.origin), birth, isDeletion, firstArrival, wasRetained: retain }
     return copy.keep()
   }
 
@@ -284,14 +270,13 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream
-    const birthNote = keepsSenders ? undefined : streamNoteOf(stored)
-    const note = keepsSenders ? stored.sender : birthNote && withBirthNote(undefined, birthNote)
-    const retain = keepsSenders && (stored.retain || wasRetained(note))
+    const origin = keepsSenders ? stored.origin : originInStream(stored)
+    const retain = keepsSenders && (stored.retain || origin.wasRetained)
     let message = stored
     // The store gives the same object to all recipients, so it must not be changed.
-    if (retain !== stored.retain || note !== stored.sender) {
+    if (retain !== stored.retain || origin !== stored.origin) {
       message = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs)
-      message.sender = note
+      message.origin = origin
     }
     const decoded = decodedPayload(this.#stream.context.formats, message)
     return new StoredRecord(message, offset, atMs, this.#idPrefix, this.partition, decoded)
@@ -306,7 +291,6 @@ class StoredRecord implements OutputRecord {
   readonly firstOffset: number | undefined
   isDone = false
   readonly #idPrefix: string
-  #sender: Sender | undefined = undefined
 
   constructor(
     message: Message,
@@ -316,7 +300,7 @@ class StoredRecord implements OutputRecord {
     readonly partition: number,
     readonly decoded: OutputRecord['decoded'],
   ) {
-    const first = firstArrivalOf(message.sender)
+    const first = message.origin.firstArrival
     this.message = message
     this.offset = offset
     this.atMs = first?.atMs ?? storedMs
@@ -326,11 +310,11 @@ class StoredRecord implements OutputRecord {
   }
 
   get client(): string {
-    return (this.#sender ??= parseSenderNote(this.message.sender)).client
+    return this.message.origin.client
   }
 
   get user(): string {
-    return (this.#sender ??= parseSenderNote(this.message.sender)).user
+    return this.message.origin.user
   }
 
   /** With the time, because a store that was restored from a backup uses offsets again. */

@@ -132,6 +132,6 @@ export function withoutBrokerProperties(message: Message): Message {
   if (own === message.properties) return message
   const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, own, expiresAtMs, publisher)
-  copy.sender = message.sender
+  copy.origin = message.origin
   return copy
 }

@@ -10,8 +10,8 @@ import {
 } from '../../routing/bridge-id.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { Message } from '../../message/message.ts'
-import { allOutputs, parseSenderNote, senderNote } from '../../message/sender-note.ts'
 import { type Topic, topicMatches } from '../../message/topic.ts'
+import { noOrigin } from '../../message/origin.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { RecentKeys } from './recent-keys.ts'
@@ -87,7 +87,7 @@ export class BridgeMesh {
     if (id === undefined)
       return withProperties(message, withBridgeId(message, this.#needsId(topic) ? this.#newId(message) : undefined))
     if (id === retainOnlyId && !hasCopyMark(message))
-      message.sender = senderNote(allOutputs, parseSenderNote(message.sender).client, '')
+      message.origin = { ...noOrigin, client: message.origin.client, isRetainOnly: true }
     if (id === retainedCopyId || id === retainOnlyId) return this.#isRetained(message) ? undefined : message
     if (this.#isOwn(id, message)) return undefined
     // With one link there is no second path. Other nodes may have more.

@@ -387,8 +387,8 @@ export class LocalTransactions {
       owner: ownerOfScope(scope),
     }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
-    const stored = senders.areNoted ? parsePublisher(note) : undefined
-    if (stored) senders.note(message, { clientId: stored.client, username: stored.username })
+    const stored = senders.areNeeded ? parsePublisher(note) : undefined
+    if (stored) senders.setOrigin(message, { clientId: stored.client, username: stored.username })
     return message
   }
 

@@ -104,7 +104,7 @@ export class FrameWriter {
   }
 
   retained(message: Message, offsetMs: number): void {
-    writeBody(this.#begin(IndexRecord.retained), message, offsetMs, message.owner)
+    writeBody(this.#begin(IndexRecord.retained), message, offsetMs)
     this.#end()
   }
 

@@ -19,6 +19,8 @@ export class RecordWriter {
   start = 0
   /** A larger buffer gets a copy of `buffer[keep, at)`. Invariant: keep <= at. */
   keep = 0
+  /** The wire version of the node that gets the bytes; 0: it is not known. Undefined: they stay on this node. */
+  wireVersion: number | undefined = undefined
 
   readonly #allocate: (bytes: number) => Buffer
 
@@ -216,6 +218,14 @@ export class RecordReader {
   /** The counterpart of `RecordWriter.block`: a view, not a copy. */
   block(): Uint8Array {
     return this.bytes(this.varint())
+  }
+
+  /** Passes over a block without creating a view. Returns where its content begins. */
+  skipBlock(): number {
+    const length = this.varint()
+    this.#need(length)
+    this.at += length
+    return this.at - length
   }
 
   /**

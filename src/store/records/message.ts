@@ -2,6 +2,10 @@ import { Message } from '../../message/message.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { parseTopicName, type QoS, type Topic, type TopicTable } from '../../message/topic.ts'
 import { copyBytes, sameBytes } from '../../message/bytes.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
+import { isOrigin, readOrigin, writeOrigin } from './origin.ts'
+import { takesSenderNotes, writePublisherText } from '../../previous-release/sender-note.ts'
+import { endOfClientId, parsePublisherText } from '../../older-formats/sender-note.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
 import { type MessagePacker, PackedRetained } from './packed-message.ts'
 import { publisherOf, recipientFlags } from './records.ts'
@@ -10,11 +14,10 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 // The format of messages in the log. The index contains only the bodies of retained messages.
 //
 //   body        flags u8 · size that counts in limits varint · topic · [expiry f64] · [properties] · [publisher] · [stamp]
-//               · [origin] · payload
+//               · [source] · payload
 //   stamp       ms varint · count varint · node         from format 2 on
-//   publisher   the client id if the message is retained · [NUL · 0x02 · owner] · [NUL · sender note]
-//               the note from format 6 on, the owner from format 7 on
-//   origin      node ('': this one) · serial varint                                                         from format 2 on
+//   publisher   [origin] · the client id, if the message is retained    the origin from format 10 on, see `origin.ts`
+//   source      first node ('': this one) · serial varint               from format 2 on
 //   recipients  blocks of 64: ( session: zigzag varint from the one before, from 0 at the start of a block · flags u8
 //               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [note] )…   the last two from format 5 on
 //   trailer     [where blocks 1 … n begin u32 · n u32] · [publishing session f64 · packet id u16] · flags u8
@@ -23,46 +26,44 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 // the message's number in the queue. The number is the next one with these bits, and numbers missing before it are
 // messages lost by damage. Blocks make it fast to find one recipient among thousands.
 
-const Body = { qos: 3, retain: 4, expires: 8, properties: 16, publisher: 32, stamp: 64, origin: 128 } as const
+const Body = { qos: 3, retain: 4, expires: 8, properties: 16, publisher: 32, stamp: 64, source: 128 } as const
 const Recipient = { ids: 1, filter: 2, wide: 32, arrival: 64, note: 128 } as const
 const Trailer = { retains: 1, publisher: 2, blocks: 4 } as const
 const blockRecipients = 64
 
-/** No sender note begins with it. */
-const ownerMark = 2
-
-/**
- * Writes a message without its recipients.
- * @param owner `Message.owner`. Nodes of wire version 2 skip it in a `retained` frame, and would misread it in other frames.
- */
-export function writeBody(writer: RecordWriter, message: Message, offsetMs: number, owner?: string): void {
-  const { properties, expiresAtMs } = message
+/** Writes a message without its recipients. */
+export function writeBody(writer: RecordWriter, message: Message, offsetMs: number): void {
+  const { properties, expiresAtMs, origin } = message
   const expires = expiresAtMs !== Infinity
-  const { sender } = message
   const clientId = message.retain ? publisherOf(message) : undefined
-  const owned = owner === undefined ? clientId : `${clientId ?? ''}\0${String.fromCharCode(ownerMark)}${owner}`
-  const publisher = sender === undefined ? owned : `${owned ?? ''}\0${sender}`
   const stamp = message.retain ? message.stamp : undefined
   writer.u8(
     message.qos |
       (message.retain ? Body.retain : 0) |
       (expires ? Body.expires : 0) |
       (properties ? Body.properties : 0) |
-      (publisher === undefined ? 0 : Body.publisher) |
+      (origin === noOrigin && clientId === undefined ? 0 : Body.publisher) |
       (stamp === undefined ? 0 : Body.stamp) |
-      (message.serial === 0 ? 0 : Body.origin),
+      (message.serial === 0 ? 0 : Body.source),
   )
   writer.varint(message.bytes)
   writer.block(message.topic.bytes, 0, message.topic.bytes.length)
   if (expires) writer.f64(expiresAtMs + offsetMs)
   if (properties) writer.block(properties, 0, properties.length)
-  if (publisher !== undefined) writer.text(publisher)
+  if (origin !== noOrigin) writePublisher(writer, message, clientId)
+  else if (clientId !== undefined) writer.text(clientId)
   if (stamp !== undefined) writeStamp(writer, stamp)
   if (message.serial !== 0) {
-    writer.text(message.origin ?? '')
+    writer.text(message.firstNode ?? '')
     writer.varint(message.serial)
   }
   writer.block(message.source, message.payloadStart, message.payloadEnd)
+}
+
+function writePublisher(writer: RecordWriter, { origin, retain }: Message, clientId = ''): void {
+  if (takesSenderNotes(writer)) return writePublisherText(writer, origin, clientId)
+  writeOrigin(writer, origin)
+  if (retain) writer.text(clientId)
 }
 
 export function writeStamp(writer: RecordWriter, { ms, count, node }: Stamp): void {
@@ -189,11 +190,9 @@ export class MessageReader {
   #propertiesEnd = 0
   #publisherStart = -1
   #publisherEnd = 0
-  /** The owner is between `#publisherEnd` and this, and the sender note between this and `#senderEnd`. */
-  #ownerEnd = 0
-  #senderEnd = 0
-  #stampAt = -1
   #originAt = -1
+  #stampAt = -1
+  #sourceAt = -1
   /** Names of nodes. All stamps of a node share one string. */
   readonly #nodes = new Map<string, string>()
   #start = 0
@@ -300,9 +299,8 @@ export class MessageReader {
     // Another node retains a message that has waited for it, and needs the publisher for No Local and to recognise a will.
     const hasPublisher = this.#stampAt >= 0 && this.#publisherStart >= 0 && this.#publisherEnd > this.#publisherStart
     const message = this.#message(topics, offsetMs, hasPublisher ? this.#publisherOfRetained() : undefined)
-    if (this.#originAt >= 0) this.#readOrigin(message)
-    if (this.#senderEnd > this.#ownerEnd)
-      message.sender = this.#reader.buffer.toString('utf8', this.#ownerEnd + 1, this.#senderEnd)
+    if (this.#sourceAt >= 0) this.#readSource(message)
+    if (this.#originAt >= 0) message.origin = this.#origin()
     if (message.payloadLength < directWriteBytes) return message
     if (isImmutable && message.payloadLength > 0.9 * message.source.buffer.byteLength) message.markKept()
     return message.keep()
@@ -315,9 +313,12 @@ export class MessageReader {
     return { ...stamp, node: this.#nodeOf(stamp.node) }
   }
 
-  /** The retained message: a copy, with the client id of its publisher. */
+  /** The retained message: a copy, with the client id of its publisher. Of its origin it has only the owner. */
   retained(topics: TopicTable, offsetMs: number): Message {
-    return this.#message(topics, offsetMs, this.#publisherOfRetained()).keep()
+    const message = this.#message(topics, offsetMs, this.#publisherOfRetained())
+    const { retainedOwner } = this.#origin()
+    if (retainedOwner !== undefined) message.origin = { ...noOrigin, retainedOwner }
+    return message.keep()
   }
 
   #publisherOfRetained(): { readonly clientId: string } | undefined {
@@ -340,7 +341,7 @@ export class MessageReader {
     const packed = packer.end(buffer, this.payloadStart, this.payloadEnd)
     const expiry = this.expiryStoreMs === Infinity ? undefined : this.expiryStoreMs
     const retained = new PackedRetained(name, packed, expiry, this.stamp())
-    retained.owner = this.#owner()
+    retained.owner = this.#origin().retainedOwner
     return retained
   }
 
@@ -368,7 +369,6 @@ export class MessageReader {
       publisher,
     )
     message.stamp = this.stamp()
-    message.owner = this.#owner()
     return message
   }
 
@@ -377,9 +377,8 @@ export class MessageReader {
     return last && sameBytes(last, source, start, end) ? last : (this.#copied = copyBytes(source, start, end))
   }
 
-  #owner(): string | undefined {
-    if (this.#ownerEnd === this.#publisherEnd) return undefined
-    return this.#reader.buffer.toString('utf8', this.#publisherEnd + 2, this.#ownerEnd)
+  #origin(): Origin {
+    return this.#originAt < 0 ? noOrigin : readOrigin(this.#fieldAt(this.#originAt), parsePublisherText)
   }
 
   #findIn(block: number, session: number, seq: number): boolean {
@@ -423,35 +422,39 @@ export class MessageReader {
     this.qos = (flags & Body.qos) as QoS
     this.retain = (flags & Body.retain) !== 0
     this.countedBytes = reader.varint()
-    this.#topicStart = this.#skipBlock()
+    this.#topicStart = reader.skipBlock()
     this.#topicEnd = reader.at
     this.expiryStoreMs = flags & Body.expires ? reader.f64() : Infinity
-    this.#propertiesStart = flags & Body.properties ? this.#skipBlock() : -1
+    this.#propertiesStart = flags & Body.properties ? reader.skipBlock() : -1
     this.#propertiesEnd = reader.at
-    this.#publisherStart = flags & Body.publisher ? this.#skipBlock() : -1
-    this.#publisherEnd = this.#ownerEnd = this.#senderEnd = reader.at
-    if (this.#publisherStart >= 0) this.#splitPublisher(bytes)
+    this.#publisherStart = this.#originAt = -1
+    if (flags & Body.publisher) this.#findPublisher(bytes)
     this.#stampAt = flags & Body.stamp ? this.#skipStamp() : -1
-    this.#originAt = flags & Body.origin ? this.#skipOrigin() : -1
-    this.payloadStart = this.#skipBlock()
+    this.#sourceAt = flags & Body.source ? this.#skipSource() : -1
+    this.payloadStart = reader.skipBlock()
     this.payloadEnd = reader.at
     this.session = this.#inBlock = 0
   }
 
-  #splitPublisher(bytes: Uint8Array): void {
-    let at = this.#publisherStart
-    while (at < this.#senderEnd && bytes[at] !== 0) at++
-    this.#publisherEnd = at
-    if (at === this.#publisherStart && at < this.#senderEnd) this.#publisherStart = -1
-    if (at + 1 < this.#senderEnd && bytes[at + 1] === ownerMark)
-      for (at++; at < this.#senderEnd && bytes[at] !== 0;) at++
-    this.#ownerEnd = at
+  /** Finds the origin and the client id. Beside an origin, an empty client id stands for none. */
+  #findPublisher(bytes: Uint8Array): void {
+    const reader = this.#reader
+    const { at } = reader
+    let start = reader.skipBlock()
+    let end = reader.at
+    if (isOrigin(bytes, start, end)) {
+      this.#originAt = at
+      start = this.retain ? reader.skipBlock() : reader.at
+      end = reader.at
+    } else if ((end = endOfClientId(bytes, start, end)) < reader.at) this.#originAt = at
+    if (start < end || this.#originAt < 0) this.#publisherStart = start
+    this.#publisherEnd = end
   }
 
-  #readOrigin(message: Message): void {
-    const reader = this.#fieldAt(this.#originAt)
+  #readSource(message: Message): void {
+    const reader = this.#fieldAt(this.#sourceAt)
     const node = reader.text()
-    if (node !== '') message.origin = this.#nodeOf(node)
+    if (node !== '') message.firstNode = this.#nodeOf(node)
     message.serial = reader.varint()
   }
 
@@ -468,11 +471,11 @@ export class MessageReader {
   /** Skips a text, and returns its position. */
   #skipText(): number {
     const start = this.#reader.at
-    this.#skipBlock()
+    this.#reader.skipBlock()
     return start
   }
 
-  #skipOrigin(): number {
+  #skipSource(): number {
     const start = this.#skipText()
     this.#reader.varint()
     return start
@@ -484,16 +487,6 @@ export class MessageReader {
     reader.varint()
     reader.varint()
     reader.bytes(reader.varint())
-    return start
-  }
-
-  /** Skips a block, and returns the start of its content. */
-  #skipBlock(): number {
-    const reader = this.#reader
-    const length = reader.varint()
-    const start = reader.at
-    if (reader.left < length) throw new CorruptRecordError('a record is shorter than its fields say')
-    reader.at += length
     return start
   }
 }

@@ -1,6 +1,7 @@
 import { Message } from '../../message/message.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { type QoS, Topic } from '../../message/topic.ts'
+import { noOrigin } from '../../message/origin.ts'
 import { anonymous } from '../quotas.ts'
 import { publisherOf } from './records.ts'
 import { RecordReader, RecordWriter } from './codec.ts'
@@ -139,7 +140,7 @@ export class MessagePacker {
     const message = new Message(topic, qos, true, buffer, at, end, properties, expiresAtMs ?? Infinity, publisher)
     if (!isString) message.markKept()
     message.stamp = stamp
-    if (owner !== anonymous) message.owner = owner
+    if (owner !== undefined && owner !== anonymous) message.origin = { ...noOrigin, retainedOwner: owner }
     message.persistent = (flags & Flags.persistent) !== 0
     return message
   }

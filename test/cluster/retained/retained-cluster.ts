@@ -179,7 +179,7 @@ export class Replica implements Peers {
       if (!served(node)) continue
       const theirs = message()
       theirs.stamp = { ...stamp }
-      theirs.origin = this.name
+      theirs.firstNode = this.name
       wire.send(this, (to) => to.#keep(theirs))
     }
     this.replication.replicate(own, served)

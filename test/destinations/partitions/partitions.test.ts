@@ -6,7 +6,7 @@ import { partitionIndex, partitionTopic } from '../../../src/destinations/addres
 import { queueDefaults, streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
 import { partitionOfKey } from '../../../src/destinations/partitions/murmur2.ts'
 import { Message } from '../../../src/message/message.ts'
-import { allOutputs, senderNote } from '../../../src/message/sender-note.ts'
+import { noOrigin } from '../../../src/message/origin.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 import { DestinationCluster, queue, stream } from '../destination-cluster.ts'
 import { numbers } from '../kit.ts'
@@ -176,7 +176,7 @@ test('a message that a bridge has brought before, and now only retains, enters n
     .broker.parts
   const message = new Message(topics.named('t/a'), 1, true, Buffer.from('on'))
   expect(partitionRoutes.targetsOf(message)).toHaveLength(1)
-  message.sender = senderNote(allOutputs, '', '')
+  message.origin = { ...noOrigin, isRetainOnly: true }
   expect(partitionRoutes.targetsOf(message)).toBeUndefined()
 })
 

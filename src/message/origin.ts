@@ -1,0 +1,110 @@
+/**
+ * Who has published a message. These facts stay with it when an output publishes it again, and in its dead letter.
+ * `Senders.setOrigin` sets them for the messages of clients.
+ */
+export interface PublisherFacts {
+  /** The client id. Empty: no client has published the message. */
+  readonly client: string
+  /** Empty: the client has no user name. */
+  readonly user: string
+  /** The user that an event or a dead letter is about. See `shareUserOf`. */
+  readonly aboutUser: string | undefined
+}
+
+/** What has happened to a message since it was published. */
+interface RoutingFacts {
+  /** The output or bridge that has published it, and does not get it back. Empty: none. */
+  readonly output: string
+  /** What its Sparkplug birth says about the message, as JSON. */
+  readonly birth: string | undefined
+  /** The queues and streams whose partition gets a copy of its own, so that they ignore the message itself. */
+  readonly partitioned: readonly string[]
+  /** For the dead letter of an output, and for its replay. */
+  readonly firstArrival: FirstArrival | undefined
+  /** Whose share it uses as a retained message: a result of `ownerOf`. Undefined: that of anonymous clients. */
+  readonly retainedOwner: string | undefined
+  /** It was published with the retain flag, which this copy does not have. */
+  readonly wasRetained: boolean
+  /** It has deleted a retained message. Set in streams and partitions, which keep no retain flag. */
+  readonly isDeletion: boolean
+  /** Subscribers have had the message, and only its retain flag is new. So only bridges get it. */
+  readonly isRetainOnly: boolean
+  /** Another node has set a newer retained message for its topic. */
+  readonly isOutdated: boolean
+  /** A limit has kept it from being retained. */
+  readonly isUnretained: boolean
+  /** It is a copy from an earlier part of its stream, which only Kafka consumers get. */
+  readonly isKafkaCopy: boolean
+}
+
+/** When and where a message has first reached an output. */
+export interface FirstArrival {
+  /** In Unix milliseconds. */
+  readonly atMs: number
+  readonly offset: number
+}
+
+/**
+ * What the broker knows about a message besides its packet. It goes with the message to the disk and to other nodes, and
+ * clients can neither set nor read it. Many messages share one origin, so a change makes a new one: `{ ...origin, birth }`.
+ *
+ * A new fact needs a field and its default here, and a row in `src/store/records/origin.ts`.
+ */
+export interface Origin extends PublisherFacts, RoutingFacts {}
+
+const noPublisher: PublisherFacts = {
+  client: '',
+  user: '',
+  aboutUser: undefined,
+}
+
+const notRouted: RoutingFacts = {
+  output: '',
+  birth: undefined,
+  partitioned: [],
+  firstArrival: undefined,
+  retainedOwner: undefined,
+  wasRetained: false,
+  isDeletion: false,
+  isRetainOnly: false,
+  isOutdated: false,
+  isUnretained: false,
+  isKafkaCopy: false,
+}
+
+/** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */
+export const noOrigin: Origin = { ...noPublisher, ...notRouted }
+
+/** For a new message that is made from an earlier one: only the `PublisherFacts` stay. */
+export function samePublisher(origin: Origin): Origin {
+  return { ...origin, ...notRouted }
+}
+
+/** For a message that the broker publishes about a user. */
+export function originAbout(user: string): Origin {
+  return user === '' ? noOrigin : { ...noOrigin, aboutUser: user }
+}
+
+/** The user whose share of an output's buffer the message uses. */
+export function shareUserOf({ user, aboutUser }: Origin): string {
+  return aboutUser ?? user
+}
+
+/** The fields of a `Message` that the following functions read. */
+interface WithOrigin {
+  readonly origin: Origin
+  readonly retain: boolean
+  readonly payloadLength: number
+}
+
+/** Whether the message deletes a retained one, or did so before it lost its retain flag. */
+export function deletesRetained({ origin, retain, payloadLength }: WithOrigin): boolean {
+  return payloadLength === 0 && (retain || origin.wasRetained || origin.isDeletion)
+}
+
+/** The part of its origin that a queue or a named stream keeps of a message. */
+export function originInStream(message: WithOrigin): Origin {
+  const { birth, isKafkaCopy } = message.origin
+  const isDeletion = deletesRetained(message)
+  return birth === undefined && !isDeletion && !isKafkaCopy ? noOrigin : { ...noOrigin, birth, isDeletion, isKafkaCopy }
+}

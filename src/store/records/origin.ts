@@ -1,0 +1,150 @@
+import { type FirstArrival, noOrigin, type Origin } from '../../message/origin.ts'
+import { RecordReader, RecordWriter } from './codec.ts'
+
+// The encoding of an `Origin`, on disk and between nodes:
+//
+//   origin   length varint · 0xff · field…
+//   field    tag varint · length varint · value
+//
+// A field with its default value is left out, and a reader skips tags that it does not know. So a new field needs neither a new
+// store format nor a new wire version, as long as an older node may ignore it.
+
+/** Each tag is on disk, and is never reused. */
+const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>> } = {
+  client: text(1),
+  user: text(2),
+  aboutUser: text(3),
+  output: text(4),
+  birth: text(5),
+  partitioned: texts(6),
+  firstArrival: arrival(7),
+  retainedOwner: text(8),
+  wasRetained: flag(9),
+  isDeletion: flag(10),
+  isRetainOnly: flag(11),
+  isOutdated: flag(12),
+  isUnretained: flag(13),
+  isKafkaCopy: flag(14),
+}
+
+/** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */
+const firstByte = 0xff
+
+export function writeOrigin(writer: RecordWriter, origin: Origin): void {
+  if (origin !== lastOrigin) encode(origin)
+  writer.block(lastBytes.buffer, 0, lastBytes.at)
+}
+
+/**
+ * @param readOlder reads the text that older formats have in this place, and what follows it
+ * @throws CorruptRecordError
+ */
+export function readOrigin(reader: RecordReader, readOlder: (text: string, reader: RecordReader) => Origin): Origin {
+  const start = reader.skipBlock()
+  const { buffer, at: end } = reader
+  if (!isOrigin(buffer, start, end)) return readOlder(buffer.toString('utf8', start, end), reader)
+  if (!isLast(buffer, start, end)) decode(buffer, start, end)
+  return lastOrigin
+}
+
+/** Whether the content of a block is an origin, and not a text. */
+export function isOrigin(bytes: Uint8Array, start: number, end: number): boolean {
+  return start < end && bytes[start] === firstByte
+}
+
+// Messages come in runs from one client, and each is written and read several times. So the last origin is kept in both forms.
+let lastOrigin = noOrigin
+const lastBytes = new RecordWriter()
+lastBytes.u8(firstByte)
+
+const rows = Object.entries(fields).map(([key, field]: [string, Field<unknown>]) => {
+  const name = key as keyof Origin
+  return { name, field, defaultValue: noOrigin[name] }
+})
+const rowOfTag = new Map(rows.map((row) => [row.field.tag, row]))
+const fieldReader = new RecordReader()
+const valueReader = new RecordReader()
+const listWriter = new RecordWriter()
+
+function encode(origin: Origin): void {
+  lastBytes.clear()
+  lastBytes.u8(firstByte)
+  for (const { name, field, defaultValue } of rows) {
+    const value = origin[name]
+    if (value === defaultValue) continue
+    lastBytes.varint(field.tag)
+    field.write(lastBytes, value)
+  }
+  lastOrigin = origin
+}
+
+function decode(bytes: Buffer, start: number, end: number): void {
+  const origin: Record<keyof Origin, unknown> = { ...noOrigin }
+  const reader = fieldReader.over(bytes, start + 1, end)
+  while (reader.left > 0) {
+    const row = rowOfTag.get(reader.varint())
+    const valueStart = reader.skipBlock()
+    if (row !== undefined) origin[row.name] = row.field.read(valueReader.over(bytes, valueStart, reader.at))
+  }
+  lastBytes.clear()
+  lastBytes.bytes(bytes, start, end)
+  lastOrigin = origin as Origin
+}
+
+function isLast(bytes: Buffer, start: number, end: number): boolean {
+  const { buffer, at: length } = lastBytes
+  if (end - start !== length) return false
+  for (let i = 0; i < length; i++) if (buffer[i] !== bytes[start + i]) return false
+  return true
+}
+
+// ── types of fields ──────────────────────────────────────────────────────────────────────────────────────────────
+
+interface Field<Value> {
+  readonly tag: number
+  /** Writes the length and the value. */
+  write(writer: RecordWriter, value: Value): void
+  /** @param reader ends with the value */
+  read(reader: RecordReader): Value
+}
+
+function text(tag: number): Field<string> {
+  return {
+    tag,
+    write: (writer, value) => writer.text(value),
+    read: ({ buffer, at, end }) => buffer.toString('utf8', at, end),
+  }
+}
+
+/** Its default must be false. */
+function flag(tag: number): Field<boolean> {
+  return { tag, write: (writer) => writer.varint(0), read: () => true }
+}
+
+function texts(tag: number): Field<readonly string[]> {
+  return {
+    tag,
+    write(writer, values) {
+      listWriter.clear()
+      for (const value of values) listWriter.text(value)
+      writer.block(listWriter.buffer, 0, listWriter.at)
+    },
+    read(reader) {
+      const values: string[] = []
+      while (reader.left > 0) values.push(reader.text())
+      return values
+    },
+  }
+}
+
+function arrival(tag: number): Field<FirstArrival> {
+  return {
+    tag,
+    write(writer, { atMs, offset }) {
+      writer.varint(2 * Float64Array.BYTES_PER_ELEMENT)
+      writer.f64(atMs)
+      writer.f64(offset)
+    },
+    read: (reader) => ({ atMs: reader.f64(), offset: reader.f64() }),
+  }
+}

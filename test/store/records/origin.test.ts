@@ -1,0 +1,133 @@
+import { expect, test } from 'vitest'
+import { DurabilityCode, PublishReader, PublishWriter } from '../../../src/cluster/forwarding/publish-frame.ts'
+import { letterDetailsOf } from '../../../src/destinations/dead-letters.ts'
+import { Message } from '../../../src/message/message.ts'
+import { noOrigin, type Origin } from '../../../src/message/origin.ts'
+import { TopicTable } from '../../../src/message/topic.ts'
+import { parsePublisherText, parseSenderNote, parseStreamNote } from '../../../src/older-formats/sender-note.ts'
+import { letterNoteOf, writePublisherText } from '../../../src/previous-release/sender-note.ts'
+import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
+import { MessageReader, writeBody } from '../../../src/store/records/message.ts'
+import { readOrigin, writeOrigin } from '../../../src/store/records/origin.ts'
+
+const topics = new TopicTable()
+const odd = '\x01\x02\x03,\x03\x04\x05\x06[]\x06\t\nü'
+
+/** Origins, and the sender notes that release 0.4.0 writes for them. */
+const notes: readonly (readonly [Partial<Origin>, string])[] = [
+  [{ client: 'lamp', user: 'ann' }, '\0lamp\0ann'],
+  [{ client: odd, user: `${odd}\0` }, `\0${odd}\0${odd}\0`],
+  [{ aboutUser: 'a"\0\t' }, '\x04"a\\"\\u0000\\t"\0\0'],
+  [{ output: 'o', client: 'c', birth: '[["x"]]' }, 'o\x06[["x"]]\x06\0c\0'],
+  [{ partitioned: ['$stream/s', '$queue/q'], isDeletion: true }, '\x06"deletion"\x06\x05$stream/s\x05$queue/q\x05\0\0'],
+  [{ wasRetained: true, firstArrival: { atMs: -1.5, offset: 7 }, client: 'c' }, '\x01\x03-1.5,7\x03\0c\0'],
+  [{ isRetainOnly: true, client: '$bridge/b' }, '*\0$bridge/b\0'],
+  [{ isOutdated: true, user: 'ann' }, '\x04"ann"\t\0\0ann'],
+  [{ isUnretained: true, output: 'o', aboutUser: 'ann' }, 'o\x04"ann"\n\0\0'],
+  [{ isKafkaCopy: true }, '\x06"copy"\x06\0\0'],
+]
+const origins: readonly Origin[] = [{}, ...notes.map(([facts]) => facts)].flatMap((facts) => [
+  Object.keys(facts).length === 0 ? noOrigin : { ...noOrigin, ...facts },
+  { ...noOrigin, ...facts, retainedOwner: '[null,"eve"]' },
+])
+
+function messageWith(origin: Origin, retain = false, clientId?: string): Message {
+  const publisher = clientId === undefined ? undefined : { clientId }
+  const message = new Message(topics.named('t'), 0, retain, Buffer.from('x'), 0, 1, undefined, Infinity, publisher)
+  message.origin = origin
+  return message
+}
+
+function written(write: (writer: RecordWriter) => void, wireVersion?: number): RecordReader {
+  const writer = new RecordWriter()
+  writer.wireVersion = wireVersion
+  write(writer)
+  // Otherwise the reader would get the origin that the codec has kept.
+  writeOrigin(new RecordWriter(), { ...noOrigin, client: 'another' })
+  return new RecordReader().over(writer.view(), 0, writer.length)
+}
+
+test.each([undefined, 3, 4])('a body keeps the origin and the client id apart: wire version %s', (version) => {
+  for (const origin of origins)
+    for (const [retain, clientId] of [[false], [true], [true, 'lamp'], [true, '\x02']] as const) {
+      const { buffer, end } = written((writer) => writeBody(writer, messageWith(origin, retain, clientId), 0), version)
+      const body = new MessageReader().overBody(buffer, 0, end)
+      expect(body.message(topics, 0).origin).toEqual(origin)
+      const retained = body.retained(topics, 0)
+      expect(retained.origin).toEqual({ ...noOrigin, retainedOwner: origin.retainedOwner })
+      expect([retained.publisher, String(retained.payload())]).toEqual([clientId && { clientId }, 'x'])
+      expect(buffer.includes(0xff)).toBe(origin !== noOrigin && version !== 3)
+    }
+})
+
+test.each([3, 4])('a publish frame keeps the origin: wire version %s', (version) => {
+  const recipients = { durabilityCode: DurabilityCode.highest, plain: true, groups: [] }
+  for (const origin of origins) {
+    const message = messageWith(origin)
+    const frame = written(
+      (to) => new PublishWriter('a').write(to, message, 0, false, undefined, recipients, 0),
+      version,
+    )
+    const reader = new PublishReader('a', { connection: undefined }, topics)
+    reader.read(frame, 0)
+    expect([reader.message.origin, reader.message.firstNode]).toEqual([origin, 'a'])
+    expect(frame.buffer.includes(0xff)).toBe(origin !== noOrigin && version !== 3)
+  }
+})
+
+test.each(notes)('the sender note of %j', (facts, note) => {
+  const origin = { ...noOrigin, ...facts }
+  expect(parseSenderNote(note)).toEqual(origin)
+  const owned = { ...origin, retainedOwner: 'eve' }
+  expect(written((writer) => writePublisherText(writer, owned, 'id')).text()).toBe(`id\0\x02eve\0${note}`)
+  expect(parsePublisherText(`id\0\x02eve\0${note}`)).toEqual(owned)
+  const details = { owner: '$queue/q', seconds: 60, origin }
+  expect(letterNoteOf(details)).toBe(`\x0060\0$queue/q\0${note}`)
+  expect(letterDetailsOf({ message: messageWith(noOrigin), note: letterNoteOf(details) })).toEqual(details)
+})
+
+test('older streams have a deletion and a copy in place of the birth', () => {
+  expect(['"deletion"', '"copy"', '[0]'].map(parseStreamNote)).toEqual(
+    [{ isDeletion: true }, { isKafkaCopy: true }, { birth: '[0]' }].map((facts) => ({ ...noOrigin, ...facts })),
+  )
+})
+
+function decoded(hex: string): Origin {
+  const bytes = Buffer.from(hex.replaceAll(' ', ''), 'hex')
+  return readOrigin(
+    written((writer) => writer.block(bytes, 0, bytes.length)),
+    parseSenderNote,
+  )
+}
+
+test('the tags stay as they are, and unknown ones are skipped', () => {
+  const known = 'ff 010163 020175 030161 04016f 050131 06020171 0710 000000000000f03f 0000000000000040 080172'
+  expect(decoded(`${known} 7f03010203 0900 0a00 0b00 0c00 0d00 0e00 800100`)).toEqual({
+    ...noOrigin,
+    client: 'c',
+    user: 'u',
+    aboutUser: 'a',
+    output: 'o',
+    birth: '1',
+    partitioned: ['q'],
+    firstArrival: { atMs: 1, offset: 2 },
+    retainedOwner: 'r',
+    wasRetained: true,
+    isDeletion: true,
+    isRetainOnly: true,
+    isOutdated: true,
+    isUnretained: true,
+    isKafkaCopy: true,
+  })
+})
+
+test.each(['ff 01', 'ff 010563', 'ff 0701 00', 'ff 0602 0571'])('a field that ends too early is refused: %s', (hex) => {
+  expect(() => decoded(hex)).toThrow(CorruptRecordError)
+})
+
+test('the messages of a run share their decoded origin', () => {
+  const reader = written((writer) => {
+    for (let count = 0; count < 2; count++) writeOrigin(writer, { ...noOrigin, client: 'lamp' })
+  })
+  expect(readOrigin(reader, parseSenderNote)).toBe(readOrigin(reader, parseSenderNote))
+})
