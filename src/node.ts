@@ -1,6 +1,8 @@
 import { ConnectionRates } from './limits/rates/connection-rates.ts'
 import type { Hooks } from './access/hooks.ts'
 import { inSlices } from './util/steps.ts'
+import { noOtherNodes } from './admin/cluster/across-nodes.ts'
+import { otherNodes } from './admin/cluster/other-nodes.ts'
 import { Alarms } from './admin/alarms/alarms.ts'
 import { AdminApi } from './admin/http/api.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
@@ -182,6 +184,7 @@ export class RunningNode {
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
     const kafka = parts.kafka && new parts.kafka.KafkaServer(broker)
+    const others = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     broker.restore(parts.recovered)
     const { remoteKeys } = parts.access
     remoteKeys.onRemoved = () =>
@@ -192,6 +195,7 @@ export class RunningNode {
       configuration &&
       new Reloads(this, configuration, config, adminLog, parts.access.access.audit, parts.storedOutputs)
     this.#admin = new NodeAdmin({
+      otherNodes: others,
       config,
       host,
       log: adminLog,

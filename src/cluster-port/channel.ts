@@ -13,6 +13,7 @@ export const ChannelKind = {
   collections: 8,
   creation: 9,
   keptMessages: 10,
+  adminRequests: 11,
   inventory: 12,
   outputStates: 15,
   kafkaBrokers: 17,

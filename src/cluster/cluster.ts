@@ -14,6 +14,7 @@ import type { Message } from '../message/message.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import type { ParsedFilter, Topic } from '../message/topic.ts'
 import type { OpenChannel } from '../cluster-port/channel.ts'
+import { PreviousCallFrames } from '../previous-release/call-frames.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
@@ -58,7 +59,6 @@ import { RetainedCorrections } from './retained/corrections.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
 import { type ClusterTables, clusterTables } from './tables.ts'
-import { NodeRequests } from './requests.ts'
 import { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
 import { wireVersions } from './transport/wire.ts'
@@ -97,7 +97,7 @@ export class ClusterNode implements Cluster {
   readonly lostRelays: LostRelays
   readonly nodes: KnownNodes
   readonly handover: Handover
-  readonly requests: NodeRequests
+  readonly channel: OpenChannel
   readonly inventory: Inventory
   readonly leases: Leases
   broker!: BrokerSide
@@ -121,6 +121,7 @@ export class ClusterNode implements Cluster {
   readonly #readiness: Readiness
   readonly #addresses: PeerAddresses
   readonly #channels: Channels
+  readonly #previousCalls: PreviousCallFrames
   readonly #drainables: Drainable[] = []
   #drain: Drain | undefined = undefined
   #stopTicking = () => {}
@@ -178,8 +179,9 @@ export class ClusterNode implements Cluster {
     })
     this.handover = this.#createHandover()
     this.onDrain(this.handover.relay)
-    this.requests = new NodeRequests(this.links, host.clock)
     this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
+    this.#previousCalls = new PreviousCallFrames(this.links, (kind, listener) => this.#channels.open(kind, listener))
+    this.channel = this.#previousCalls.open
     this.inventory = new Inventory({
       channel: this.channel,
       drainables: this.#drainables,
@@ -275,7 +277,6 @@ export class ClusterNode implements Cluster {
     this.gossip.stop()
     this.forwarding.stop()
     this.retained.stop()
-    this.requests.stop()
     this.links.stop()
   }
 
@@ -317,11 +318,9 @@ export class ClusterNode implements Cluster {
       members: () => this.nodes.all(),
       tombstoneSeconds: this.#settings.tombstoneSeconds,
     })
-    this.#modules.push(this.membership, this.gossip, this.forwarding, this.retained, this.handover, this.requests)
-    this.#modules.push(this.leases, this.#channels)
+    this.#modules.push(this.membership, this.gossip, this.forwarding, this.retained, this.handover)
+    this.#modules.push(this.leases, this.#channels, this.#previousCalls)
   }
-
-  readonly channel: OpenChannel = (kind, listener) => this.#channels.open(kind, listener)
 
   isMember(node: NodeId): boolean {
     return [...this.nodes.all()].includes(node)

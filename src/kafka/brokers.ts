@@ -1,5 +1,5 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
-import { NodeCalls, type NodeCallsContext } from '../cluster-port/node-calls.ts'
+import { NodeCalls, type NodeCallsContext, servingJson } from '../cluster-port/node-calls.ts'
 import { hashOf } from '../util/hash.ts'
 
 export interface KafkaEndpoint {
@@ -24,8 +24,7 @@ export class KafkaBrokers {
 
   constructor(context: NodeCallsContext) {
     this.#calls = new NodeCalls(ChannelKind.kafkaBrokers, context, {
-      called: (reader, answer) =>
-        this.onCall?.(JSON.parse(reader.text()), (response) => answer(0, JSON.stringify(response))),
+      called: servingJson((request, answer) => this.onCall?.(request, answer)),
       announced: (node, key, port) => this.#note(node, key, port),
     })
     this.#channel = this.#calls.channel
@@ -49,13 +48,8 @@ export class KafkaBrokers {
 
   /** @param then gets undefined if the node does not answer */
   call(node: string, request: object, timeoutMs: number, then: (response: unknown) => void): void {
-    if (!this.nodes().includes(node)) return then(undefined)
-    this.#calls.call(
-      node,
-      timeoutMs,
-      (writer) => writer.text(JSON.stringify(request)),
-      (_, text) => then(text && JSON.parse(text)),
-    )
+    if (this.nodes().includes(node)) this.#calls.callJson(node, timeoutMs, request, then)
+    else then(undefined)
   }
 
   #note(node: string, announced: string, port: number): void {

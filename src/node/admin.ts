@@ -2,8 +2,8 @@ import type { ConnectionRates } from '../limits/rates/connection-rates.ts'
 import { singleNodeControl } from '../admin/cluster/single-node-control.ts'
 import type { Alarms } from '../admin/alarms/alarms.ts'
 import { AdminApi } from '../admin/http/api.ts'
-import { noOtherNodes } from '../admin/cluster/across-nodes.ts'
-import { clusterControl, otherNodes } from '../admin/cluster/cluster-control.ts'
+import type { OtherNodes } from '../admin/cluster/across-nodes.ts'
+import { clusterControl } from '../admin/cluster/cluster-control.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
 import { logInLink } from '../admin/dashboard/link.ts'
@@ -36,6 +36,7 @@ interface AdministeredNode {
   readonly logLevels: LogLevels | undefined
   readonly parts: NodeParts
   readonly broker: Broker
+  readonly otherNodes: OtherNodes
   readonly outputs: Outputs
   readonly alarms: Alarms
   readonly listeners: ClientListeners
@@ -130,7 +131,7 @@ export class NodeAdmin {
       logIns: broker.peers.authentication.counts,
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
-    const nodes = cluster ? otherNodes(cluster.node) : noOtherNodes
+    const nodes = this.#node.otherNodes
     const shared = {
       broker,
       control,

@@ -70,7 +70,7 @@ function threeNodes(
       self,
       names: () => Object.keys(data).filter((name) => name !== self),
       ask: (node, request) =>
-        silent && node === 'c' ? Promise.reject(new Error('no link')) : answers.get(node)!(request, self),
+        silent && node === 'c' ? Promise.resolve(undefined) : answers.get(node)!(asJson(request)).then(asJson),
       serve: (answer) => answers.set(self, answer),
     }
     return new AdminApi({
@@ -91,6 +91,8 @@ function threeNodes(
   }
   return { ask, audited }
 }
+
+const asJson = (value: object) => JSON.parse(JSON.stringify(value)) as object
 
 const data = { a: { one: 1, four: 4, seven: 7 }, b: { two: 2, five: 5 }, c: { three: 3, six: 6 } }
 

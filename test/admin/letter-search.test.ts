@@ -21,7 +21,7 @@ function addLetter({ node }: TestBroker, source: string, topic: string, reason: 
 async function twoNodes(isOlder: boolean) {
   const release = { isOlder }
   const brokers = { a: await startBroker(), b: await startBroker() }
-  const answers = new Map<string, (request: Bytes, from: string) => Promise<Bytes>>()
+  const answers = new Map<string, (request: object) => Promise<object>>()
   const callsOf = (self: 'a' | 'b'): ApiCall => {
     const routes = deadLetterRoutes(brokers[self].node.broker, self)
     const parse = (method: string, target: string, body: Bytes) => {
@@ -40,7 +40,7 @@ async function twoNodes(isOlder: boolean) {
     const others: OtherNodes = {
       self,
       names: () => [self === 'a' ? 'b' : 'a'],
-      ask: (node, request) => answers.get(node)!(request, self),
+      ask: (node, request) => answers.get(node)!(request),
       serve: (answer) => void answers.set(self, answer),
     }
     const across = new AcrossNodes(others, async ({ method, target }, body) => {

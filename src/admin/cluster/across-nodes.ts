@@ -11,16 +11,16 @@ export interface OtherNodes {
   readonly self: string
   /** All nodes that should be running, without this one. */
   names(): readonly string[]
-  /** Sends a request to a node. Rejects when it does not answer. */
-  ask(node: string, request: Bytes, slow: boolean): Promise<Bytes>
-  /** Sets the function that answers such requests. */
-  serve(answer: (request: Bytes, from: string) => Promise<Bytes>): void
+  /** Sends a request to a node. Undefined: it has not answered. @param slow no time limit while the link is up */
+  ask(node: string, request: object, slow: boolean): Promise<unknown>
+  /** Sets the function that answers such requests, and never rejects. Until then they get no answer. */
+  serve(answer: (request: object) => Promise<object>): void
 }
 
 export const noOtherNodes: OtherNodes = {
   self: 'alone',
   names: () => [],
-  ask: () => Promise.reject(new Error('there are no other nodes')),
+  ask: () => Promise.resolve(undefined),
   serve() {},
 }
 
@@ -43,10 +43,10 @@ export class AcrossNodes {
 
   constructor(nodes: OtherNodes, answer: (request: ForwardedRequest, body: Bytes) => Promise<unknown>) {
     this.#nodes = nodes
-    nodes.serve(async (bytes) => {
-      const { body, takesShortPages, ...request } = JSON.parse(Buffer.from(bytes).toString()) as PeerRequest
+    nodes.serve((received) => {
+      const { body, takesShortPages, ...request } = received as PeerRequest
       const run = () => answer(request, Buffer.from(body)).then(takesShortPages ? undefined : refuseShortPage)
-      return Buffer.from(JSON.stringify(await peerAnswer(run)))
+      return peerAnswer(run)
     })
   }
 
@@ -99,13 +99,9 @@ export class AcrossNodes {
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
-    const text = JSON.stringify({ ...request, body: Buffer.from(body).toString(), takesShortPages: true })
-    let answer: PeerAnswer
-    try {
-      answer = JSON.parse(Buffer.from(await this.#nodes.ask(node, Buffer.from(text), slow)).toString()) as PeerAnswer
-    } catch {
-      throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
-    }
+    const sent: PeerRequest = { ...request, body: Buffer.from(body).toString(), takesShortPages: true }
+    const answer = (await this.#nodes.ask(node, sent, slow)) as PeerAnswer | undefined
+    if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
     const { problem, value } = answer
     if (problem?.code === 'not-found' || problem?.code === 'method')
       throw new AdminProblem(504, 'no-answer', `node ${node} has an older release, which does not know this request`)

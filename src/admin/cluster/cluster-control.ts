@@ -4,7 +4,6 @@ import type { TableComparison } from '../../cluster/gossip/verification.ts'
 import type { Log } from '../../host.ts'
 import type { Session } from '../../sessions/session.ts'
 import { withoutZeros } from '../messages/accounting.ts'
-import type { OtherNodes } from './across-nodes.ts'
 import type { ClusterControl } from './control.ts'
 import { givenUp } from './given-up.ts'
 import { AdminProblem } from '../http/problem.ts'
@@ -132,19 +131,4 @@ function verified(self: string, nodes: readonly NodeStatus[], verdicts: readonly
     ...[...older, ...newer].map((owner) => ({ owner, peer, behind: true })),
   ])
   return { asked, silent, differences }
-}
-
-/** The other nodes, for requests that concern them. Lost nodes count, as their part of an answer is missing. */
-export function otherNodes(cluster: ClusterNode): OtherNodes {
-  const { node: self, requests } = cluster
-  return {
-    self,
-    names: () =>
-      cluster
-        .status()
-        .filter(({ state }) => state !== 'self' && state !== 'left' && state !== 'evicted')
-        .map(({ node }) => node),
-    ask: (node, request, slow) => requests.ask(node, request, slow),
-    serve: (answer) => requests.serve(answer),
-  }
 }

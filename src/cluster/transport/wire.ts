@@ -67,9 +67,7 @@ export const FrameType = {
   released: 0x59,
   heldIds: 0x5a,
   offeredState: 0x5b,
-  // requests of the admin API
-  request: 0x60,
-  answer: 0x61,
+  // 0x60 and 0x61 are in `src/previous-release/call-frames.ts`
   // queues and other features of the broker
   channel: 0x70,
   // leases for outputs

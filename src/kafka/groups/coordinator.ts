@@ -1,17 +1,19 @@
 import type { Peer } from '../../connections/peer.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
+import { gather, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
 import { topicPrefixOf } from '../../destinations/address.ts'
 import { isGroupName } from '../../destinations/consumers/consume-port.ts'
-import { anonymous } from '../../store/quotas.ts'
+import { anonymous, type Quota } from '../../store/quotas.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
 import { groupOfOwner, isOccupied, joinOneOf } from './named-groups.ts'
-import { OffsetCalls } from './offset-calls.ts'
 import { GroupPlacement } from './placement.ts'
 import {
   groupKey,
   type GroupPartition,
+  type OffsetCall,
   type OffsetResult,
   type PartitionAction,
   StoredOffsets,
@@ -22,6 +24,9 @@ type OffsetAccess = (address: string, action: PartitionAction, then: (result: Of
 
 const maxKeepSeconds = 600
 const reviewMs = 1000
+const answerMs = 4000
+/** The estimated memory of an open call, without its metadata. */
+const callBytes = 1000
 const maxOpenCallBytes = 64 * 1024 * 1024
 
 /** The groups that this node coordinates. Members are only in memory: when the coordinator changes, they join again. */
@@ -30,7 +35,8 @@ export class Coordinator {
   /** By `groupKey`. */
   readonly #groups = new Map<string, readonly Group[]>()
   readonly #placement = new GroupPlacement()
-  readonly #calls: OffsetCalls
+  readonly #calls: NodeCalls
+  readonly #openCallQuota: Quota
   readonly #groupContext: GroupContext
   /** The highest one that was used or seen here. */
   #epoch = 0
@@ -39,18 +45,15 @@ export class Coordinator {
 
   constructor(context: KafkaContext) {
     this.context = context
-    const { cluster, clock, sessions, host, memory, now } = context.broker.parts
+    const { sessions, host, memory, now } = context.broker.parts
     const offsets = new StoredOffsets(context.broker.destinations, sessions.sessionQuota, (key) => this.#nodeOf(key))
-    const quota = sessions.quotas.unlisted('open requests for offsets', () =>
+    this.#openCallQuota = sessions.quotas.unlisted('open requests for offsets', () =>
       Math.min(maxOpenCallBytes, memory.tableBytes / 4),
     )
-    const { announced } = this.#placement
-    this.#calls = new OffsetCalls(
-      (kind, listener) => cluster.channel(kind, { ...listener, announced }),
-      offsets,
-      clock,
-      quota,
-    )
+    this.#calls = new NodeCalls(ChannelKind.kafkaGroups, context.broker.parts, {
+      called: servingJson((call, answer, from) => offsets.serve(from, call as OffsetCall, answer)),
+      announced: this.#placement.announced,
+    })
     context.broker.destinations.kafkaGroups.members = (address, name) =>
       this.#placement.membersOf(context.brokers.nodes(), groupKey(topicPrefixOf(address)?.tenant, name))
     const newMemberId = (): string => Buffer.from(host.random.bytes(16)).toString('hex')
@@ -111,7 +114,7 @@ export class Coordinator {
     const { owner } = peer.session!
     return (address, action, then) => {
       const call = { ...action, address, group: name, owner, epoch: group?.epoch }
-      this.#calls.call(this.context.topics.leaderOf(address), owner, call, (result) => {
+      this.#call(this.context.topics.leaderOf(address), owner, call, (result) => {
         if (result.fencedBy !== undefined) {
           this.#epoch = Math.max(this.#epoch, result.fencedBy)
           group?.dissolve()
@@ -133,14 +136,13 @@ export class Coordinator {
     const call = { type: 'list', tenant: peer.topicPrefix?.tenant, group } as const
     gather<string, OffsetResult>(
       [channel.self, ...channel.nodes()],
-      (node, answer) => this.#calls.call(node, peer.session!.owner, call, answer),
+      (node, answer) => this.#call(node, peer.session!.owner, call, answer),
       (results) => then(firstError(results) ?? results.flatMap(({ rows = [] }) => rows)),
     )
   }
 
   tick(nowMs: number): void {
     const { brokers, broker } = this.context
-    this.#calls.tick(nowMs)
     const nodes = brokers.nodes()
     const isReviewDue = nowMs >= this.#reviewedMs + reviewMs
     if (isReviewDue) this.#reviewedMs = nowMs
@@ -157,8 +159,19 @@ export class Coordinator {
     const keepSeconds = Math.min(maxKeepSeconds, broker.parts.limits.unusedSeconds / 4 || Infinity)
     if (this.#groups.size === 0 || nowMs < this.#keptMs + keepSeconds * 1000) return
     this.#keptMs = nowMs
-    for (const node of nodes)
-      this.#calls.call(node, anonymous, { type: 'keep', keys: [...this.#groups.keys()] }, () => {})
+    for (const node of nodes) this.#call(node, anonymous, { type: 'keep', keys: [...this.#groups.keys()] }, () => {})
+  }
+
+  /** Calls the `StoredOffsets` of a node, which may be this one. */
+  #call(node: string | undefined, owner: string, call: OffsetCall, then: (result: OffsetResult) => void): void {
+    const quota = this.#openCallQuota
+    const bytes = callBytes + (call.type === 'commit' ? 2 * call.metadata.length : 0)
+    if (node === undefined || quota.refuse(owner, bytes)) return then(tryAgain)
+    quota.take(owner, bytes)
+    this.#calls.callJson(node, answerMs, call, (result) => {
+      quota.release(owner, bytes)
+      then((result as OffsetResult | undefined) ?? tryAgain)
+    })
   }
 
   #announce(key: string, groups: readonly Group[]): void {
@@ -185,20 +198,4 @@ function keyOf({ topicPrefix }: Peer, name: string): string {
 
 export function firstError(results: readonly OffsetResult[]): ErrorCode | undefined {
   return results.find(({ error }) => error !== ErrorCode.none)?.error
-}
-
-/** `Promise.all` for callbacks, which the simulations need. */
-export function gather<Item, Result>(
-  items: readonly Item[],
-  ask: (item: Item, answer: (result: Result) => void) => void,
-  then: (results: Result[]) => void,
-): void {
-  const results: Result[] = []
-  let left = items.length
-  if (left === 0) then(results)
-  for (const [at, item] of items.entries())
-    ask(item, (result) => {
-      results[at] = result
-      if (--left === 0) then(results)
-    })
 }

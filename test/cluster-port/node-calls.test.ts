@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest'
+import { ChannelKind } from '../../src/cluster-port/channel.ts'
+import { NodeCalls, servingJson } from '../../src/cluster-port/node-calls.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
+
+/** Nodes `a` and `b`, which hold the answers to all calls in `held`. */
+function twoNodes() {
+  const calls = new Map<string, NodeCalls>()
+  const held: (() => void)[] = []
+  const cluster = new TestCluster(['a', 'b'], {
+    withBroker: ({ parts }, { name }) => {
+      const called = servingJson((request, answer, from) => held.push(() => answer({ ...request, from, by: name })))
+      calls.set(name, new NodeCalls(ChannelKind.adminRequests, parts, { called }))
+    },
+  })
+  const answers: unknown[] = []
+  const call = (node: string, timeoutMs: number, n: number): void =>
+    calls.get('a')?.callJson(node, timeoutMs, { n }, (response) => answers.push([n, response]))
+  return { cluster, held, answers, call }
+}
+
+test.each(['a', 'b'])('each call to node %s gets its own answer, in any order', (by) => {
+  const { cluster, held, answers, call } = twoNodes()
+  for (const n of [1, 2, 3]) call(by, 1000, n)
+  cluster.run(50)
+  for (const answer of held.reverse()) answer()
+  cluster.run(2000)
+  expect(answers).toEqual([3, 2, 1].map((n) => [n, { n, from: 'a', by }]))
+})
+
+test.each(['a', 'b'])('a call to node %s ends once, at its time limit', (node) => {
+  const { cluster, held, answers, call } = twoNodes()
+  call(node, 1000, 1)
+  cluster.run(900)
+  expect([answers, held.length]).toEqual([[], 1])
+  cluster.run(400)
+  for (const answer of held) answer()
+  cluster.run(50)
+  expect(answers).toEqual([[1, undefined]])
+})
+
+test('a call without a time limit ends with the link, and one without a link ends at once', () => {
+  const { cluster, answers, call } = twoNodes()
+  call('b', Infinity, 1)
+  cluster.run(10_000)
+  expect(answers).toEqual([])
+  cluster.crash('b')
+  cluster.until(() => answers.length > 0)
+  call('b', Infinity, 2)
+  expect(answers).toEqual([1, 2].map((n) => [n, undefined]))
+})
+
+test('a restarted node does not get the answer to a call of its last start', () => {
+  const { cluster, held, answers, call } = twoNodes()
+  call('b', Infinity, 1)
+  cluster.run(50)
+  cluster.crash('a')
+  cluster.restart('a')
+  cluster.until(() => cluster.node('a').links.version('b') > 0)
+  call('b', Infinity, 2)
+  cluster.run(50)
+  for (const answer of held) answer()
+  cluster.run(50)
+  expect(answers).toEqual([[2, { n: 2, from: 'a', by: 'b' }]])
+})
