@@ -11,7 +11,6 @@ import {
 import { awaitsQos0 } from '../destinations/address.ts'
 import type { Host } from '../host.ts'
 import type { Message } from '../message/message.ts'
-import { MqttError, Reason } from '../message/reason.ts'
 import type { ParsedFilter, Topic } from '../message/topic.ts'
 import type { OpenChannel } from '../cluster-port/channel.ts'
 import { PreviousCallFrames } from '../previous-release/call-frames.ts'
@@ -20,34 +19,23 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Channels } from './channels.ts'
-import { Drain, type DrainProgress, unwrittenChanges } from './drain.ts'
+import { NodeDeparture } from './departure.ts'
+import type { DrainProgress } from './drain.ts'
 import { branchKey, branchValue } from './failover/last-branch.ts'
 import { Leases } from './failover/leases.ts'
 import { convertClusterState } from './format-4.ts'
-import { AbsentSubscriptions } from './forwarding/absent-subscriptions.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
 import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
-import { RestartedNodes } from './forwarding/restarted-nodes.ts'
 import { isOfNode, LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
-import {
-  clientAddressKey,
-  filterKey,
-  isSubscriptionKey,
-  KeyKind,
-  keyName,
-  NodeState,
-  nodeStateKey,
-  StartState,
-} from './gossip/keys.ts'
+import { clientAddressKey, filterKey, KeyKind, NodeState, nodeStateKey, StartState } from './gossip/keys.ts'
 import { SessionClaims } from './handover/claims.ts'
 import { EndedSessions } from './handover/ended-sessions.ts'
 import { Epochs } from './handover/epochs.ts'
 import { EvictedSenders } from './handover/evicted-senders.ts'
 import { Handover } from './handover/handover.ts'
-import { MissedMoves } from './handover/missed-moves.ts'
 import { OwnIncarnation } from './incarnation.ts'
 import { Inventory } from './inventory.ts'
 import { KnownNodes } from './known-nodes.ts'
@@ -55,9 +43,11 @@ import { Membership } from './membership/membership.ts'
 import { type ClusterOptions, type ClusterSettings, defaultClusterSettings } from './options.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { Readiness } from './readiness.ts'
+import { type DiscardedQueue, NodeRemovals } from './removals.ts'
 import { RetainedCorrections } from './retained/corrections.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
+import { TableChanges } from './table-changes.ts'
 import { type ClusterTables, clusterTables } from './tables.ts'
 import { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
@@ -67,7 +57,7 @@ export { type ClusterOptions, type ClusterSettings, defaultClusterSettings } fro
 export type { NodeStatus } from './status.ts'
 
 const tickMs = 100
-/** Longest time that the other nodes have to confirm our table for a new session, and at the end of a drain. */
+/** Longest time that the other nodes have to confirm our table for a new session. */
 const confirmMs = 5000
 
 /**
@@ -80,7 +70,9 @@ const confirmMs = 5000
  *   cluster.whenReady(() => …)             clients may connect: the subscriptions of the other nodes are known
  *   … cluster.stop(), broker.stop()
  *
- *   Links ─ frames ─▶ Membership · Gossip · Forwarding · RetainedReplication · Handover
+ *   Links ─ frames ─▶ Membership · Gossip · Forwarding · RetainedReplication · Handover · Leases · Channels
+ *
+ * `TableChanges` applies the tables of other nodes, `NodeRemovals` forgets nodes, and `NodeDeparture` drains this one.
  */
 export class ClusterNode implements Cluster {
   readonly alone = false
@@ -102,34 +94,27 @@ export class ClusterNode implements Cluster {
   readonly leases: Leases
   broker!: BrokerSide
   retained!: RetainedReplication
-  readonly #options: ClusterOptions
-  readonly #settings: ClusterSettings
+  readonly #options: ClusterOptions & { readonly settings: ClusterSettings }
   /** What most modules need. */
   readonly #shared: Host &
     Pick<ClusterOptions, 'store' | 'topics'> &
     Pick<GossipOptions, 'self' | 'incarnation' | 'peers'>
-  /** Filled by `setBroker`. */
+  /** Completed by `setBroker`. */
   readonly #modules: ClusterModule[] = []
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
   #remoteSubscriptions!: RemoteSubscriptions<NodeQueue>
   readonly #corrections: RetainedCorrections
-  readonly #missedMoves: MissedMoves
-  readonly #restarted: RestartedNodes
-  readonly #evictedSenders: EvictedSenders
-  readonly #absent: AbsentSubscriptions
+  readonly #tableChanges: TableChanges
+  readonly #removals: NodeRemovals
   readonly #readiness: Readiness
   readonly #addresses: PeerAddresses
-  readonly #channels: Channels
-  readonly #previousCalls: PreviousCallFrames
-  readonly #drainables: Drainable[] = []
-  #drain: Drain | undefined = undefined
+  readonly #departure: NodeDeparture
   #stopTicking = () => {}
 
   constructor(options: ClusterOptions) {
     const { node, host, store, recovered, settings = defaultClusterSettings } = options
-    this.#options = options
-    this.#settings = settings
+    this.#options = { ...options, settings }
     this.id = options.clusterId
     this.node = node
     this.isIsolated = options.isIsolated ?? false
@@ -144,8 +129,8 @@ export class ClusterNode implements Cluster {
       whenStored,
       superseded,
       beforeLinked: (other) => {
-        this.#restarted.notice(other)
-        this.#channels.beforeLinked(other)
+        this.#tableChanges.restarted.notice(other)
+        channels.beforeLinked(other)
       },
       wire: wireVersions,
       modules: this.#modules,
@@ -161,15 +146,20 @@ export class ClusterNode implements Cluster {
     this.persistedTables = new PersistedTables(tables, store.hasDisk)
     store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
-    this.#missedMoves = new MissedMoves({
-      own: this.gossip.own,
-      nodes: this.nodes,
-      persistedTables: this.persistedTables,
-      apply: (...change) => this.#tableChanged(...change),
-    })
     this.lostRelays = new LostRelays(this, tables.node)
-    this.#restarted = new RestartedNodes(this, (other, key) => this.#tableChanged(other, key, 0, 0))
-    this.#evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
+    const channels: Channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
+    const previousCalls = new PreviousCallFrames(this.links, (kind, listener) => channels.open(kind, listener))
+    this.channel = previousCalls.open
+    this.#tableChanges = new TableChanges(this, channels, tables.addresses, log)
+    const evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
+    this.#removals = new NodeRemovals({
+      cluster: this,
+      tableChanges: this.#tableChanges,
+      addresses: this.#addresses,
+      evictedSenders,
+      log,
+    })
+    this.#departure = new NodeDeparture(this, store, clock)
     this.#corrections = new RetainedCorrections({
       ...this.#shared,
       forwarding: this.forwarding,
@@ -177,25 +167,21 @@ export class ClusterNode implements Cluster {
       isMember: (other) => this.isMember(other),
       isCopying: () => this.retained.isCopying(),
     })
-    this.handover = this.#createHandover()
+    this.handover = this.#createHandover(evictedSenders)
     this.onDrain(this.handover.relay)
-    this.#channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
-    this.#previousCalls = new PreviousCallFrames(this.links, (kind, listener) => this.#channels.open(kind, listener))
-    this.channel = this.#previousCalls.open
     this.inventory = new Inventory({
       channel: this.channel,
-      drainables: this.#drainables,
+      drainables: this.#departure.drainables,
       forwarding: this.forwarding,
       now: () => clock.now(),
       broker: () => this.broker,
     })
     const { links, membership, nodes, persistedTables } = this
     this.leases = new Leases({ clock, peers: links, membership, nodes, replica: store.replica })
-    const absent = (this.#absent = new AbsentSubscriptions(this, tables.addresses, (...change) =>
-      this.#subscriptionChanged(...change),
-    ))
+    const { absent } = this.#tableChanges
     const joins = options.join.length > 0
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins })
+    this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels, previousCalls)
     this.#listen()
   }
 
@@ -231,7 +217,7 @@ export class ClusterNode implements Cluster {
 
   /** This node accepts no clients and no sessions. */
   get draining(): boolean {
-    return this.#drain !== undefined
+    return this.#departure.hasBegun
   }
 
   /**
@@ -240,38 +226,16 @@ export class ClusterNode implements Cluster {
    * @param then called at the end: the node may leave, or it keeps what could not be handed over
    */
   drain(clientsPerSecond: number, then: (drained: DrainProgress) => void): boolean {
-    const { handover, forwarding, nodes } = this
-    if (nodes.drainTargets().length === 0) return false
-    this.#drain?.end()
-    this.gossip.own.set(nodeStateKey, NodeState.draining)
-    this.#drain = new Drain(
-      {
-        sessions: this.broker.sessions,
-        drainables: [...this.#drainables, this.retained.drain(), unwrittenChanges(this.#options.store)],
-        now: () => this.#options.host.clock.now(),
-        targets: () => nodes.drainTargets(),
-        addressOf: (node) => nodes.clientAddress(node),
-        disconnect: (session, serverReference) =>
-          session.connection?.close(Reason.serverMoved, drainingText, { serverReference }),
-        handOver: (session, to) => handover.invite(session, to),
-        transfers: () => handover.counts,
-        backlogs: () =>
-          [...forwarding.nodes()].map(({ node, pending, reachable }) => ({ node, messages: pending, reachable })),
-        settle: (settled) => this.#settle(settled),
-      },
-      clientsPerSecond,
-      then,
-    )
-    return true
+    return this.#departure.drain(clientsPerSecond, then)
   }
 
   /** What a drain still has to move, besides sessions. */
   unmoved(): string[] {
-    return this.#drain?.unmoved() ?? []
+    return this.#departure.unmoved()
   }
 
   stop(): void {
-    this.#drain?.end()
+    this.#departure.stop()
     this.#stopTicking()
     this.membership.stop()
     this.gossip.stop()
@@ -288,8 +252,8 @@ export class ClusterNode implements Cluster {
   }
 
   /** Removes a node that will not return from all nodes. Returns the size of the discarded queue for it. */
-  evict(node: NodeId): { messages: number; bytes: number } {
-    const discarded = this.#forgetEvicted(node)
+  evict(node: NodeId): DiscardedQueue {
+    const discarded = this.#removals.evict(node)
     this.membership.evict(node)
     return discarded
   }
@@ -316,10 +280,10 @@ export class ClusterNode implements Cluster {
       rows: this.#storedTables.node,
       durability: (topic) => broker.publishing.router.durabilityOf(topic),
       members: () => this.nodes.all(),
-      tombstoneSeconds: this.#settings.tombstoneSeconds,
+      tombstoneSeconds: this.#options.settings.tombstoneSeconds,
     })
-    this.#modules.push(this.membership, this.gossip, this.forwarding, this.retained, this.handover)
-    this.#modules.push(this.leases, this.#channels, this.#previousCalls)
+    // The modules hear of a link in the order of their frame types.
+    this.#modules.splice(this.#modules.indexOf(this.handover), 0, this.retained)
   }
 
   isMember(node: NodeId): boolean {
@@ -327,15 +291,13 @@ export class ClusterNode implements Cluster {
   }
 
   onDrain(state: Drainable): void {
-    this.#drainables.push(state)
+    this.#departure.drainables.push(state)
   }
 
   restore(sessions: readonly RecoveredSession[]): void {
     this.forwarding.restore(sessions)
     this.handover.restore(sessions)
-    this.persistedTables.restore((node, key, value) => this.#subscriptionChanged(node, key, value))
-    for (const node of this.persistedTables.nodes())
-      this.gossip.requireVersion(node, this.persistedTables.versionOf(node))
+    this.#tableChanges.restore()
   }
 
   subscriptionChanged(session: LocalSubscriber, filter: ParsedFilter, present: boolean): void {
@@ -349,17 +311,16 @@ export class ClusterNode implements Cluster {
   }
 
   locateSession(request: SessionRequest, then: (decision: SessionDecision) => void): void {
-    if (this.#drain) return then(useAnotherServer(this.#drain.nextAddress()))
+    const refusal = this.#departure.refusal()
+    if (refusal) return then(refusal)
     // A drain may begin while another node hands the session over.
-    this.handover.locateSession(request, (decision) =>
-      then(this.#drain ? useAnotherServer(this.#drain.nextAddress()) : decision),
-    )
+    this.handover.locateSession(request, (decision) => then(this.#departure.refusal() ?? decision))
   }
 
   /** Until a failover, a node that has not heard of a session would give its client an empty one. */
   sessionBarrier(): RemoteAckCounter | undefined {
     const { store } = this.#options
-    if (store.replica === undefined || this.#settings.absentOwner !== 'wait') return undefined
+    if (store.replica === undefined || this.#options.settings.absentOwner !== 'wait') return undefined
     const wait = new RemoteAckCounter()
     wait.hold()
     const isAlive = (node: NodeId): boolean => this.membership.isAlive(node)
@@ -372,7 +333,7 @@ export class ClusterNode implements Cluster {
     if (this.gossip.confirmed(nodes)) return undefined
     const wait = new RemoteAckCounter()
     wait.hold()
-    this.gossip.whenConfirmed(nodes, this.#settings.barrierMs, () => wait.release())
+    this.gossip.whenConfirmed(nodes, this.#options.settings.barrierMs, () => wait.release())
     return wait
   }
 
@@ -414,9 +375,9 @@ export class ClusterNode implements Cluster {
     return new Forwarding({
       ...this.#shared,
       storedTables: this.#storedTables,
-      settings: this.#settings,
+      settings: this.#options.settings,
       isLinkedToAll: () => [...membership.alive()].every((other) => other === node || links.version(other) > 0),
-      keepsRemoved: (other) => this.#missedMoves.isFrom(other),
+      keepsRemoved: (other) => this.#tableChanges.missedMoves.isFrom(other),
       deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
       barrierLsn: () => Math.max(this.persistedTables.barrierLsn, this.handover.exportedAt),
       exportedAt: () => this.handover.exportedAt,
@@ -424,7 +385,7 @@ export class ClusterNode implements Cluster {
     })
   }
 
-  #createHandover(): Handover {
+  #createHandover(evictedSenders: EvictedSenders): Handover {
     const { node, clusterId, host } = this.#options
     const { gossip, forwarding, nodes } = this
     return new Handover({
@@ -432,15 +393,15 @@ export class ClusterNode implements Cluster {
       storedTables: this.#storedTables,
       epochs: new Epochs(node, host.random, () => nodes.all()),
       claims: new SessionClaims(gossip.own, clusterId),
-      absentOwner: this.#settings.absentOwner,
+      absentOwner: this.#options.settings.absentOwner,
       broker: () => this.broker,
-      accepts: () => this.#drain === undefined,
+      accepts: () => !this.draining,
       nodes,
       gossip,
       forwarding,
       corrections: this.#corrections,
-      missedMoves: this.#missedMoves,
-      evictedSenders: this.#evictedSenders,
+      missedMoves: this.#tableChanges.missedMoves,
+      evictedSenders,
       endedSessions: new EndedSessions(this.#storedTables.ended, gossip.own, nodes),
     })
   }
@@ -456,130 +417,29 @@ export class ClusterNode implements Cluster {
       alive: (node) => this.forwarding.setAlive(node, true),
       dead: (node, left, incarnation) => {
         this.forwarding.setAlive(node, false)
-        if (left) this.retained.departures.add(node)
-        // The store may know a later start of the node than the one that has left.
-        if (left && this.persistedTables.versionOf(node).incarnation <= incarnation) this.#forget(node)
+        if (left) this.#removals.left(node, incarnation)
       },
-      evicted: (node, incarnation) => this.#evicted(node, incarnation),
+      evicted: (node, incarnation) => this.#removals.evicted(node, incarnation),
     })
     this.gossip.on({
-      changed: (node, key, value, before) => this.#tableChanged(node, key, value, before),
-      advanced: (node) => this.#restarted.advanced(node),
+      changed: (node, key, value, before) => this.#tableChanges.changed(node, key, value, before),
+      advanced: (node) => this.#tableChanges.restarted.advanced(node),
     })
-  }
-
-  // ── changes of other nodes ─────────────────────────────────────────────────────────────────────────────────────
-
-  #tableChanged(node: NodeId, key: string, value: number, before: number): void {
-    this.#restarted.notice(node)
-    if (this.#missedMoves.holds(node, key, value)) return
-    // After a restart, a stored relay without a claim means that its session has ended.
-    const isMissedMove = key.startsWith(KeyKind.relay) && this.#missedMoves.isFrom(node)
-    this.persistedTables.persist(node, key, isMissedMove ? 0 : value)
-    if (key.startsWith(KeyKind.claim)) this.handover.claimed(node, key, value)
-    else if (key.startsWith(KeyKind.relay)) this.handover.relayChanged(key, value)
-    else if (key.startsWith(KeyKind.ended)) this.handover.endChanged(node, key, value)
-    else if (key.startsWith(KeyKind.clientAddress)) this.nodes.clientAddressChanged(node, keyName(key), value > 0)
-    else this.#subscriptionChanged(node, key, value, before)
-  }
-
-  #subscriptionChanged(node: NodeId, key: string, value: number, before = 0): void {
-    if (key.startsWith(KeyKind.channel)) return this.#channels.tableChanged(node, key, value)
-    if (!isSubscriptionKey(key)) return
-    try {
-      this.forwarding.changeSubscriptions(node, key, value, before)
-    } catch (error) {
-      // The limits of the other node allow this filter. No topic that is allowed here can match it.
-      if (!(error instanceof MqttError)) throw error
-      this.#options.host.log.warn({ node, key, fault: error.message }, 'ignored an invalid filter of another node')
-    }
-  }
-
-  #evicted(node: NodeId, incarnation: number): void {
-    if (node !== this.node) this.#forgetEvicted(node, incarnation)
-    else
-      this.#options.host.log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
-  }
-
-  #forgetEvicted(node: NodeId, incarnation = 0): { messages: number; bytes: number } {
-    // Each start learns of recent evictions again.
-    if (this.persistedTables.has(node) || this.nodes.hasTable(node)) this.#evictedSenders.add(node)
-    return this.#forget(node, incarnation)
-  }
-
-  /** Discards everything that is kept for or known of a node that will not return. */
-  #forget(node: NodeId, incarnation = 0): { messages: number; bytes: number } {
-    this.lostRelays.copyLost(node, undefined)
-    const unknown = [...this.links.linked()].find(
-      (other) => other !== node && !this.membership.isEvicted(other) && !this.nodes.isCurrent(other),
-    )
-    const discarded = this.forwarding.evict(node, unknown)
-    const { messages } = discarded
-    if (messages > 0) this.#options.host.log.warn({ node, messages }, 'discarded the queue for a removed node')
-    if (!this.#evictedSenders.has(node)) this.forwarding.forgetReceived(node)
-    this.#missedMoves.forget(node)
-    this.links.forget(node)
-    this.#addresses.forget(node)
-    this.gossip.forget(node, incarnation)
-    this.#absent.forget(node)
-    this.persistedTables.forget(node, (key) => this.#subscriptionChanged(node, key, 0))
-    this.retained.forget(node)
-    this.#restarted.forget(node)
-    return discarded
-  }
-
-  #endEvictions(): void {
-    const senders = this.#evictedSenders
-    for (const node of senders.all()) {
-      if (this.isMember(node) && this.nodes.hasTable(node)) senders.delete(node)
-      else if (senders.isOverdue(node) && this.links.version(node) === 0) {
-        senders.delete(node)
-        this.forwarding.forgetReceived(node)
-      }
-    }
   }
 
   #tick(): void {
     this.nodes.tick()
     this.leases.tick()
     this.#addresses.tick()
-    this.#missedMoves.tick()
-    this.#endEvictions()
-    this.#restarted.tick()
+    this.#tableChanges.missedMoves.tick()
+    this.#removals.tick()
+    this.#tableChanges.restarted.tick()
     this.lostRelays.tick()
     this.handover.tick()
     this.#corrections.tick()
-    this.#drain?.tick()
+    this.#departure.tick()
     this.inventory.tick()
-    for (const node of this.persistedTables.unverified())
-      if (this.nodes.hasTable(node) && !this.#missedMoves.isFrom(node))
-        this.persistedTables.verify(node, this.gossip.replica(node)!, (key) => this.#subscriptionChanged(node, key, 0))
-    for (const node of this.#absent.replaced()) if (!this.#missedMoves.isFrom(node)) this.#absent.forget(node)
+    this.#tableChanges.withdrawOutdated()
     this.#readiness.tick()
   }
-
-  // ── end of a drain ─────────────────────────────────────────────────────────────────────────────────────────────
-
-  /** Calls `then` when no more messages come for this node, and all that came are durable. */
-  #settle(then: (settled: boolean) => void): void {
-    this.gossip.whenConfirmed(this.reachable(), confirmMs, (confirmed) => {
-      if (!confirmed) return then(false)
-      this.retained.departures.add(this.node)
-      this.handover.barrierToAll((hasPassed) => (hasPassed ? this.#whenAllDurable(() => then(true)) : then(false)))
-    })
-  }
-
-  /** The other nodes forget this one when it leaves, so nothing that has ended here may come back after a crash. */
-  #whenAllDurable(then: () => void): void {
-    const { store } = this.#options
-    const commit = (next: () => void) => store.whenDurable(store.sync(), next)
-    // The end of a session is written with the next commit or with the one after it.
-    commit(() => commit(then))
-  }
-}
-
-const drainingText = 'this node is being drained'
-
-function useAnotherServer(serverReference: string | undefined): SessionDecision {
-  return { refused: Reason.serverMoved, why: drainingText, options: { serverReference } }
 }
