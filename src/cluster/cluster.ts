@@ -350,8 +350,7 @@ export class ClusterNode implements Cluster {
     if (filters.every((filter) => this.persistedTables.get(node, filterKey(filter)) !== 0)) return undefined
     return (topic) => {
       const { deliveries } = this.#remoteSubscriptions.match(topic)
-      // QoS 2 stands for a persistent subscriber.
-      return !isOfNode(topic.name) && !deliveries.some(({ subscriber, qos }) => subscriber === queue && qos === 2)
+      return !isOfNode(topic.name) && !deliveries.some((one) => one.subscriber === queue && one.isPersistent)
     }
   }
 

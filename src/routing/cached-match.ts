@@ -1,6 +1,6 @@
 import type { CachedRoute } from '../message/topic.ts'
 import { pairHash } from './hash-index.ts'
-import type { Delivery, Match, Subscriber } from './delivery.ts'
+import type { Match, Subscriber } from './delivery.ts'
 import type { LevelTable } from './level-table.ts'
 import type { TopicPath } from './path.ts'
 import type { SharedGroup } from './shared.ts'
@@ -10,9 +10,9 @@ const noRecipients: readonly never[] = []
 const outdated = -1
 
 /** The recipients of a topic, cached on the topic. After changes, its arrays are replaced, never modified. */
-export class CachedMatch<S extends Subscriber> implements Match<S> {
+export class CachedMatch<S extends Subscriber, D> implements Match<S, D> {
   version = outdated
-  deliveries: readonly Delivery<S>[] = noRecipients
+  deliveries: readonly D[] = noRecipients
   groups: readonly SharedGroup<S>[] = noRecipients
   /** Whether it is in the queue of `LargeMatches`. */
   queued = false
@@ -91,8 +91,8 @@ function wholeBucket(hash: number): number {
 const minLargeEntries = 16
 
 /** Limits the memory of matches with many recipients. The oldest are emptied first. */
-export class LargeMatches<S extends Subscriber> {
-  #queue: CachedMatch<S>[] = []
+export class LargeMatches<S extends Subscriber, D> {
+  #queue: CachedMatch<S, D>[] = []
   #head = 0
   #entries = 0
   readonly #limit: number
@@ -103,7 +103,7 @@ export class LargeMatches<S extends Subscriber> {
   }
 
   /** Replaces the recipients of `route`. */
-  update(route: CachedMatch<S>, deliveries: readonly Delivery<S>[], groups: readonly SharedGroup<S>[]): void {
+  update(route: CachedMatch<S, D>, deliveries: readonly D[], groups: readonly SharedGroup<S>[]): void {
     if (route.queued) this.#entries -= entries(route)
     route.deliveries = deliveries
     route.groups = groups
@@ -114,7 +114,7 @@ export class LargeMatches<S extends Subscriber> {
     while (this.#entries > this.#limit && this.#queue.length - this.#head > 1) this.#forgetOldest(route)
   }
 
-  #forgetOldest(except: CachedMatch<S>): void {
+  #forgetOldest(except: CachedMatch<S, D>): void {
     const oldest = this.#queue[this.#head++]!
     if (oldest === except) this.#queue.push(oldest)
     else {
@@ -135,6 +135,6 @@ export function compact<T>(items: readonly T[]): readonly T[] {
   return items.length === 0 ? noRecipients : items.slice()
 }
 
-function entries<S extends Subscriber>(route: CachedMatch<S>): number {
+function entries<S extends Subscriber, D>(route: CachedMatch<S, D>): number {
   return route.deliveries.length + route.groups.length
 }

@@ -38,8 +38,8 @@ export interface Delivery<S> {
 }
 
 /** The recipients of a topic. */
-export interface Match<S extends Subscriber> extends CachedRoute {
-  readonly deliveries: readonly Delivery<S>[]
+export interface Match<S extends Subscriber, D = Delivery<S>> extends CachedRoute {
+  readonly deliveries: readonly D[]
   readonly groups: readonly SharedGroup<S>[]
 }
 
@@ -69,8 +69,14 @@ export function isPlain(packed: number): boolean {
   return packed >>> idShift === 0
 }
 
+/** Merges the subscriptions of one subscriber that match a topic. */
+export interface Merger {
+  /** @param options of one subscription: a packed grant, or what was given to `SubscriptionTree.subscribePacked` */
+  add(options: number): this
+}
+
 /** A delivery that is being merged. It does not change once it is in a match. */
-export class MergedDelivery<S> implements Delivery<S> {
+export class MergedDelivery<S> implements Delivery<S>, Merger {
   qos: QoS = 0
   retainAsPublished = false
   subscriptionIds: number[] | undefined = undefined

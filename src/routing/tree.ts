@@ -1,5 +1,13 @@
 import type { ParsedFilter, Topic } from '../message/topic.ts'
-import { MergedDelivery, type Grant, type Match, type Subscriber, packGrant } from './delivery.ts'
+import {
+  type Delivery,
+  MergedDelivery,
+  type Grant,
+  type Match,
+  type Merger,
+  type Subscriber,
+  packGrant,
+} from './delivery.ts'
 import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
@@ -16,7 +24,9 @@ const maxUncountedCopies = 16
 /** With `+` at so many levels, a match visits up to 1,024 nodes for each level. */
 const maxFastPlusLevels = 10
 
-export interface TreeOptions<S> {
+export interface TreeOptions<S, D = Delivery<S>> {
+  /** For a tree of `subscribePacked`. The default merges grants. */
+  readonly newDelivery?: (subscriber: S) => D & Merger
   /** Called when a subscription is added or removed, but not when its options change. */
   readonly onChange?: (subscriber: S, filter: ParsedFilter, present: boolean) => void
   /** Secret for the hash tables; should be random. */
@@ -33,32 +43,34 @@ export interface TreeOptions<S> {
  *
  * No table is rehashed as a whole, so a million subscriptions do not block the event loop.
  */
-export class SubscriptionTree<S extends Subscriber> {
+export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   readonly #filters: FilterTrie
   readonly #lists: SubscriptionLists
-  readonly #subscribers = new SubscriberTable<S>()
+  readonly #subscribers = new SubscriberTable<S, D & Merger>()
   readonly #groups: (SharedGroup<S> | undefined)[] = []
   readonly #freeGroups: number[] = []
   readonly #changes = new SubscriptionChanges()
-  readonly #largeMatches = new LargeMatches<S>(maxLargeMatchEntries)
+  readonly #largeMatches = new LargeMatches<S, D>(maxLargeMatchEntries)
   readonly #onChange: TreeOptions<S>['onChange']
+  readonly #newDelivery: (subscriber: S) => D & Merger
   readonly #path: TopicPath
   readonly #groupPath: TopicPath
   readonly #listHeads: number[] = []
   readonly #pace: { steps: number }
   /** The last match that was merged since a subscription has changed, and its lists. */
-  #lastMerged: CachedMatch<S> | undefined = undefined
+  #lastMerged: CachedMatch<S, D> | undefined = undefined
   #lastHeads: readonly number[] = []
   #matchCount = 0
   #size = 0
 
-  constructor(options: TreeOptions<S> = {}) {
+  constructor(options: TreeOptions<S, D> = {}) {
     const key = options.hashKey ?? [0x243f6a88, 0x13198a2e]
     this.#filters = new FilterTrie(key)
     this.#lists = new SubscriptionLists(key[0])
     this.#path = new TopicPath(key)
     this.#groupPath = new TopicPath(key)
     this.#onChange = options.onChange
+    this.#newDelivery = options.newDelivery ?? ((subscriber) => new MergedDelivery(subscriber) as Merger as D & Merger)
     this.#pace = options.pace ?? { steps: 0 }
   }
 
@@ -84,11 +96,18 @@ export class SubscriptionTree<S extends Subscriber> {
   /** True when it replaced a subscription to the same filter [MQTT-3.8.4-3]. */
   subscribe(subscriber: S, parsed: ParsedFilter, grant: Grant): boolean {
     const { filter, group } = parsed
+    if (group === undefined) return this.subscribePacked(subscriber, parsed, packGrant(grant))
     const number = this.#filters.enter(this.#path.readText(filter))
-    const isNew =
-      group === undefined
-        ? this.#add(number, subscriber, packGrant(grant))
-        : this.#joinGroup(number, filter, group, subscriber, grant)
+    return this.#subscribed(subscriber, parsed, this.#joinGroup(number, filter, group, subscriber, grant))
+  }
+
+  /** As `subscribe`, for a filter that is not shared. @param options up to 32 bits, which `Merger.add` gets */
+  subscribePacked(subscriber: S, parsed: ParsedFilter, options: number): boolean {
+    const number = this.#filters.enter(this.#path.readText(parsed.filter))
+    return this.#subscribed(subscriber, parsed, this.#add(number, subscriber, options))
+  }
+
+  #subscribed(subscriber: S, parsed: ParsedFilter, isNew: boolean): boolean {
     if (isNew) {
       this.#size++
       this.#onChange?.(subscriber, parsed, true)
@@ -122,8 +141,8 @@ export class SubscriptionTree<S extends Subscriber> {
    * Its arrays are then replaced, so a loop over the previous ones is not affected. If several trees match the same
    * topic, their results form a linked list.
    */
-  match(topic: Topic): Match<S> {
-    const route = topic.route as CachedMatch<S> | undefined
+  match(topic: Topic): Match<S, D> {
+    const route = topic.route as CachedMatch<S, D> | undefined
     const current =
       route !== undefined && route.version === this.#changes.version && route.owner === this
         ? route
@@ -154,7 +173,7 @@ export class SubscriptionTree<S extends Subscriber> {
     }
   }
 
-  #refresh(topic: Topic): CachedMatch<S> {
+  #refresh(topic: Topic): CachedMatch<S, D> {
     const route = this.#routeOf(topic)
     if (this.#isValid(route, topic)) return route
     this.#mergeLists(route, this.#listHeads, this.#filters.collect(this.#path, this.#listHeads))
@@ -163,18 +182,18 @@ export class SubscriptionTree<S extends Subscriber> {
   }
 
   /** The match that this tree has cached on the topic, or a new one, which is outdated. */
-  #routeOf(topic: Topic): CachedMatch<S> {
-    const first = topic.route as CachedMatch<S> | undefined
-    for (let route = first; route !== undefined; route = route.next as CachedMatch<S> | undefined)
+  #routeOf(topic: Topic): CachedMatch<S, D> {
+    const first = topic.route as CachedMatch<S, D> | undefined
+    for (let route = first; route !== undefined; route = route.next as CachedMatch<S, D> | undefined)
       if (route.owner === this) return route
-    const route = new CachedMatch<S>(this)
+    const route = new CachedMatch<S, D>(this)
     if (first === undefined) return (topic.route = route)
     route.next = first.next
     return (first.next = route)
   }
 
   /** If it is not, `#path` has the topic afterwards. */
-  #isValid(route: CachedMatch<S>, topic: Topic): boolean {
+  #isValid(route: CachedMatch<S, D>, topic: Topic): boolean {
     if (route.version === this.#changes.version) return true
     if (this.#changes.changedSince(route.version, this.#path.read(topic.bytes))) return false
     route.version = this.#changes.version
@@ -182,7 +201,7 @@ export class SubscriptionTree<S extends Subscriber> {
   }
 
   /** Merges the first `count` lists into the match. */
-  #mergeLists(route: CachedMatch<S>, heads: readonly number[], count: number): void {
+  #mergeLists(route: CachedMatch<S, D>, heads: readonly number[], count: number): void {
     const last = this.#lastMerged
     // Topics that follow each other often match the same filters, such as the `#` of a backend.
     if (last !== undefined && last.version === this.#changes.version && this.#areLastHeads(heads, count)) {
@@ -192,17 +211,32 @@ export class SubscriptionTree<S extends Subscriber> {
     }
     this.#lastMerged = route
     this.#lastHeads = heads.slice(0, count)
-    const deliveries: MergedDelivery<S>[] = []
+    const deliveries: (D & Merger)[] = []
     const groups: SharedGroup<S>[] = []
     const match = ++this.#matchCount
     for (let i = 0; i < count; i++)
       for (let entry = heads[i]!; entry !== 0; entry = this.#lists.nextOf(entry)) {
         const owner = this.#lists.ownerOf(entry)
-        if (owner >= 0) merge(deliveries, this.#subscribers.get(owner), this.#lists.grant(entry), match)
+        if (owner >= 0) this.#merge(deliveries, this.#subscribers.get(owner), this.#lists.grant(entry), match)
         else groups.push(this.#groups[this.#lists.grant(entry)]!)
       }
     this.#largeMatches.update(route, compact(deliveries), compact(groups))
     route.version = this.#changes.version
+  }
+
+  /** Merges a matching subscription into the subscriber's delivery. */
+  #merge(deliveries: (D & Merger)[], slot: SubscriberSlot<S, D & Merger>, grant: number, match: number): void {
+    if (slot.lastMatch !== match) {
+      slot.lastMatch = match
+      slot.deliveryIndex = deliveries.length
+      slot.firstGrant = grant
+      slot.merged = false
+      deliveries.push(slot.delivery(grant, this.#newDelivery))
+    } else if (slot.merged) deliveries[slot.deliveryIndex]!.add(grant)
+    else {
+      slot.merged = true
+      deliveries[slot.deliveryIndex] = this.#newDelivery(slot.subscriber).add(slot.firstGrant).add(grant)
+    }
   }
 
   #areLastHeads(heads: readonly number[], count: number): boolean {
@@ -296,25 +330,5 @@ export class SubscriptionTree<S extends Subscriber> {
   #markChanged(): void {
     this.#lastMerged = undefined
     this.#changes.add(this.#path, this.#filters.levels)
-  }
-}
-
-/** Merges a matching subscription into the subscriber's delivery. */
-function merge<S extends Subscriber>(
-  deliveries: MergedDelivery<S>[],
-  slot: SubscriberSlot<S>,
-  grant: number,
-  match: number,
-): void {
-  if (slot.lastMatch !== match) {
-    slot.lastMatch = match
-    slot.deliveryIndex = deliveries.length
-    slot.firstGrant = grant
-    slot.merged = false
-    deliveries.push(slot.delivery(grant))
-  } else if (slot.merged) deliveries[slot.deliveryIndex]!.add(grant)
-  else {
-    slot.merged = true
-    deliveries[slot.deliveryIndex] = new MergedDelivery(slot.subscriber).add(slot.firstGrant).add(grant)
   }
 }

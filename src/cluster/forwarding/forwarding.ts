@@ -3,7 +3,7 @@ import { isDestinationKey } from '../../destinations/address.ts'
 import type { Clock } from '../../host.ts'
 import { type Message, Slab } from '../../message/message.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
-import type { Delivery, Match, Subscriber } from '../../routing/delivery.ts'
+import type { Match } from '../../routing/delivery.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
@@ -16,7 +16,7 @@ import { type ClusterTables, parseRowKey } from '../tables.ts'
 import type { BarrierExtent, BarrierListener, LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability, movedSessions } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
-import { hasAwaiting, hasOthers, isOfNode, type RemoteSubscriptions } from './subscriptions.ts'
+import { isOfNode, type NodeDelivery, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForOthers } from './eviction.ts'
@@ -270,8 +270,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const { deliveries, groups } = this.#subscriptions.match(message.topic)
     if (deliveries.length === 0 && groups.length === 0) return undefined
     const isStored = durability !== 'memory' && this.store.hasDisk
-    for (const { subscriber, qos } of deliveries) {
-      const reason = subscriber.refusal(message, qos === persistentQos, isStored, ahead)
+    for (const { subscriber, isPersistent } of deliveries) {
+      const reason = subscriber.refusal(message, isPersistent, isStored, ahead)
       if (reason !== undefined) return reason
     }
     const { full } = this.#subscriptions
@@ -301,15 +301,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (groups.length > 0) this.#selectNodes(groups, local.groups, code)
     for (let i = 0; i < deliveries.length; i++) {
       const delivery = deliveries[i]!
-      const { subscriber } = delivery
+      const { subscriber, isPersistent } = delivery
       const choice = selected.size > 0 ? selected.get(subscriber) : undefined
-      const persistent = delivery.qos === persistentQos
       if (choice !== undefined) selected.delete(subscriber)
-      if (message.qos === 0 && hasAwaiting(delivery)) this.#split(delivery, message, code, choice?.groups)
+      if (message.qos === 0 && delivery.hasAwaiting) this.#split(delivery, message, code, choice?.groups)
       else if (choice === undefined)
-        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, persistent), repeatedBy)
+        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, isPersistent), repeatedBy)
       else {
-        const options = new StreamDeliveryOptions(code, true, choice.groups, persistent || choice.persistent)
+        const options = new StreamDeliveryOptions(code, true, choice.groups, isPersistent || choice.persistent)
         this.#enqueue(subscriber, message, options, repeatedBy)
       }
     }
@@ -318,11 +317,11 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** A QoS 0 message waits for outputs and streams. Sessions get a copy of their own, which is never late or repeated. */
-  #split(delivery: Delivery<NodeQueue>, message: Message, durabilityCode: number, groups = noGroups): void {
+  #split(delivery: NodeDelivery<NodeQueue>, message: Message, durabilityCode: number, groups = noGroups): void {
     const queue = delivery.subscriber
     if (queue.isEvicted) return
     this.#forwarded.nodes++
-    if (hasOthers(delivery) || groups.length > 0)
+    if (delivery.hasOthers || groups.length > 0)
       queue.sendQos0(message, { durabilityCode, plain: true, groups, isSplit: true })
     if (queue.pushAwaited(message)) this.#forwarded.recorded = true
     queue.slowDown((message.publisher as Session | undefined)?.connection)
@@ -558,8 +557,6 @@ interface SelectedGroups {
   persistent: boolean
 }
 
-/** `RemoteSubscriptions` uses the QoS of a delivery to say that the node has a persistent session for it. */
-const persistentQos: Delivery<Subscriber>['qos'] = 2
 const noGroups: readonly string[] = []
 const noNodes: readonly NodeId[] = []
 

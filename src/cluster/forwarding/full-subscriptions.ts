@@ -1,7 +1,7 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { MqttError } from '../../message/reason.ts'
 import { parseFilter, type Topic } from '../../message/topic.ts'
-import { type Subscriber, unpackGrant } from '../../routing/delivery.ts'
+import { type Merger, type Subscriber, unpackGrant } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { BrokerSide } from '../../cluster-port/cluster-port.ts'
@@ -188,12 +188,11 @@ export interface RemoteNode extends Subscriber {
 
 /** What the other nodes have announced. */
 export class RemoteFullSubscriptions<P extends RemoteNode> {
-  /** The subscription id of a grant is its `Rejects`. */
-  readonly #tree: SubscriptionTree<P>
+  readonly #tree: SubscriptionTree<P, FullMatch<P>>
   readonly #byNode = new Map<P, Map<string, number>>()
 
   constructor(hashKey: HashKey) {
-    this.#tree = new SubscriptionTree<P>({ hashKey })
+    this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new FullMatch(node) })
   }
 
   /** False: no subscription is full. */
@@ -203,8 +202,8 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
 
   /** A node with a full queue for the topic, by a subscription that is not shared. @param kind `Rejects.memory` or `Rejects.stored` */
   rejecting(topic: Topic, kind: number): P | undefined {
-    for (const { subscriber, subscriptionIds } of this.#tree.match(topic).deliveries)
-      for (const rejects of subscriptionIds!) if (applies(rejects, kind, subscriber)) return subscriber
+    for (const { subscriber, rejects } of this.#tree.match(topic).deliveries)
+      for (const bits of rejects) if (applies(bits, kind, subscriber)) return subscriber
     return undefined
   }
 
@@ -244,9 +243,21 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
   }
 
   #route(node: P, filter: string, rejects: number): void {
-    const grant = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: rejects } as const
     if (rejects === 0) this.#tree.unsubscribe(node, parseFilter(filter))
-    else this.#tree.subscribe(node, parseFilter(filter), grant)
+    else this.#tree.subscribePacked(node, parseFilter(filter), rejects)
+  }
+}
+
+/** The full subscriptions of another node that match a topic. */
+class FullMatch<P> implements Merger {
+  /** The `Rejects` bits of each. */
+  readonly rejects: number[] = []
+
+  constructor(readonly subscriber: P) {}
+
+  add(bits: number): this {
+    this.rejects.push(bits)
+    return this
   }
 }
 

@@ -1,7 +1,7 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic } from '../../message/topic.ts'
-import type { Delivery, Grant, Match } from '../../routing/delivery.ts'
+import type { Match, Merger } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -156,25 +156,43 @@ export class RemoteGroup<P> {
   }
 }
 
+/** What the subscribers of another node are like that match a topic. */
+export class NodeDelivery<P> implements Merger {
+  /** One of them has a persistent session. */
+  isPersistent = false
+  /** QoS 0 messages wait for one of them. */
+  hasAwaiting = false
+  /** QoS 0 messages do not wait for one of them. */
+  hasOthers = false
+
+  constructor(readonly subscriber: P) {}
+
+  /** @param kinds `SubscriberKind` bits */
+  add(kinds: number): this {
+    this.isPersistent ||= (kinds & SubscriberKind.persistent) !== 0
+    this.hasAwaiting ||= (kinds & SubscriberKind.awaiting) !== 0
+    this.hasOthers ||= (kinds & SubscriberKind.onlyAwaiting) === 0
+    return this
+  }
+}
+
 /**
  * The other nodes with subscribers for a topic.
  *
  *   tables of the other nodes ─▶ subscription tree with nodes as subscribers ─▶ match, cached on the topic
- *
- * The QoS of a grant is 2 if the node has a persistent session for the filter, or else 1. See also `hasAwaiting` and `hasOthers`.
  */
 export class RemoteSubscriptions<P extends RemoteNode> {
   readonly full: RemoteFullSubscriptions<P>
-  readonly #tree: SubscriptionTree<P>
+  readonly #tree: SubscriptionTree<P, NodeDelivery<P>>
   /** By `$share/<group>/<filter>`. */
   readonly #groups = new Map<string, RemoteGroup<P>>()
 
   constructor(hashKey: HashKey) {
-    this.#tree = new SubscriptionTree<P>({ hashKey })
+    this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new NodeDelivery(node) })
     this.full = new RemoteFullSubscriptions<P>(hashKey)
   }
 
-  match(topic: Topic): Match<P> {
+  match(topic: Topic): Match<P, NodeDelivery<P>> {
     return this.#tree.match(topic)
   }
 
@@ -193,7 +211,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   #plain(node: P, name: string, value: number): void {
     const filter = parseFilter(name)
     if (value === 0) this.#tree.unsubscribe(node, filter)
-    else this.#tree.subscribe(node, filter, grantOf(value))
+    else this.#tree.subscribePacked(node, filter, value)
   }
 
   #shared(node: P, name: string, kind: 'any' | 'persistent', value: number): void {
@@ -209,24 +227,5 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   }
 }
 
+/** Of the members of a shared subscription, whose options are in `RemoteGroup`. */
 const grant = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
-
-/** The tree merges the grants of all filters that match, so their fields carry the `SubscriberKind` bits. */
-function grantOf(kinds: number): Grant {
-  return {
-    ...grant,
-    qos: kinds & SubscriberKind.persistent ? 2 : 1,
-    subscriptionId: kinds & SubscriberKind.awaiting ? 1 : 0,
-    retainAsPublished: (kinds & SubscriberKind.onlyAwaiting) === 0,
-  }
-}
-
-/** Whether the node has a subscriber for which QoS 0 messages wait. */
-export function hasAwaiting({ subscriptionIds }: Delivery<unknown>): boolean {
-  return subscriptionIds !== undefined
-}
-
-/** Whether it has any other subscriber. */
-export function hasOthers({ retainAsPublished }: Delivery<unknown>): boolean {
-  return retainAsPublished
-}
