@@ -7,7 +7,8 @@ import { type OutputRecord, RecordError } from '../expressions/record.ts'
 import type { Batch, Position, SendResult } from '../outputs/sink.ts'
 import type { BridgeLink } from './link.ts'
 import { circling, type LoopMark } from './loop-mark.ts'
-import { type BridgeRule, mappedTopic, ruleFor } from './settings.ts'
+import type { BridgeRule } from '../outputs/bridge-topics.ts'
+import { mappedTopic, ruleFor } from './settings.ts'
 
 /** A message for the remote broker. */
 export interface OutgoingMessage {

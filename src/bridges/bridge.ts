@@ -16,7 +16,7 @@ import { RetainedCopy } from './retained-copy.ts'
 import { RetainedMemory } from './retained-memory.ts'
 import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
-import { noteStateTopic } from './state-topics.ts'
+import { noteStateTopic } from '../outputs/state-topics.ts'
 import { MqttError } from '../message/reason.ts'
 import { noOrigin } from '../message/origin.ts'
 

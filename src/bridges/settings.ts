@@ -1,26 +1,12 @@
 import type { ByteStream, StreamEvents } from '../host.ts'
-import { type QoS, topicMatches } from '../message/topic.ts'
+import { topicMatches } from '../message/topic.ts'
+import type { BridgeRule, BridgeTopics } from '../outputs/bridge-topics.ts'
 
-/** Topics that pass a bridge in one direction. A message exchanges one prefix for the other. */
-export interface BridgeRule {
-  /** The filter on the broker that the messages come from, with `sourcePrefix`. */
-  readonly source: string
-  /** The same filter on the broker that they go to, with `targetPrefix`. */
-  readonly target: string
-  /** The local prefix includes that of the tenant. */
-  readonly sourcePrefix: string
-  readonly targetPrefix: string
-  readonly qos: QoS
-  /** The shared subscription of an incoming rule. */
-  readonly group?: string | undefined
-}
+export type { BridgeRule }
 
-export interface BridgeSettings {
+export interface BridgeSettings extends BridgeTopics {
   readonly name: string
-  /** In the order in which they are tried. */
-  readonly urls: readonly string[]
   readonly roundRobin: boolean
-  readonly protocol: 'auto' | '5' | '3.1.1'
   /** Undefined: unless the remote broker refuses MQTT 5. */
   readonly bridgeFlag?: boolean | undefined
   readonly clientId: string | undefined
@@ -30,14 +16,10 @@ export interface BridgeSettings {
   readonly sessionExpirySeconds: number
   readonly keepAliveSeconds: number
   readonly timeoutSeconds: number
-  readonly out: readonly BridgeRule[]
-  readonly in: readonly BridgeRule[]
   readonly retain: boolean
   readonly maxInflight: number | undefined
   readonly maxPacketBytes: number | undefined
   readonly messagesPerSecond: number | undefined
-  /** Undefined: the state is not published there. */
-  readonly localStateTopic: string | undefined
   readonly remoteStateTopic: ((clientId: string) => string) | undefined
 }
 

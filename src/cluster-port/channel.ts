@@ -27,6 +27,7 @@ export const ChannelKind = {
   deletions: 27,
   sharedCommits: 29,
   absentSubscriptions: 30,
+  bufferShares: 31,
   wills: 33,
   smallTables: 34,
 } as const

@@ -68,7 +68,7 @@ export interface StreamDefinition extends CommonDefinition {
 }
 
 /** The stream that an output has for itself. */
-export interface BufferStreamDefinition extends Pick<CommonDefinition, 'node' | 'maxBytes' | 'compress'> {
+export interface OutputBufferDefinition extends Pick<CommonDefinition, 'node' | 'maxBytes' | 'compress'> {
   readonly kind: 'buffer'
   readonly filter?: undefined
   readonly partitions?: undefined
@@ -82,7 +82,7 @@ export interface BufferStreamDefinition extends Pick<CommonDefinition, 'node' | 
 /** The definition of a destination that clients can use. */
 export type ClientDefinition = QueueDefinition | StreamDefinition
 
-export type Definition = ClientDefinition | BufferStreamDefinition
+export type Definition = ClientDefinition | OutputBufferDefinition
 
 /** By address: `$queue/NAME` or `$stream/NAME`. */
 export type Definitions = ReadonlyMap<string, Definition>

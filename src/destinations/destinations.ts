@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason, errorOf } from '../message/reason.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
-import { BufferStream } from './output/buffer-stream.ts'
+import { OutputBuffer } from './buffer/output-buffer.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
@@ -122,7 +122,7 @@ export class Destinations {
     }))
     const consumers = new RemoteConsumers(channel, this.#attachHere, parts.now, parts.sessions.messageMemory.limitBytes)
     this.self = channel.self
-    this.directory = new Directory(channel, parts.fullQueues)
+    this.directory = new Directory(channel, (kind, listener) => parts.cluster.channel(kind, listener), parts.fullQueues)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
     this.formerHosts = votes.formerHosts
     this.restored = new RestoredDestinations(parts, channel, this.directory, votes.ranges)
@@ -573,5 +573,5 @@ export class Destinations {
 }
 
 function isSpent(destination: Destination): boolean {
-  return destination instanceof BufferStream ? !destination.hasUnsent : destination.messages === 0
+  return destination instanceof OutputBuffer ? !destination.hasUnsent : destination.messages === 0
 }

@@ -2,9 +2,10 @@ import type { Message } from '../message/message.ts'
 import { topicMatches } from '../message/topic.ts'
 import { noOrigin, type Origin, shareUserOf } from '../message/origin.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
-import { Reservations } from '../store/reservations.ts'
+import { Reservations, type ReservedAhead } from '../store/reservations.ts'
 import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
-import { BufferRooms, isFilterOfRoom } from './output/buffer-rooms.ts'
+import type { ShareStatus } from './buffer/share-status.ts'
+import { sizeOf } from './log/message-log.ts'
 
 interface FullFilter {
   readonly address: string
@@ -17,22 +18,29 @@ interface RestoredBuffer {
   isUncounted(): boolean
 }
 
-/** In place of a filter: the buffer is full only for this user. To earlier releases it is a filter that matches no topic. */
-export function filterOfUser(filter: string, user: string): string {
-  return `\0${JSON.stringify([filter, user])}`
+/** The exact shares of a buffer on this node. */
+interface LocalShares {
+  admits(user: string, bytes: number, waits: boolean): boolean
 }
 
-/** The queues of all nodes that are full and reject new messages. */
+/** The destinations of all nodes that reject new messages: all of them because they are full, or those of a user because of its share. */
 export class FullQueues {
   /** A field, because each PUBLISH reads it. */
   any = false
   /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
   dropsAll = false
-  readonly rooms = new BufferRooms()
+  /** Messages up to this size need no `shareRefusal`. A field, because each PUBLISH reads it. */
+  smallBytes = Infinity
+  /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */
+  readonly localShares = new Map<string, LocalShares>()
+  /** The previous names of `smallBytes` and `shareRefusal`. */
+  readonly rooms = this
+  readonly refusal = this.shareRefusal
   readonly reservations = new Reservations()
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */
-  readonly #shares = new Map<string, Map<string, FullFilter>>()
+  readonly #usedUp = new Map<string, Map<string, FullFilter>>()
+  readonly #left = new Map<string, Extract<ShareStatus, { type: 'left' }>>()
   readonly #restored = new Map<string, RestoredBuffer>()
 
   /** The buffer is forgotten when it is found to be counted. */
@@ -49,40 +57,80 @@ export class FullQueues {
     return false
   }
 
-  /** @param text a filter, or the result of `filterOfUser` or `filterOfRoom` */
-  set(node: string, address: string, text: string, isFull: boolean): void {
-    const key = `${node}\0${address}\0${text}`
-    if (isFilterOfRoom(text)) return this.rooms.set(key, address, text, isFull)
-    const [filter, user] = text.startsWith('\0') ? (JSON.parse(text.slice(1)) as [string, string]) : [text]
-    const queues = user === undefined ? this.#queues : (this.#shares.get(user) ?? new Map<string, FullFilter>())
-    if (isFull) queues.set(key, { address, filter })
-    else queues.delete(key)
-    if (user !== undefined && queues.size > 0) this.#shares.set(user, queues)
-    else if (user !== undefined) this.#shares.delete(user)
-    this.any = this.#queues.size + this.#shares.size > 0
+  setFull(node: string, address: string, filter: string, isFull: boolean): void {
+    setOrDelete(this.#queues, `${node} ${address} ${filter}`, isFull ? { address, filter } : undefined)
+    this.any = this.#queues.size + this.#usedUp.size > 0
+  }
+
+  /** @param key under which the node has announced the status, and withdraws it */
+  setShare(node: string, key: string, status: ShareStatus, isValid: boolean): void {
+    const id = `${node} ${key}`
+    if (status.type === 'left') {
+      setOrDelete(this.#left, id, isValid ? status : undefined)
+      this.smallBytes = Infinity
+      for (const { smallBytes } of this.#left.values()) this.smallBytes = Math.min(this.smallBytes, smallBytes)
+    } else {
+      const buffers = this.#usedUp.get(status.user) ?? new Map<string, FullFilter>()
+      setOrDelete(buffers, id, isValid ? status : undefined)
+      setOrDelete(this.#usedUp, status.user, buffers.size > 0 ? buffers : undefined)
+      this.any = this.#queues.size + this.#usedUp.size > 0
+    }
   }
 
   /** What is full and would get a message on this topic: the address of a queue, or a share of a buffer. */
   matching(topic: string, origin = noOrigin, ignoresShares = false): string | undefined {
     const address = addressIn(this.#queues, topic, origin)
-    return address !== undefined || ignoresShares ? address : this.#usedUpShare(topic, origin)
+    return address !== undefined || ignoresShares ? address : this.#usedUpShareOf(topic, origin)
   }
 
   /** Whether a buffer would refuse the message only for its user. It must have its `origin`. */
   exceedsShare(message: Message): boolean {
-    if (this.#usedUpShare(message.topic.name, message.origin) !== undefined) return true
-    return (
-      message.bytes > this.rooms.smallBytes && this.rooms.refusal(message, true, this.reservations.ahead) !== undefined
-    )
+    if (this.#usedUpShareOf(message.topic.name, message.origin) !== undefined) return true
+    return message.bytes > this.smallBytes && this.shareRefusal(message, true, this.reservations.ahead) !== undefined
   }
 
-  #usedUpShare(topic: string, origin: Origin): string | undefined {
-    if (this.#shares.size === 0) return undefined
-    const user = shareUserOf(origin)
-    const shares = this.#shares.get(user)
-    const buffer = shares && addressIn(shares, topic, origin)
-    return buffer && `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
+  /**
+   * Why a large message, or one of a transaction, does not fit in its user's share of a buffer. Small messages need no such check: they
+   * are refused when a share is used up, which they exceed by little.
+   * @param waits the message is tried again until it fits. Then a user without unsent messages may exceed its share, or it would wait forever
+   */
+  shareRefusal(message: Message, waits: boolean, ahead: ReservedAhead): string | undefined {
+    const user = shareUserOf(message.origin)
+    for (const address of this.#buffersOf(message))
+      if (!this.#fits(address, user, sizeOf(message) + ahead(`${address}\0${user}`).bytes, waits))
+        return `${shareText(user, address)} has no room for this message`
+    return undefined
   }
+
+  /** An output does not get its own messages. */
+  #buffersOf({ topic, origin }: Message): Set<string> {
+    const addresses = new Set<string>()
+    for (const { address, filter } of this.#left.values())
+      if (topicMatches(filter, topic.name) && outputOfAddress(address) !== origin.output) addresses.add(address)
+    return addresses
+  }
+
+  #fits(address: string, user: string, neededBytes: number, waits: boolean): boolean {
+    const local = this.localShares.get(address)
+    for (const left of this.#left.values()) {
+      if (left.address !== address || neededBytes <= left.smallBytes) continue
+      if (local !== undefined) return local.admits(user, neededBytes, waits)
+      if (neededBytes > left.bytes && (left.user === user || (left.user === null && !waits))) return false
+    }
+    return true
+  }
+
+  #usedUpShareOf(topic: string, origin: Origin): string | undefined {
+    if (this.#usedUp.size === 0) return undefined
+    const user = shareUserOf(origin)
+    const shares = this.#usedUp.get(user)
+    const buffer = shares && addressIn(shares, topic, origin)
+    return buffer && shareText(user, buffer)
+  }
+}
+
+function shareText(user: string, buffer: string): string {
+  return `the share of ${ownerText(ownerOf(undefined, user || undefined))} in ${buffer}`
 }
 
 /** An output does not get its own messages, and must not wait for its own buffer. */
@@ -94,4 +142,9 @@ function addressIn(queues: Map<string, FullFilter>, topic: string, origin: Origi
       return partitionOfTopic(address) ?? address
   }
   return undefined
+}
+
+function setOrDelete<T>(map: Map<string, T>, key: string, value: T | undefined): void {
+  if (value === undefined) map.delete(key)
+  else map.set(key, value)
 }

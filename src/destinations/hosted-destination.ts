@@ -2,15 +2,14 @@ import type { Message } from '../message/message.ts'
 import { parseFilter } from '../message/topic.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerFilters } from './former-filters.ts'
-import { filterOfUser, type FullQueues } from './full-queues.ts'
+import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
 import type { DestinationState } from './tables.ts'
 import { sizeOf } from './log/message-log.ts'
 import { isTombstone } from '../formats/kafka-record.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
-import { filterOfRoom } from './output/buffer-rooms.ts'
-import { BufferStream } from './output/buffer-stream.ts'
+import { type BufferHost, OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import {
   baseAddress,
@@ -86,8 +85,6 @@ export class HostedDestination extends InternalSubscriber {
   /** At the last `checkRank`. */
   #hasRival = false
   #usedMs: number
-  /** What the nodes were told about the shares of its buffer. */
-  #rooms: ReadonlySet<string> = new Set()
 
   /** @param sessions those of its logs */
   constructor(address: string, state: DestinationState, context: HostContext, sessions: readonly RecoveredSession[]) {
@@ -102,13 +99,12 @@ export class HostedDestination extends InternalSubscriber {
         ? new WorkQueue(address, definition, destinations, sessions)
         : definition.kind === 'stream'
           ? new MessageStream(address, definition, destinations, sessions)
-          : new BufferStream(address, definition, destinations, sessions)
+          : new OutputBuffer(address, definition, destinations, sessions, this.#bufferHost())
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? state.first ?? 0)
     // A move copies the messages before the gaps first.
     if (state.gaps && state.arrival?.phase !== 'copying') this.destination.logs[0]!.skipTo(state.gaps.at(-1)![1])
-    if (this.destination instanceof WorkQueue || this.destination instanceof BufferStream)
+    if (this.destination instanceof WorkQueue || this.destination instanceof OutputBuffer)
       this.destination.sizeChanged = () => this.checkFull()
-    if (this.destination instanceof BufferStream) this.#connectBuffer(this.destination)
     if (this.destination instanceof MessageStream) this.#connectStream(this.destination)
     this.update({})
   }
@@ -178,7 +174,7 @@ export class HostedDestination extends InternalSubscriber {
    * here or on another node.
    */
   beginRun(id: string): void {
-    if (!(this.destination instanceof BufferStream)) return
+    if (!(this.destination instanceof OutputBuffer)) return
     const { log } = this.destination
     const runs = (this.state.runs ?? []).filter(
       ({ first }, at, all) => log.seek(first) < Math.min(all[at + 1]?.first ?? Infinity, log.end),
@@ -221,7 +217,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition, takesUnrouted))
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
-    this.#announceRooms()
+    if (this.destination instanceof OutputBuffer) this.destination.announceShares()
   }
 
   /** The changes of the state that come with a definition. */
@@ -240,7 +236,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#setFull(false)
     this.#subscribeTo([])
     this.#context.formerFilters.holders.delete(this)
-    this.#announceRooms()
+    if (this.destination instanceof OutputBuffer) this.destination.announceShares()
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)
     // Newer rows may have replaced those of its readers.
@@ -286,8 +282,7 @@ export class HostedDestination extends InternalSubscriber {
     const lacksSpace = share.isFull && !this.#context.parts.store.full
     this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
-    const takesMessages = this.subscriptions.size > 0 && this.state.arrival === undefined
-    this.#setFull(takesMessages && (lacksSpace || this.destination.rejects))
+    this.#setFull(this.#takesMessages && (lacksSpace || this.destination.rejects))
   }
 
   /** Leaves a margin, because space is freed only at the end of a turn. */
@@ -319,35 +314,18 @@ export class HostedDestination extends InternalSubscriber {
     }
   }
 
-  #connectBuffer(buffer: BufferStream): void {
-    buffer.isSpaceShort = () => this.isSpaceShort()
-    buffer.spareBytes = () => (this.#share === undefined ? Infinity : this.#share.limit - this.#share.used)
-    if (buffer.log.messages > 0)
-      this.#context.parts.fullQueues.awaitCount(buffer.address, {
-        filters: () => buffer.definition.filters,
-        isUncounted: () =>
-          this.#share !== undefined && buffer.definition.overflow === 'reject' && buffer.shares.isUncounted,
-      })
-    buffer.shares.onRooms = () => this.#announceRooms()
-    buffer.shares.onFull = (user, isFull) => {
-      for (const filter of buffer.definition.filters)
-        this.#context.directory.publishFull(topicOfAddress(buffer.address), filterOfUser(filter, user), isFull)
-    }
+  get #takesMessages(): boolean {
+    return this.subscriptions.size > 0 && this.state.arrival === undefined
   }
 
-  #announceRooms(): void {
-    const buffer = this.destination
-    if (!(buffer instanceof BufferStream)) return
-    const { directory, parts } = this.#context
-    const { address, definition, shares } = buffer
-    const refuses = definition.overflow === 'reject' && this.subscriptions.size > 0 && this.state.arrival === undefined
-    if (refuses) parts.fullQueues.rooms.exact.set(address, shares)
-    else parts.fullQueues.rooms.exact.delete(address)
-    const rooms = refuses ? shares.rooms : []
-    const before = this.#rooms
-    this.#rooms = new Set(rooms.flatMap((room) => definition.filters.map((filter) => filterOfRoom(filter, room))))
-    for (const text of this.#rooms) if (!before.has(text)) directory.publishFull(address, text, true)
-    for (const text of before) if (!this.#rooms.has(text)) directory.publishFull(address, text, false)
+  #bufferHost(): BufferHost {
+    return {
+      fullQueues: this.#context.parts.fullQueues,
+      isSpaceShort: () => this.isSpaceShort(),
+      spareBytes: () => (this.#share === undefined ? Infinity : this.#share.limit - this.#share.used),
+      takesMessages: () => this.#takesMessages,
+      publishShare: (status, isValid) => this.#context.directory.publishShare(status, isValid),
+    }
   }
 
   #countBytes(): void {

@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import type { Clock, Host } from '../host.ts'
-import type { BridgeSettings } from '../bridges/settings.ts'
-import type { OutputBuffer } from './buffer/buffer.ts'
+import type { BridgeTopics } from './bridge-topics.ts'
+import type { StoredSource } from './source/stored-source.ts'
 import type { Expression } from '../expressions/expression.ts'
 import type { Sink } from './sink.ts'
 import type { OutputState } from './states.ts'
@@ -24,7 +24,7 @@ export interface BufferDefinition {
   readonly lineage?: string | undefined
 }
 
-type SinkBufferMembers =
+type SinkSourceMembers =
   | 'hosted'
   | 'progress'
   | 'end'
@@ -43,8 +43,8 @@ export interface SinkContext {
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: Broker | undefined
-  /** Undefined for a preview. */
-  readonly buffer?: Pick<OutputBuffer, SinkBufferMembers> | undefined
+  /** The buffer of the output, or the stream that it reads. Undefined for a preview. */
+  readonly buffer?: Pick<StoredSource, SinkSourceMembers> | undefined
 }
 
 export type CreateSink = (context: SinkContext) => Sink
@@ -58,7 +58,7 @@ export interface OutputDefinition extends BufferDefinition {
   readonly when: Expression | undefined
   /** Of a bridge: its local filters in both directions, with the prefix of the tenant. */
   readonly bridged?: readonly string[]
-  readonly bridge?: Pick<BridgeSettings, 'urls' | 'protocol' | 'out' | 'in' | 'localStateTopic'>
+  readonly bridge?: BridgeTopics
   /** As in `Sink`. */
   readonly warning?: string
   /** Most messages in a batch. */

@@ -3,8 +3,8 @@ import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import { ownerText } from '../store/quotas.ts'
-import type { OutputBuffer } from './buffer/buffer.ts'
-import type { OutputBuffers } from './buffer/buffers.ts'
+import type { StoredSource } from './source/stored-source.ts'
+import type { OutputScheduler } from './scheduler.ts'
 import type { HostedOutput, OutputStats } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
 import { OutputReader, type Target } from './reader/reader.ts'
@@ -19,19 +19,23 @@ export interface SharedOutput extends LoadedOutput {
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
 export class LocalOutput implements HostedOutput {
-  buffer: OutputBuffer
+  source: StoredSource
   #definition: SharedOutput | undefined
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
   readonly #broker: Broker
   readonly #host: Host
-  readonly #buffers: OutputBuffers
+  readonly #scheduler: OutputScheduler
 
-  constructor(buffer: OutputBuffer, definition: SharedOutput | undefined, broker: Broker, buffers: OutputBuffers) {
-    this.buffer = buffer
+  constructor(source: StoredSource, definition: SharedOutput | undefined, broker: Broker, scheduler: OutputScheduler) {
+    this.source = source
     this.#definition = definition
     this.#broker = broker
-    this.#host = hostOf(broker.parts.host, buffer.output)
-    this.#buffers = buffers
+    this.#host = hostOf(broker.parts.host, source.output)
+    this.#scheduler = scheduler
+  }
+
+  get buffer(): StoredSource {
+    return this.source
   }
 
   get isRunning(): boolean {
@@ -39,17 +43,22 @@ export class LocalOutput implements HostedOutput {
   }
 
   get end(): number {
-    return this.buffer.end
+    return this.source.end
   }
 
   start(): void {
-    const { buffer } = this
-    const { tasks } = buffer.hosted.destination.context
-    const reader = new OutputReader({ host: this.#host, tasks, source: buffer, memory: this.#buffers.conversionMemory })
+    const { source } = this
+    const { tasks } = source.hosted.destination.context
+    const reader = new OutputReader({
+      host: this.#host,
+      tasks,
+      source: source,
+      memory: this.#scheduler.conversionMemory,
+    })
     this.#running = { reader, target: this.#newTarget() }
-    buffer.onReadable = reader.wake
-    buffer.isBusy = () => reader.isBusy
-    buffer.losesRetain = (message) =>
+    source.onReadable = reader.wake
+    source.isBusy = () => reader.isBusy
+    source.losesRetain = (message) =>
       this.#definition?.kind === 'bridge' && isSuperseded(message, this.#broker.parts.retained)
     this.#apply()
   }
@@ -81,44 +90,44 @@ export class LocalOutput implements HostedOutput {
   }
 
   pause(): void {
-    this.#buffers.setPaused(this.buffer, true)
+    this.#scheduler.setPaused(this.source, true)
     this.#apply()
   }
 
   resume(): void {
-    const wasPaused = this.buffer.isPaused
-    this.buffer.shared?.endDelay()
-    this.#buffers.setPaused(this.buffer, false)
+    const wasPaused = this.source.isPaused
+    this.source.shared?.endDelay()
+    this.#scheduler.setPaused(this.source, false)
     if (wasPaused) this.#apply()
     else this.#running?.reader.retry()
   }
 
   rewind(to: StreamStart): number {
-    const { lagMessages } = this.buffer.figures()
-    if (this.#running === undefined) this.buffer.save(rewound(this.buffer, to))
+    const { lagMessages } = this.source.figures()
+    if (this.#running === undefined) this.source.save(rewound(this.source, to))
     else this.#running.reader.rewind(to)
-    const skipped = Math.max(0, lagMessages - this.buffer.figures().lagMessages)
+    const skipped = Math.max(0, lagMessages - this.source.figures().lagMessages)
     if (this.#running) this.#running.reader.counts.skipped += skipped
     if (skipped > 0) this.#host.log.warn({ skipped }, 'a rewind has skipped unsent messages')
     return skipped
   }
 
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {
-    const { buffer } = this
-    let record = buffer.read(from === undefined ? buffer.progress.offset : buffer.offsetOf(from), true)
-    while (record !== undefined && each(record)) record = buffer.read(record.offset + 1, true)
+    const { source } = this
+    let record = source.read(from === undefined ? source.progress.offset : source.offsetOf(from), true)
+    while (record !== undefined && each(record)) record = source.read(record.offset + 1, true)
   }
 
   add(message: Message): boolean {
-    return this.buffer.add(message)
+    return this.source.add(message)
   }
 
   delete(): void {
-    this.#buffers.delete(this.buffer.name)
+    this.#scheduler.delete(this.source.name)
   }
 
   stats(): OutputStats {
-    const { output: name, progress } = this.buffer
+    const { output: name, progress } = this.source
     const { kind = '', to = '', filters = [], stream, isStored } = this.#definition ?? {}
     const { reader, target } = this.#running ?? {}
     const { sent = 0, skipped = 0, undecided = 0, expired = 0, deadLetters = 0 } = reader?.counts ?? {}
@@ -127,10 +136,10 @@ export class LocalOutput implements HostedOutput {
     const { degradation, fields } = reader?.outcomes ?? {}
     const cause = failure ?? (state === 'degraded' ? degradation : undefined)
     const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#stoppedBy : undefined)
-    const obstacle = this.isRunning ? this.buffer.others.obstacle() : undefined
-    const warnings = [shareWarning(this.buffer.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
+    const obstacle = this.isRunning ? this.source.others.obstacle() : undefined
+    const warnings = [shareWarning(this.source.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
     const warning = warnings.filter(Boolean).join('; ') || undefined
-    const { storedBytes: _, maxBytes, dropped, ...lag } = this.buffer.figures()
+    const { storedBytes: _, maxBytes, dropped, ...lag } = this.source.figures()
     return {
       name,
       kind,
@@ -159,12 +168,12 @@ export class LocalOutput implements HostedOutput {
   }
 
   get #stoppedBy(): string | undefined {
-    return this.#buffers.stoppedBy ?? (this.isRunning ? undefined : this.buffer.others.obstacle())
+    return this.#scheduler.stoppedBy ?? (this.isRunning ? undefined : this.source.others.obstacle())
   }
 
   #state(): OutputStats['state'] {
     if (this.#definition === undefined) return 'removed'
-    if (this.buffer.isPaused) return 'paused'
+    if (this.source.isPaused) return 'paused'
     if (this.#stoppedBy !== undefined) return 'blocked'
     const reader = this.#running?.reader
     const failure = reader?.attempts.failure
@@ -174,14 +183,14 @@ export class LocalOutput implements HostedOutput {
   }
 
   #apply(done?: () => void): void {
-    this.#running?.reader.use(this.buffer.isPaused ? undefined : this.#running.target, done)
+    this.#running?.reader.use(this.source.isPaused ? undefined : this.#running.target, done)
   }
 
   #newTarget(): Target {
     const { createSink, when, batch, shared } = this.#definition!
-    const { buffer } = this
-    buffer.shared = shared
-    return { sink: createSink({ host: this.#host, broker: this.#broker, buffer }), when, batch }
+    const { source } = this
+    source.shared = shared
+    return { sink: createSink({ host: this.#host, broker: this.#broker, buffer: source }), when, batch }
   }
 }
 

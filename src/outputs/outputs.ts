@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/broker.ts'
 import { bufferAddress, destinationKey } from '../destinations/address.ts'
-import type { OutputBuffer } from './buffer/buffer.ts'
-import { OutputBuffers } from './buffer/buffers.ts'
+import type { StoredSource } from './source/stored-source.ts'
+import { OutputScheduler } from './scheduler.ts'
 import type { HostedOutput, OutputControl } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
 import { outputOfInstance } from './instances.ts'
@@ -15,26 +15,27 @@ import type { OutputState } from './states.ts'
 export class Outputs implements OutputControl {
   configured: ReadonlyMap<string, SharedOutput> = new Map()
   readonly #broker: Broker
-  readonly #buffers: OutputBuffers
+  readonly #scheduler: OutputScheduler
   readonly #outputs = new Map<string, LocalOutput>()
   #isStopping = false
 
   constructor(broker: Broker) {
     this.#broker = broker
-    this.#buffers = new OutputBuffers(broker, {
-      start: (buffer) => this.#isStopping || this.#outputOf(buffer).start(),
+    this.#scheduler = new OutputScheduler(broker, {
+      start: (source) => this.#isStopping || this.#outputOf(source).start(),
       stop: ({ name }) => this.#outputs.get(name)?.stop(),
     })
   }
 
   /** An output has one for each partition of its stream. */
   get instances(): ReadonlyMap<string, LocalOutput> {
-    const buffers = this.#buffers
-    const here = buffers.names.filter(
-      (name) => this.#outputs.get(name)?.isRunning === true || buffers.nodeOf(name) === this.#broker.destinations.self,
+    const scheduler = this.#scheduler
+    const here = scheduler.names.filter(
+      (name) =>
+        this.#outputs.get(name)?.isRunning === true || scheduler.nodeOf(name) === this.#broker.destinations.self,
     )
-    const stored = [...buffers.removed(), ...here.flatMap((name) => buffers.stored(name) ?? [])]
-    const hosted = new Map(stored.map((buffer) => [buffer.name, this.#outputOf(buffer)]))
+    const stored = [...scheduler.removed(), ...here.flatMap((name) => scheduler.stored(name) ?? [])]
+    const hosted = new Map(stored.map((source) => [source.name, this.#outputOf(source)]))
     for (const name of this.#outputs.keys()) if (!hosted.has(name)) this.#outputs.delete(name)
     return hosted
   }
@@ -44,7 +45,7 @@ export class Outputs implements OutputControl {
     const outputs = new Map<string, HostedOutput>()
     const byOutput = new Map<string, LocalOutput[]>()
     for (const one of this.instances.values())
-      byOutput.set(one.buffer.output, [...(byOutput.get(one.buffer.output) ?? []), one])
+      byOutput.set(one.source.output, [...(byOutput.get(one.source.output) ?? []), one])
     for (const [name, instances] of byOutput)
       outputs.set(name, partitions.countOf(this.addressOf(name)) > 1 ? new PartitionedOutput(instances) : instances[0]!)
     return outputs
@@ -57,9 +58,9 @@ export class Outputs implements OutputControl {
       bridged ? [[destinationKey(bufferAddress(name)), bridged] as const] : [],
     )
     this.#broker.parts.mesh.configure(new Map(bridges))
-    this.#buffers.stateTopics.configure(definitions)
+    this.#scheduler.stateTopics.configure(definitions)
     // This stops those that are removed, or have another stream now.
-    this.#buffers.configure(definitions)
+    this.#scheduler.configure(definitions)
     for (const [name, output] of this.#outputs) output.configure(this.configured.get(outputOfInstance(name)))
   }
 
@@ -69,11 +70,11 @@ export class Outputs implements OutputControl {
   }
 
   addressOf(name: string): string {
-    return this.#buffers.addressOf(name)
+    return this.#scheduler.addressOf(name)
   }
 
   stateOf(name: string): Pick<OutputState, 'get'> {
-    return this.#buffers.stateOf(name)
+    return this.#scheduler.stateOf(name)
   }
 
   previewSink(name: string): Promise<Sink> {
@@ -87,7 +88,7 @@ export class Outputs implements OutputControl {
   }
 
   stop(): void {
-    this.#buffers.stop()
+    this.#scheduler.stop()
   }
 
   #withShared(definition: LoadedOutput): SharedOutput {
@@ -96,13 +97,13 @@ export class Outputs implements OutputControl {
     return { ...definition, shared: kept?.shared ?? new SharedDestination(this.#broker.parts.host.clock) }
   }
 
-  #outputOf(buffer: OutputBuffer): LocalOutput {
-    const { name } = buffer
-    const buffers = this.#buffers
+  #outputOf(source: StoredSource): LocalOutput {
+    const { name } = source
+    const scheduler = this.#scheduler
     const output =
-      this.#outputs.get(name) ?? new LocalOutput(buffer, this.configured.get(buffer.output), this.#broker, buffers)
+      this.#outputs.get(name) ?? new LocalOutput(source, this.configured.get(source.output), this.#broker, scheduler)
     this.#outputs.set(name, output)
-    if (!output.isRunning) output.buffer = buffer
+    if (!output.isRunning) output.source = source
     return output
   }
 }

@@ -54,7 +54,7 @@ export class PartitionedOutput implements HostedOutput {
     const all = this.instances.map((instance): OutputStats => {
       const stats = instance.stats()
       const { state, offset, lagMessages } = stats
-      return { ...stats, partitions: [{ partition: instance.buffer.partition, state, offset, lagMessages }] }
+      return { ...stats, partitions: [{ partition: instance.source.partition, state, offset, lagMessages }] }
     })
     return all.reduce((a, b) => joinStats(a, b, ['lagMs', 'failingMs']))
   }

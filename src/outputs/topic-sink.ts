@@ -1,5 +1,5 @@
 import type { Broker } from '../broker/broker.ts'
-import { BufferStream } from '../destinations/output/buffer-stream.ts'
+import { OutputBuffer } from '../destinations/buffer/output-buffer.ts'
 import { asBuffer } from '../message/bytes.ts'
 import { Message } from '../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties, noPropertyLimits } from '../message/message-properties.ts'
@@ -281,7 +281,7 @@ export class TopicSink implements Sink {
     const hasNoRoom = result instanceof MqttError && result.reason === Reason.quotaExceeded
     if (!hasNoRoom || !fullQueues.exceedsShare(message)) return result
     const source = this.#context.buffer?.hosted.destination
-    if (!(source instanceof BufferStream) || source.definition.overflow !== 'reject') return result
+    if (!(source instanceof OutputBuffer) || source.definition.overflow !== 'reject') return result
     const { clock } = this.#context.host
     const endMs = clock.now() + maxHoldMs
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)

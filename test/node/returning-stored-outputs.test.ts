@@ -95,7 +95,7 @@ test.each([
 })
 
 test('a buffer gives way to that of another node only when both apply the same outputs', () => {
-  const directory = new Directory(noChannel, {} as FullQueues)
+  const directory = new Directory(noChannel, () => noChannel, {} as FullQueues)
   const addresses = [bufferAddress('out'), '$queue/q']
   const own = { definition: {}, createdSeconds: 1_800_000_000, isRetired: false } as DestinationState
   const outranked = () => addresses.filter((address) => directory.isOutranked(address, own))

@@ -51,12 +51,12 @@ test.for([
   const { cluster, output } = await start(filter, others)
   for (let n = 0; n < 45; n++) cause(cluster, node, 'eve')
   cluster.run(2000)
-  expect(output.buffer.fullOwners).toEqual(['[null,"eve"]'])
+  expect(output.source.fullOwners).toEqual(['[null,"eve"]'])
   const before = output.stats().lagMessages
   cause(cluster, node, 'ann')
   cluster.run(2000)
   expect(output.stats().lagMessages).toBeGreaterThan(before)
-  const { client, user } = output.buffer.read(0, true)!
+  const { client, user } = output.source.read(0, true)!
   expect([client, user]).toEqual(['', ''])
 })
 

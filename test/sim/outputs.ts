@@ -1,6 +1,6 @@
 import type { Broker } from '../../src/broker/broker.ts'
 import { Tasks } from '../../src/util/tasks.ts'
-import { OutputBuffers } from '../../src/outputs/buffer/buffers.ts'
+import { OutputScheduler } from '../../src/outputs/scheduler.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
 import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import { OutputReader } from '../../src/outputs/reader/reader.ts'
@@ -85,7 +85,7 @@ export class SimulatedOutputs {
   /** The configuration of a node at its next start. Undefined: it does not use outputs, like a stand-in. */
   definitionsOf: (node: string) => readonly BufferDefinition[] | undefined
   readonly #tables = new Map<string, SimulatedTable>()
-  readonly #nodes = new Map<Broker, { buffers: OutputBuffers; readers: Map<string, OutputReader> }>()
+  readonly #nodes = new Map<Broker, { buffers: OutputScheduler; readers: Map<string, OutputReader> }>()
 
   constructor(definitions: readonly BufferDefinition[]) {
     this.definitionsOf = () => definitions
@@ -96,7 +96,7 @@ export class SimulatedOutputs {
     return this.#tables.get(name)!
   }
 
-  buffers({ broker }: Machine): OutputBuffers {
+  buffers({ broker }: Machine): OutputScheduler {
     return this.#nodes.get(broker)!.buffers
   }
 
@@ -111,7 +111,7 @@ export class SimulatedOutputs {
     const { host } = broker.parts
     const tasks = new Tasks(host.clock)
     const readers = new Map<string, OutputReader>()
-    const buffers = new OutputBuffers(broker, {
+    const buffers = new OutputScheduler(broker, {
       start: (source) => {
         const reader = new OutputReader({ host, tasks, source, memory: new ConversionMemory() })
         readers.set(source.name, reader)

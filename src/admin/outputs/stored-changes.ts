@@ -2,7 +2,7 @@ import { api, type ApiCall } from '../../api/index.ts'
 import type { StoredDefinition, StoredOutput, StoredOutputState } from '../../api/stored-outputs.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { bufferAddress } from '../../destinations/address.ts'
-import type { BufferStreamDefinition } from '../../destinations/definition.ts'
+import type { OutputBufferDefinition } from '../../destinations/definition.ts'
 import type { OutputControl } from '../../outputs/control.ts'
 import { comparableDestination, type OutputDefinition } from '../../outputs/definition.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
@@ -161,7 +161,7 @@ export class StoredOutputChanges {
     const { hosted, directory, moves } = this.#broker.destinations
     const address = bufferAddress(name)
     if (this.#outputs.configured.has(name)) return directory.takesMessages(address)
-    const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
+    const buffer = hosted.get(address)?.state.definition as OutputBufferDefinition | undefined
     if (moves.has(address)) return false
     return !buffer || (buffer.filters.length === 0 && this.#outputs.hosted.get(name)?.stats().lagMessages !== 0)
   }

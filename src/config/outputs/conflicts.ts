@@ -1,4 +1,5 @@
-import { type BridgeRule, filtersOverlap } from '../../bridges/settings.ts'
+import type { BridgeRule } from '../../outputs/bridge-topics.ts'
+import { filtersOverlap } from '../../bridges/settings.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
 import { defaultPorts } from '../../platform/net/default-ports.ts'
 

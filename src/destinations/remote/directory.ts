@@ -1,6 +1,8 @@
-import type { Channel } from '../../cluster-port/channel.ts'
+import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
+import { announcePreviousShare, previousShareOf } from '../../previous-release/buffer-shares.ts'
 import { isClockSet } from '../../store/store-time.ts'
 import { outputOfAddress } from '../address.ts'
+import type { ShareStatus } from '../buffer/share-status.ts'
 import type { FullQueues } from '../full-queues.ts'
 import type { DestinationState } from '../tables.ts'
 
@@ -8,6 +10,8 @@ import type { DestinationState } from '../tables.ts'
 //
 //   ADDRESS           it has this destination. The value is its rank
 //   ADDRESS FILTER    1: the destination is full and rejects messages
+//
+// The shares of buffers have a channel of their own, with a `ShareStatus` in each key.
 //
 // If several nodes have a destination, the one with the lowest rank takes the new messages.
 const Rank = {
@@ -32,13 +36,18 @@ export class Directory {
   /** Whether a node applies other stored outputs than this one. That ends when both have merged their changes. */
   hasOtherOutputs = (_node: string): boolean => false
   readonly #channel: Channel
+  readonly #shares: Channel
   readonly #full: FullQueues
   /** Ranks by address and node, including this node. */
   readonly #ranks = new Map<string, Map<string, number>>()
 
-  constructor(channel: Channel, full: FullQueues) {
+  constructor(channel: Channel, open: OpenChannel, full: FullQueues) {
     this.#channel = channel
     this.#full = full
+    this.#shares = open(ChannelKind.bufferShares, {
+      frame() {},
+      announced: (node, key, value) => full.setShare(node, key, JSON.parse(key) as ShareStatus, value !== 0),
+    })
   }
 
   /** The nodes that have a destination, reachable or not. The first one takes new messages. */
@@ -100,9 +109,22 @@ export class Directory {
     this.#announce(`${address} ${filter}`, isFull ? 1 : 0)
   }
 
+  /** @param isValid false withdraws the status */
+  publishShare(status: ShareStatus, isValid: boolean): void {
+    const key = JSON.stringify(status)
+    this.#shares.announce(key, isValid ? 1 : 0)
+    announcePreviousShare(this.#channel, status, isValid)
+    this.#full.setShare(this.#shares.self, key, status, isValid)
+  }
+
   announced(node: string, key: string, value: number): void {
     const space = key.indexOf(' ')
-    if (space >= 0) return this.#full.set(node, key.slice(0, space), key.slice(space + 1), value !== 0)
+    if (space >= 0) {
+      const [address, filter] = [key.slice(0, space), key.slice(space + 1)]
+      const share = previousShareOf(address, filter)
+      if (share !== undefined) return this.#full.setShare(node, key, share, value !== 0)
+      return this.#full.setFull(node, address, filter, value !== 0)
+    }
     noteAnnouncement(this.#ranks, key, node, value)
     if (!this.#ranks.has(key)) this.buffers.delete(key)
     else if (outputOfAddress(key) !== undefined) this.buffers.add(key)

@@ -3,8 +3,9 @@ import { destinationPrefix, type DestinationState, openDestinationTables } from 
 import type { Host } from '../../host.ts'
 import type { Message } from '../../message/message.ts'
 import { parseFilter } from '../../message/topic.ts'
-import { bridgeTables, incomingChecksum } from '../../bridges/state.ts'
-import { streamDefinition } from '../../outputs/buffer/buffers.ts'
+import { incomingChecksum } from '../../bridges/state.ts'
+import { bridgeTables } from '../../older-formats/bridge-tables.ts'
+import { bufferDefinitionOf } from '../../outputs/scheduler.ts'
 import type { BufferDefinition } from '../../outputs/definition.ts'
 import { packGrant } from '../../routing/delivery.ts'
 import { SubscriptionTree } from '../../routing/tree.ts'
@@ -133,7 +134,7 @@ export class MosquittoTransfer {
     const unlimited = { expirySeconds: Infinity, endDueMs: Infinity }
     this.#store.session({ ...offline, ...unlimited, number, clientId, epoch: 0, username: undefined })
     return {
-      definition: streamDefinition(bridge),
+      definition: bufferDefinitionOf(bridge),
       origin: 'configuration',
       createdSeconds: Math.floor(this.#settings.wallMs / 1000),
       isRetired: false,

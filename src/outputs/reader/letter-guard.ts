@@ -1,5 +1,5 @@
 import type { Blocked, Rejection } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 
 /** The share of rejected messages is that among about so many of the last ones. */
 const recentMessages = 200

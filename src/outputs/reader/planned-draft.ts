@@ -1,6 +1,6 @@
 import type { Host } from '../../host.ts'
 import type { Batch, Position } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 import type { ConversionMemory } from './conversion-memory.ts'
 import { Draft, type DraftContext } from './draft.ts'
 import type { MessageProbe } from './probes.ts'

@@ -6,7 +6,7 @@ import type { BatchPlan } from './planned-draft.ts'
 import type { LetterGuard } from './letter-guard.ts'
 import type { Probes } from './probes.ts'
 import type { Sink } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 
 /** Least time between two batches that are not full. */
 const lingerMs = 5

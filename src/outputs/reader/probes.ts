@@ -6,7 +6,7 @@ import { backOff } from '../../util/back-off.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
 import { proofs, Suspect, withChanceFailures } from '../bad-message.ts'
 import type { Blocked, Retry } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 
 /** The wait before a suspect is repeated. */
 const repeatDelayMs = { first: 50, most: 500 }

@@ -2,7 +2,7 @@ import type { Draft } from './draft.ts'
 import type { LetterGuard } from './letter-guard.ts'
 import type { RecentOutcomes } from './outcomes.ts'
 import type { Rejection } from '../sink.ts'
-import type { OutputProgress, OutputSource } from '../buffer/source.ts'
+import type { OutputProgress, OutputSource } from '../source/source.ts'
 
 /** Dead letters that are written in one step, which must be short. */
 export const lettersPerStep = 256

@@ -5,7 +5,7 @@ import type { LetterGuard } from './letter-guard.ts'
 import type { Probes } from './probes.ts'
 import { lettersPerStep, type ProgressWriter } from './progress.ts'
 import type { Blocked, Retry, SendResult, Sink } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 import type { UnconfirmedBatch } from './unconfirmed.ts'
 
 /** What the reader does after the answer to a batch. */

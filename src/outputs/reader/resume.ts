@@ -11,7 +11,7 @@ import type { StreamStart } from '../../destinations/consumer.ts'
 import type { OffsetRange, OutputPeriod } from '../../destinations/tables.ts'
 import type { Log } from '../../host.ts'
 import type { FoundPosition, Position } from '../sink.ts'
-import type { OutputProgress, OutputSource } from '../buffer/source.ts'
+import type { OutputProgress, OutputSource } from '../source/source.ts'
 
 /** They are stored with each batch. */
 const maxPeriods = 64

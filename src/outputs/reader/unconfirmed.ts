@@ -5,7 +5,7 @@ import type { Clock } from '../../host.ts'
 import { OneShotTimer } from './attempts.ts'
 import { periodStart } from './resume.ts'
 import type { Blocked, Retry, Sink } from '../sink.ts'
-import type { OutputSource } from '../buffer/source.ts'
+import type { OutputSource } from '../source/source.ts'
 
 /** `OutputProgress.isSending` is cleared after this time without a batch. Setting it again costs a sync. */
 const idleMs = 1000

@@ -19,7 +19,7 @@ export function withCopies({ cluster, partitionRoutes }: RoomParts, message: Mes
 /** Whether buffers and the queues to other nodes would take a message after those that are ahead of it. */
 export function hasRoom(parts: RoomParts, message: Message, ahead: ReservedAhead): boolean {
   const { tree, cluster, store, fullQueues } = parts
-  if (fullQueues.rooms.refusal(message, false, ahead) !== undefined) return false
+  if (fullQueues.shareRefusal(message, false, ahead) !== undefined) return false
   if (cluster.alone) return true
   return cluster.forwarding.refusal(message, store.highestDurability, tree.match(message.topic), ahead) === undefined
 }

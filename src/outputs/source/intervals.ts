@@ -7,7 +7,7 @@
 import { filtersOf } from '../../destinations/address.ts'
 import type { LateArrival } from '../../destinations/former-filters.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { BufferStream } from '../../destinations/output/buffer-stream.ts'
+import { OutputBuffer } from '../../destinations/buffer/output-buffer.ts'
 import { topicMatches } from '../../message/topic.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
 import type { OutputProgress } from './source.ts'
@@ -59,7 +59,7 @@ export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs:
   const { destination, state } = hosted
   const log = destination.logs[0]!
   // A stream is read from its oldest message.
-  const hasOlder = !isContinued && !(destination instanceof BufferStream) && log.messages > 0
+  const hasOlder = !isContinued && !(destination instanceof OutputBuffer) && log.messages > 0
   const oldest = hasOlder && log.read(log.seek(0), true)
   const fromMs = oldest ? destination.arrivals!.earliestMs(oldest.atMs) : Math.floor(nowMs)
   const { address } = destination
@@ -70,7 +70,7 @@ export function intakeOf(hosted: HostedDestination, isContinued: boolean, nowMs:
 export function firstIntakeOf(name: string, hosted: HostedDestination, nowMs: number, node: string): OutputIntake {
   const intake = intakeOf(hosted, false, nowMs, node)
   const { destination } = hosted
-  if (!(destination instanceof BufferStream)) return intake
+  if (!(destination instanceof OutputBuffer)) return intake
   const { log, outputs } = destination
   if (outputs.of(name).sent > 0) return { ...intake, fromMs: 0 }
   const oldest = log.messages > 0 && log.read(log.seek(0), true)

@@ -3,7 +3,7 @@ import { shareUserOf } from '../../message/origin.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { anonymous, ownerOf, type Quota, type Quotas, type Share, userOfOwner } from '../../store/quotas.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
-import type { ShareRoom } from './buffer-rooms.ts'
+import type { ShareLeft } from './share-status.ts'
 
 /** What one user has in a span. */
 interface SpanPart {
@@ -24,13 +24,13 @@ interface MessageSpan {
 const spansPerBuffer = 256
 /** Users with less than this part of a complete span are counted together, which bounds the memory. */
 const partsPerSpan = 64
-/** The owner of those, and their key in a span. */
+/** The owner of the small users, and their key in a span. */
 const smallUsers = '$\0'
 /** The counting begins when the backlog is this part of the largest share. */
 const countedFrom = 1 / 32
 /** Messages of the usual sizes are never checked, however small the buffer is. */
 const leastSmallBytes = 2048
-/** Other nodes learn the room of the users that have at least this part of the largest share. */
+/** Other nodes learn what is left for the users that have at least this part of the largest share. */
 const announcedFrom = 1 / 8
 /** A node of an earlier release refuses nobody, so the excess needs an end. */
 const maxExcessBytes = 256 * 1024 * 1024
@@ -44,16 +44,16 @@ const maxExcessBytes = 256 * 1024 * 1024
  * A buffer has the messages of one tenant, so the user name is enough. It is empty for all anonymous publishers.
  */
 export class BufferShares {
-  /** A user has used up its share, or has room again. */
+  /** A user has used up its share, or may publish again. */
   onFull = (_user: string, _isFull: boolean): void => {}
-  /** The result of `rooms` may have changed. */
-  onRooms = (): void => {}
-  /** What was accepted beyond a share, for example by other nodes before they knew that it was used up. It takes no room from the other users. */
+  /** The result of `left` may have changed. */
+  onLeftChanged = (): void => {}
+  /** What was accepted beyond a share, for example by other nodes before they knew that it was used up. It takes no space from the other users. */
   excessBytes = 0
   readonly #log: MessageLog
   readonly #quota: Quota
   readonly #limit: () => number
-  /** The users without room, with the size of their share at that moment. */
+  /** The users whose share is used up, with its size at that moment. */
   readonly #full = new Map<string, { readonly share: Share; readonly bytes: number }>()
   /** By user: the size of what did not fit beside its unsent messages. */
   readonly #refusedBytes = new Map<string, number>()
@@ -68,7 +68,7 @@ export class BufferShares {
   #isReviewed = false
   /** A message up to this size is accepted while any of the share is left. */
   #smallBytes = Infinity
-  #bytesUntilRooms = 0
+  #bytesUntilAnnounced = 0
 
   /** @param limit of the bytes of all users */
   constructor(log: MessageLog, quotas: Quotas, limit: () => number) {
@@ -117,15 +117,15 @@ export class BufferShares {
     }
   }
 
-  /** Whether so much fits in the share of a user. @param waits as in `BufferRooms.refusal` */
+  /** Whether so much fits in the share of a user. @param waits as in `FullQueues.shareRefusal` */
   admits(user: string, bytes: number, waits: boolean): boolean {
-    if (bytes <= this.#roomOf(user)) return true
+    if (bytes <= this.#bytesLeftOf(user)) return true
     if (!this.#hasUnsent(user)) return waits
     this.#refusedBytes.set(user, bytes)
     return false
   }
 
-  #roomOf(user: string): number {
+  #bytesLeftOf(user: string): number {
     const owner = ownerOf(undefined, user || undefined)
     const { limit, used } = this.#quota.take(owner, 0)
     this.#quota.release(owner, 0)
@@ -137,23 +137,23 @@ export class BufferShares {
   }
 
   /** For other nodes. The figures are rounded up, so that they rarely change. Empty: there are no shares. */
-  get rooms(): ShareRoom[] {
-    const small = this.#smallBytes
-    if (small === Infinity) return []
-    const roomFor = (user: string | null, bytes: number): ShareRoom => [
+  get left(): ShareLeft[] {
+    const smallBytes = this.#smallBytes
+    if (smallBytes === Infinity) return []
+    const rounded = (user: string | null, bytes: number): ShareLeft => ({
       user,
-      Math.max(0, Math.ceil(bytes / small)) * small,
-      small,
-    ]
+      bytes: Math.max(0, Math.ceil(bytes / smallBytes)) * smallBytes,
+      smallBytes,
+    })
     const { limit, used, shares } = this.#quota
-    const rooms = [roomFor(null, ((limit - used) * this.#quota.percentOf(anonymous)) / 100)]
+    const left = [rounded(null, ((limit - used) * this.#quota.percentOf(anonymous)) / 100)]
     for (const share of shares)
-      if (share.used >= (small / countedFrom) * announcedFrom && share.owner !== smallUsers)
-        rooms.push(roomFor(userOfOwner(share.owner), share.limit - share.used))
-    return rooms
+      if (share.used >= (smallBytes / countedFrom) * announcedFrom && share.owner !== smallUsers)
+        left.push(rounded(userOfOwner(share.owner), share.limit - share.used))
+    return left
   }
 
-  /** Call it after a message was appended. @param refuses false: the buffer makes room instead */
+  /** Call it after a message was appended. @param refuses false: the buffer drops old messages instead */
   added(message: Message, refuses: boolean): void {
     const bytes = sizeOf(message)
     const offset = this.#log.end - 1
@@ -161,9 +161,9 @@ export class BufferShares {
     if (bytes > this.#smallBytes) this.#unread ??= { next: this.#confirmed, end: offset }
     if (this.#unread === undefined) return (this.#bytesUntilReview -= bytes) <= 0 ? this.review() : undefined
     this.#count(this.#newer, message, offset, refuses)
-    if ((this.#bytesUntilRooms -= bytes) > 0) return
-    this.#bytesUntilRooms = this.#smallBytes
-    this.onRooms()
+    if ((this.#bytesUntilAnnounced -= bytes) > 0) return
+    this.#bytesUntilAnnounced = this.#smallBytes
+    this.onLeftChanged()
   }
 
   /** Begins or ends the counting. Call it regularly. */
@@ -293,7 +293,7 @@ export class BufferShares {
     for (const { share, bytes } of this.#full.values()) excess += Math.max(0, share.used - bytes)
     this.excessBytes = Math.min(excess, maxExcessBytes)
     for (const [user, bytes] of this.#refusedBytes)
-      if (!this.#hasUnsent(user) || bytes <= this.#roomOf(user)) this.#refusedBytes.delete(user)
+      if (!this.#hasUnsent(user) || bytes <= this.#bytesLeftOf(user)) this.#refusedBytes.delete(user)
     for (const [user, { share }] of this.#full) {
       if (share.used > 0 && share.isFull) continue
       this.#full.delete(user)

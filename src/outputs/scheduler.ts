@@ -1,21 +1,21 @@
-import type { Broker } from '../../broker/broker.ts'
-import { bufferAddress, outputOfAddress } from '../../destinations/address.ts'
-import type { BufferStreamDefinition } from '../../destinations/definition.ts'
-import type { Destinations } from '../../destinations/destinations.ts'
-import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import type { BufferStream } from '../../destinations/output/buffer-stream.ts'
-import { OutputClaim } from '../../destinations/output/output-nodes.ts'
-import { convertBridgeTables } from '../../bridges/state.ts'
-import { StateTopics } from '../../bridges/state-topics.ts'
-import { type OtherSources, OutputBuffer } from './buffer.ts'
-import { ConversionMemory } from '../reader/conversion-memory.ts'
-import type { BufferDefinition } from '../definition.ts'
-import { instanceName, instancesOf, streamOfAddress } from '../instances.ts'
-import { intakesKey, isGivenByOther } from './intakes.ts'
-import { lettersKey } from '../reader/letter-offsets.ts'
-import { gapsKey, SourceLosses } from '../reader/losses.ts'
-import { SourceChanges } from './source-changes.ts'
-import { type OutputState, OutputStates } from '../states.ts'
+import type { Broker } from '../broker/broker.ts'
+import { bufferAddress, outputOfAddress } from '../destinations/address.ts'
+import type { OutputBufferDefinition } from '../destinations/definition.ts'
+import type { Destinations } from '../destinations/destinations.ts'
+import type { HostedDestination } from '../destinations/hosted-destination.ts'
+import type { OutputBuffer } from '../destinations/buffer/output-buffer.ts'
+import { OutputClaim } from '../destinations/output/output-nodes.ts'
+import { convertBridgeTables } from '../older-formats/bridge-tables.ts'
+import { StateTopics } from './state-topics.ts'
+import { type OtherSources, StoredSource } from './source/stored-source.ts'
+import { ConversionMemory } from './reader/conversion-memory.ts'
+import type { BufferDefinition } from './definition.ts'
+import { instanceName, instancesOf, streamOfAddress } from './instances.ts'
+import { intakesKey, isGivenByOther } from './source/intervals.ts'
+import { lettersKey } from './source/letter-offsets.ts'
+import { gapsKey, SourceLosses } from './source/losses.ts'
+import { SourceChanges } from './source/source-changes.ts'
+import { type OutputState, OutputStates } from './states.ts'
 
 /** After a risk of this length, outputs close their connections. Until then they only send nothing new. */
 const closeAfterMs = 2000
@@ -31,11 +31,11 @@ const partKey = 'part'
  */
 const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
 
-export interface BufferListener {
+export interface SchedulerListener {
   /** The output must run on this node now. */
-  start(buffer: OutputBuffer): void
+  start(source: StoredSource): void
   /** It must stop at once, and must not use the buffer any more. */
-  stop(buffer: OutputBuffer): void
+  stop(source: StoredSource): void
 }
 
 /**
@@ -46,18 +46,18 @@ export interface BufferListener {
  * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
  * The same holds for a former source after a reload.
  */
-export class OutputBuffers {
+export class OutputScheduler {
   readonly conversionMemory = new ConversionMemory()
   readonly stateTopics: StateTopics
   /** Why the outputs of this node are stopped. */
   stoppedBy: string | undefined = undefined
   readonly #broker: Broker
   readonly #destinations: Destinations
-  readonly #listener: BufferListener
+  readonly #listener: SchedulerListener
   readonly #states: OutputStates
-  readonly #sources: SourceChanges
+  readonly #changes: SourceChanges
   /** By name. */
-  readonly #running = new Map<string, OutputBuffer>()
+  readonly #running = new Map<string, StoredSource>()
   /** The instances that were paused or resumed while they did not run, so that their state is outdated. */
   readonly #unsharedPauses = new Set<string>()
   #configured: readonly BufferDefinition[] = []
@@ -78,14 +78,14 @@ export class OutputBuffers {
   /** The outputs of which no node had a trace at the last look. */
   #gone = { names: new Set<string>(), atMs: -Infinity }
 
-  constructor(broker: Broker, listener: BufferListener) {
+  constructor(broker: Broker, listener: SchedulerListener) {
     this.#broker = broker
     this.#destinations = broker.destinations
     this.#listener = listener
     this.#states = new OutputStates(broker.parts)
     this.stateTopics = new StateTopics(broker, this.#states)
     const runningState = (name: string): OutputState | undefined => this.#running.get(name)?.state
-    this.#sources = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
+    this.#changes = new SourceChanges(this.#destinations, this.#states, runningState, broker.parts.host.log)
     this.#destinations.formerFilters.sourceInUse = (address) => this.#sourceInUse(outputOfAddress(address))
     this.#states.onReplaced = this.#destinations.outputNodes.onFinishing = (name) =>
       this.#running.get(name)?.interrupt()
@@ -98,7 +98,7 @@ export class OutputBuffers {
     this.#updateInstances(true)
     destinations.onConfigured = () => this.#followSources()
     this.#configureBuffers(true)
-    for (const [name, buffer] of this.#running) if (this.#hostedOf(name) !== buffer.hosted) this.#stop(buffer)
+    for (const [name, source] of this.#running) if (this.#hostedOf(name) !== source.hosted) this.#stop(source)
     destinations.onTick = () => this.#tick()
   }
 
@@ -114,9 +114,9 @@ export class OutputBuffers {
   }
 
   /** The buffer of a configured output if it is on this node, also while the output does not run. */
-  stored(name: string): OutputBuffer | undefined {
+  stored(name: string): StoredSource | undefined {
     const hosted = this.#hostedOf(name)
-    return this.#running.get(name) ?? (hosted && this.#bufferOf(name, hosted))
+    return this.#running.get(name) ?? (hosted && this.#storedSource(name, hosted))
   }
 
   /** The copy of this node. */
@@ -125,7 +125,7 @@ export class OutputBuffers {
   }
 
   /** The buffers on this node whose outputs are not in its configuration. */
-  removed(): OutputBuffer[] {
+  removed(): StoredSource[] {
     return this.#unconfigured().filter(({ name }) => !this.#definitions.has(name))
   }
 
@@ -135,23 +135,23 @@ export class OutputBuffers {
     return !this.#destinations.configured.has(address) && this.#destinations.delete(address)
   }
 
-  setPaused(buffer: OutputBuffer, isPaused: boolean): void {
-    if (buffer.isPaused !== isPaused) buffer.isPaused = isPaused
-    if (this.#running.get(buffer.name) === buffer) this.#sharePause(buffer)
-    else this.#unsharedPauses.add(buffer.name)
+  setPaused(source: StoredSource, isPaused: boolean): void {
+    if (source.isPaused !== isPaused) source.isPaused = isPaused
+    if (this.#running.get(source.name) === source) this.#sharePause(source)
+    else this.#unsharedPauses.add(source.name)
   }
 
   stop(): void {
     this.#destinations.onTick = this.#destinations.onConfigured = () => {}
-    for (const buffer of this.#running.values()) this.#stop(buffer)
+    for (const source of this.#running.values()) this.#stop(source)
   }
 
   /** True: they have changed. */
   #updateInstances(isReload: boolean): boolean {
     const { outputNodes, partitions } = this.#destinations
     const outputs = this.#configured.map((one) => this.#withAllowedSource(one))
-    const counts = outputs.map((one) => partitions.countOf(sourceOf(one)))
-    const layout = [...counts, ...outputs.map(sourceOf)].join()
+    const counts = outputs.map((one) => partitions.countOf(sourceAddress(one)))
+    const layout = [...counts, ...outputs.map(sourceAddress)].join()
     if (!isReload && layout === this.#layout) return false
     this.#layout = layout
     const before = this.#definitions
@@ -167,22 +167,22 @@ export class OutputBuffers {
     const { configured, directory, hosted } = this.#destinations
     const { name } = output
     const wasRefused = this.#refusals.delete(name)
-    if (!this.#sources.isBoundElsewhere(name, sourceOf(output))) return output
-    const { address, filters } = this.#sources.intakesOf(name).at(-1)!
+    if (!this.#changes.isBoundElsewhere(name, sourceAddress(output))) return output
+    const { address, filters } = this.#changes.intakesOf(name).at(-1)!
     const exists = directory.nodesOf(address).length > 0
     const hasPartitions = (source: string): boolean => configured.get(source)?.partitions !== undefined
-    if (!hasPartitions(address) && !(exists && hasPartitions(sourceOf(output)))) return output
+    if (!hasPartitions(address) && !(exists && hasPartitions(sourceAddress(output)))) return output
     const reason = `it still reads ${address}, because an output cannot change to or from a stream with partitions. Give it a new name`
     this.#refusals.set(name, reason)
     if (!wasRefused) this.#broker.parts.host.log.warn({ output: name, reason }, 'the output has not changed its source')
     if (address !== bufferAddress(name)) return { ...output, filters: [], stream: streamOfAddress(address) }
-    const buffer = hosted.get(address)?.state.definition as BufferStreamDefinition | undefined
-    const { maxBytes = output.maxBytes, keepSeconds = output.keepSeconds, overflow, node } = buffer ?? output
+    const stored = hosted.get(address)?.state.definition as OutputBufferDefinition | undefined
+    const { maxBytes = output.maxBytes, keepSeconds = output.keepSeconds, overflow, node } = stored ?? output
     return { ...output, maxBytes, keepSeconds, overflow, node, filters, stream: undefined }
   }
 
   /** See `pausedKey`. */
-  #sharePause({ state, hosted, isPaused, isPartitioned }: OutputBuffer): void {
+  #sharePause({ state, hosted, isPaused, isPartitioned }: StoredSource): void {
     const lastPart = state.get(partKey)
     if ((isPaused || lastPart !== undefined || isPartitioned()) && lastPart !== hosted.state.id)
       state.set(partKey, hosted.state.id)
@@ -190,12 +190,12 @@ export class OutputBuffers {
   }
 
   /** A request reaches only the part whose turn it is, so the next part continues as that one has ended. */
-  #inheritPause(buffer: OutputBuffer, isNew: boolean): void {
-    const { name, output, state, hosted } = buffer
+  #inheritPause(source: StoredSource, isNew: boolean): void {
+    const { name, output, state, hosted } = source
     if (this.#unsharedPauses.delete(name)) return
     const lastPart = state.get<string>(partKey)
-    if (isNew) buffer.isPaused = this.#states.get(output, pausedKey) === true
-    else if (lastPart !== undefined && lastPart !== hosted.state.id) buffer.isPaused = state.get(pausedKey) === true
+    if (isNew) source.isPaused = this.#states.get(output, pausedKey) === true
+    else if (lastPart !== undefined && lastPart !== hosted.state.id) source.isPaused = state.get(pausedKey) === true
   }
 
   #tick(): void {
@@ -211,20 +211,20 @@ export class OutputBuffers {
       const isDue = hosted !== undefined && this.#isTurnOf(hosted, name) && this.stoppedBy === undefined
       if (running !== undefined && (!isDue || running.hosted !== hosted)) this.#stop(running)
       if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.leases.awaitsEvicted())
-        this.#start(this.#bufferOf(name, hosted))
+        this.#start(this.#storedSource(name, hosted))
     }
-    for (const buffer of this.#running.values()) this.#sharePause(buffer)
+    for (const source of this.#running.values()) this.#sharePause(source)
     if (isSafe) this.stateTopics.tick(this.#running)
-    if (this.#destinations.buffers.length > 0) for (const buffer of this.#unconfigured()) this.#closeRemoved(buffer)
+    if (this.#destinations.buffers.length > 0) for (const source of this.#unconfigured()) this.#closeRemoved(source)
     if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
   }
 
   /** Also the former buffers of outputs that read a stream now. */
-  #unconfigured(): OutputBuffer[] {
+  #unconfigured(): StoredSource[] {
     const { buffers, configured } = this.#destinations
     return buffers
       .filter(({ destination }) => !configured.has(destination.address))
-      .map((hosted) => new OutputBuffer(outputOfAddress(hosted.destination.address)!, hosted))
+      .map((hosted) => new StoredSource(outputOfAddress(hosted.destination.address)!, hosted))
   }
 
   /** While an output still takes its messages from a stream, its buffer takes none, and belongs on the node of that stream. */
@@ -232,18 +232,18 @@ export class OutputBuffers {
     const { cluster } = this.#broker.parts
     const { hosted, self } = this.#destinations
     const waiting: unknown[] = []
-    const buffers = new Map<string, BufferStreamDefinition>()
+    const buffers = new Map<string, OutputBufferDefinition>()
     for (const one of this.#definitions.values()) {
       if (one.stream !== undefined) continue
       const address = bufferAddress(one.name)
-      const node = this.#sources.enderOf(one.name, address)
+      const node = this.#changes.enderOf(one.name, address)
       // At a start, the streams may not be known yet.
-      const waits = node !== undefined || (!cluster.ready && this.#sources.isBoundElsewhere(one.name, address))
+      const waits = node !== undefined || (!cluster.ready && this.#changes.isBoundElsewhere(one.name, address))
       // Only sources on one node are finished in their order.
-      const stays = hosted.has(address) && this.#sources.finishesStream(one.name)
+      const stays = hosted.has(address) && this.#changes.finishesStream(one.name)
       const change = waits ? { filters: [], node } : stays ? { node: self } : undefined
       if (change !== undefined) waiting.push([one.name, change])
-      buffers.set(address, streamDefinition({ ...one, ...change }))
+      buffers.set(address, bufferDefinitionOf({ ...one, ...change }))
     }
     const before = this.#waitingBuffers
     this.#waitingBuffers = JSON.stringify(waiting)
@@ -256,7 +256,7 @@ export class OutputBuffers {
     if (this.#isFollowing || this.#definitions.size === 0) return
     if (this.#deleteInherited()) this.#configureBuffers(true)
     if (this.#updateInstances(false)) {
-      for (const buffer of this.#running.values()) if (!this.#definitions.has(buffer.name)) this.#stop(buffer)
+      for (const source of this.#running.values()) if (!this.#definitions.has(source.name)) this.#stop(source)
       this.#configureBuffers(true)
     }
     if (!cluster.ready || cluster.leases.awaitsEvicted() || this.#risk() !== undefined) return
@@ -264,17 +264,17 @@ export class OutputBuffers {
     this.#isFollowing = true
     try {
       this.#configureBuffers()
-      for (const name of this.#definitions.keys()) this.#sources.leave(name, this.addressOf(name))
+      for (const name of this.#definitions.keys()) this.#changes.leave(name, this.addressOf(name))
       this.#configureBuffers()
     } finally {
       this.#isFollowing = false
     }
     for (const name of this.#definitions.keys()) {
-      this.#sources.noteSent(name)
+      this.#changes.noteSent(name)
       this.#claim(name, this.#hostedOf(name))
-      this.#sources.enter(name, this.addressOf(name))
+      this.#changes.enter(name, this.addressOf(name))
     }
-    for (const buffer of this.#running.values()) this.#limit(buffer)
+    for (const source of this.#running.values()) this.#limit(source)
   }
 
   /**
@@ -291,7 +291,7 @@ export class OutputBuffers {
       else if (former < lineage) {
         const running = this.#running.get(name)
         if (running) this.#stop(running)
-        const { lagMessages: messages } = new OutputBuffer(name, hosted).figures()
+        const { lagMessages: messages } = new StoredSource(name, hosted).figures()
         const why = 'the buffer of a removed output is deleted, because a new output has its name'
         this.#broker.parts.host.log.warn({ output: name, messages }, why)
         isDeleted = this.#destinations.delete(bufferAddress(name))
@@ -303,7 +303,7 @@ export class OutputBuffers {
   #claim(name: string, hosted: HostedDestination | undefined): void {
     const isLeft =
       hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.addressOf(name))
-    const isFinishing = isLeft && this.#sources.hasWork(name, hosted)
+    const isFinishing = isLeft && this.#changes.hasWork(name, hosted)
     this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
   }
 
@@ -318,33 +318,33 @@ export class OutputBuffers {
     }, disposableKeys)
   }
 
-  #bufferOf(name: string, hosted: HostedDestination): OutputBuffer {
-    const sources = this.#sources
-    const buffer = new OutputBuffer(name, hosted, this.#othersOf(name, hosted))
-    this.#limit(buffer)
-    buffer.following = () => {
+  #storedSource(name: string, hosted: HostedDestination): StoredSource {
+    const changes = this.#changes
+    const source = new StoredSource(name, hosted, this.#othersOf(name, hosted))
+    this.#limit(source)
+    source.following = () => {
       const next = this.#destinations.hosted.get(this.addressOf(name))
       if (next === undefined || next.isLeaving || next.isMoving) return undefined
-      if (sources.intakesOf(name).at(-1)?.stream !== next.state.id) return undefined
-      const source = new OutputBuffer(name, next, this.#othersOf(name, next))
-      return { source, from: next === hosted ? buffer.limit : source.progress.offset }
+      if (changes.intakesOf(name).at(-1)?.stream !== next.state.id) return undefined
+      const following = new StoredSource(name, next, this.#othersOf(name, next))
+      return { source: following, from: next === hosted ? source.limit : following.progress.offset }
     }
-    return buffer
+    return source
   }
 
   #othersOf(name: string, hosted: HostedDestination): OtherSources {
-    const sources = this.#sources
+    const changes = this.#changes
     return {
-      give: (record) => isGivenByOther(sources.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
+      give: (record) => isGivenByOther(changes.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
       gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
-      obstacle: () => this.#refusals.get(name) ?? sources.obstacleOf(name, this.addressOf(name)),
+      obstacle: () => this.#refusals.get(name) ?? changes.obstacleOf(name, this.addressOf(name)),
     }
   }
 
-  #limit(buffer: OutputBuffer): void {
-    const before = buffer.limit
-    buffer.limit = this.#sources.endOf(buffer.name, buffer.hosted)
-    if (buffer.limit > before) buffer.onReadable()
+  #limit(source: StoredSource): void {
+    const before = source.limit
+    source.limit = this.#changes.endOf(source.name, source.hosted)
+    if (source.limit > before) source.onReadable()
   }
 
   /** At the first tick, because a stand-in may give a buffer away before its output has started. */
@@ -374,7 +374,7 @@ export class OutputBuffers {
     }
     if (this.stoppedBy !== undefined) log.info({}, 'the outputs and bridges of this node continue')
     this.stoppedBy = this.#riskSinceMs = undefined
-    if (this.#isAwaited) for (const buffer of this.#running.values()) buffer.onReadable()
+    if (this.#isAwaited) for (const source of this.#running.values()) source.onReadable()
     this.#isAwaited = false
     return true
   }
@@ -390,24 +390,24 @@ export class OutputBuffers {
     const finisher = outputNodes.finisherOf(name)
     if (finisher !== undefined)
       return finisher === self && (this.#running.has(name) || !outputNodes.unconfirmed.has(name))
-    if (this.#sources.isBoundElsewhere(name, destination.address)) return false
+    if (this.#changes.isBoundElsewhere(name, destination.address)) return false
     // An outranked part is retired in a moment. During a move, the other node has only a copy.
     return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
   }
 
   /** While another node has the output, the buffer goes on filling, and moves there. */
-  #closeRemoved({ name, hosted }: OutputBuffer): void {
+  #closeRemoved({ name, hosted }: StoredSource): void {
     const { state, destination } = hosted
-    const definition = state.definition as BufferStreamDefinition
+    const definition = state.definition as OutputBufferDefinition
     const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
     if (isWanted || hosted.isMoving) return
-    if (!this.#definitions.has(name)) this.#sources.leave(name, undefined)
-    else if (this.#sources.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
-    const { log, outputs, hasUnsent } = destination as BufferStream
+    if (!this.#definitions.has(name)) this.#changes.leave(name, undefined)
+    else if (this.#changes.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
+    const { log, outputs, hasUnsent } = destination as OutputBuffer
     // A database may lose the confirmed messages, so they stay for `keep`.
     const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
     const awaitsMore = this.#definitions.has(name) && state.formerFilters !== undefined
-    if (!hasUnsent && !isKept && !awaitsMore && !(this.#definitions.has(name) && this.#sources.hasWork(name, hosted)))
+    if (!hasUnsent && !isKept && !awaitsMore && !(this.#definitions.has(name) && this.#changes.hasWork(name, hosted)))
       return void this.delete(name)
     if (definition.filters.length === 0) return
     hosted.update({ definition: { ...definition, filters: [], node: undefined } })
@@ -418,66 +418,66 @@ export class OutputBuffers {
     )
   }
 
-  #start(buffer: OutputBuffer): void {
-    const { name } = buffer
-    const { outputs } = buffer.hosted.destination
+  #start(source: StoredSource): void {
+    const { name } = source
+    const { outputs } = source.hosted.destination
     const { outputNodes, directory } = this.#destinations
-    this.#running.set(name, buffer)
-    const second = instanceName(buffer.output, 1)
-    buffer.isPartitioned = () => this.#definitions.has(second)
-    buffer.mayRun = this.#mayRun
-    buffer.interrupt = () => this.#stop(buffer)
-    outputs.readers.add(buffer)
-    buffer.state = this.#states.begin(name, buffer.progress.stream)
-    buffer.losses = new SourceLosses({
+    this.#running.set(name, source)
+    const second = instanceName(source.output, 1)
+    source.isPartitioned = () => this.#definitions.has(second)
+    source.mayRun = this.#mayRun
+    source.interrupt = () => this.#stop(source)
+    outputs.readers.add(source)
+    source.state = this.#states.begin(name, source.progress.stream)
+    source.losses = new SourceLosses({
       name,
-      stream: buffer.progress.stream,
-      state: buffer.state,
+      stream: source.progress.stream,
+      state: source.state,
       log: this.#broker.parts.host.log,
       exists: (address) => directory.nodesOf(address).length > 0,
     })
     const isNew = !outputs.names.includes(name)
-    buffer.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
+    source.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
     // The row tells moves and retention that the stream has this output.
-    if (isNew) buffer.save(buffer.progress)
-    this.#inheritPause(buffer, isNew)
-    this.#listener.start(buffer)
+    if (isNew) source.save(source.progress)
+    this.#inheritPause(source, isNew)
+    this.#listener.start(source)
   }
 
-  #stop(buffer: OutputBuffer): void {
-    this.#running.delete(buffer.name)
+  #stop(source: StoredSource): void {
+    this.#running.delete(source.name)
     // A later output with this name must not inherit the pause.
-    if (!this.#definitions.has(buffer.name)) buffer.state.set(pausedKey, undefined)
-    buffer.hosted.destination.outputs.readers.delete(buffer)
-    this.#listener.stop(buffer)
+    if (!this.#definitions.has(source.name)) source.state.set(pausedKey, undefined)
+    source.hosted.destination.outputs.readers.delete(source)
+    this.#listener.stop(source)
   }
 
   #hostedOf(name: string): HostedDestination | undefined {
     if (!this.#definitions.has(name)) return undefined
-    return this.#sources.dueOf(name, this.addressOf(name))
+    return this.#changes.dueOf(name, this.addressOf(name))
   }
 
   #sourceInUse(name: string | undefined): HostedDestination | undefined {
     if (name === undefined) return undefined
-    const last = this.#sources.intakesOf(name).at(-1)
+    const last = this.#changes.intakesOf(name).at(-1)
     return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.addressOf(name))
   }
 
   addressOf(name: string): string {
-    return sourceOf({ name, stream: this.#definitions.get(name)?.stream })
+    return sourceAddress({ name, stream: this.#definitions.get(name)?.stream })
   }
 }
 
-function sourceOf({ name, stream }: Pick<BufferDefinition, 'name' | 'stream'>): string {
+function sourceAddress({ name, stream }: Pick<BufferDefinition, 'name' | 'stream'>): string {
   return stream === undefined ? bufferAddress(name) : `$stream/${stream}`
 }
 
-export function streamDefinition({
+export function bufferDefinitionOf({
   filters,
   maxBytes,
   overflow,
   keepSeconds,
   node,
-}: BufferDefinition): BufferStreamDefinition {
+}: BufferDefinition): OutputBufferDefinition {
   return { kind: 'buffer', filters, maxBytes, overflow, keepSeconds, node, compress: false }
 }

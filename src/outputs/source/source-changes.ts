@@ -1,5 +1,5 @@
 import { bufferAddress } from '../../destinations/address.ts'
-import type { BufferStreamDefinition } from '../../destinations/definition.ts'
+import type { OutputBufferDefinition } from '../../destinations/definition.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { Log } from '../../host.ts'
@@ -12,7 +12,7 @@ import {
   nodeSkewMs,
   type OutputIntake,
   withLateArrival,
-} from './intakes.ts'
+} from './intervals.ts'
 import type { OutputState, OutputStates } from '../states.ts'
 
 /** A change of the source that takes longer is reported. It may need the move of a buffer. */
@@ -164,7 +164,7 @@ export class SourceChanges {
     if (isPaused) outputs.update(name, { isPaused: false })
     if (last.address === address) return
     // At the same moment, so that no message is taken twice.
-    const definition = own.state.definition as BufferStreamDefinition
+    const definition = own.state.definition as OutputBufferDefinition
     if (definition.kind === 'buffer' && address !== undefined)
       own.update({ definition: { ...definition, filters: [], node: undefined } })
   }

@@ -2,14 +2,16 @@ import type { Broker } from '../broker/broker.ts'
 import { Message } from '../message/message.ts'
 import { MqttError } from '../message/reason.ts'
 import { noOrigin } from '../message/origin.ts'
-import type { LoadedOutput } from '../outputs/definition.ts'
-import type { OutputState, OutputStates } from '../outputs/states.ts'
-import { BridgeKey } from './state.ts'
+import type { LoadedOutput } from './definition.ts'
+import type { OutputState, OutputStates } from './states.ts'
+
+/** In the `OutputState` of a bridge: the local topics at which it may have retained the state of its connection. */
+const stateTopicsKey = 'state-topics'
 
 /** Call it before a bridge retains its state at a topic. */
 export function noteStateTopic(state: OutputState, topic: string): void {
-  const topics = state.get<string[]>(BridgeKey.stateTopics) ?? []
-  if (!topics.includes(topic)) state.set(BridgeKey.stateTopics, [...topics, topic])
+  const topics = state.get<string[]>(stateTopicsKey) ?? []
+  if (!topics.includes(topic)) state.set(stateTopicsKey, [...topics, topic])
 }
 
 /**
@@ -19,7 +21,7 @@ export function noteStateTopic(state: OutputState, topic: string): void {
 export class StateTopics {
   readonly #broker: Broker
   readonly #states: OutputStates
-  /** The outputs that may have `BridgeKey.stateTopics`. */
+  /** The outputs that may have `stateTopicsKey`. */
   readonly #names: Set<string>
   #configured: ReadonlyMap<string, LoadedOutput> = new Map()
   #used = new Set<string | undefined>()
@@ -40,18 +42,18 @@ export class StateTopics {
   tick(running: ReadonlyMap<string, { readonly state: OutputState }>): void {
     const { outputNodes } = this.#broker.destinations
     for (const name of this.#names) {
-      const topics = this.#states.get<string[]>(name, BridgeKey.stateTopics) ?? []
+      const topics = this.#states.get<string[]>(name, stateTopicsKey) ?? []
       const { kind, bridge } = this.#configured.get(name) ?? {}
       const state = running.get(name)?.state
       if (outputNodes.nodesOf(name).length === 0) {
         if (!topics.every((topic) => this.#delete(name, topic))) continue
-        this.#states.forgetKey(name, BridgeKey.stateTopics)
+        this.#states.forgetKey(name, stateTopicsKey)
         this.#names.delete(name)
       }
       // A blocked bridge has no settings, and its `0` is true.
       else if (state !== undefined && (kind !== 'bridge' || bridge !== undefined)) {
         const left = topics.filter((topic) => topic === bridge?.localStateTopic || !this.#delete(name, topic))
-        if (left.length < topics.length) state.set(BridgeKey.stateTopics, left.length > 0 ? left : undefined)
+        if (left.length < topics.length) state.set(stateTopicsKey, left.length > 0 ? left : undefined)
       }
     }
   }

@@ -3,20 +3,34 @@ import { stepsPerRun } from '../../util/tasks.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import type { Quotas } from '../../store/quotas.ts'
 import { noSuchDestination, outputOfAddress } from '../address.ts'
-import type { BufferStreamDefinition } from '../definition.ts'
+import type { OutputBufferDefinition } from '../definition.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
+import type { FullQueues } from '../full-queues.ts'
 import { ArrivalTimes } from '../log/arrival-times.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import type { LogSegment } from '../log/segment.ts'
-import { BufferShares } from './buffer-shares.ts'
+import { BufferShares } from './shares.ts'
+import type { ShareStatus } from './share-status.ts'
+
+/** What a buffer needs from the node that has it. */
+export interface BufferHost {
+  readonly fullQueues: FullQueues
+  /** Whether the space for queues and streams is nearly used up. */
+  isSpaceShort(): boolean
+  /** What is left of the buffer's share of that space. */
+  spareBytes(): number
+  /** False: the buffer is deleted, retired, or a copy that is still arriving. */
+  takesMessages(): boolean
+  publishShare(status: ShareStatus, isValid: boolean): void
+}
 
 /**
  * `$output/NAME`: the messages of one output, with their publishers. It has no consumers, and no topic.
  *
- *   [ confirmed: kept for `keepSeconds`, and while there is room ] [ not sent yet: up to `maxBytes` ] ◀── append
+ *   [ confirmed: kept for `keepSeconds`, and while they fit ] [ not sent yet: up to `maxBytes` ] ◀── append
  */
-export class BufferStream extends Destination<BufferStreamDefinition> {
+export class OutputBuffer extends Destination<OutputBufferDefinition> {
   readonly tailLimit = { offsets: segmentOffsets, bytes: segmentBytes }
   readonly dispatchers = []
   override readonly keepsSenders = true
@@ -25,12 +39,12 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   readonly shares: BufferShares
   /** Applies the limits at the end of the turn. */
   readonly trim: () => void
-  /** Whether the space for queues and streams is nearly used up. */
-  isSpaceShort = (): boolean => false
-  /** What is left of its share of that space. */
-  spareBytes = (): number => Infinity
   sizeChanged = (): void => {}
   readonly #name: string
+  readonly #host: BufferHost
+  /** What the nodes were told is left of the shares, by its JSON. */
+  #announced: ReadonlyMap<string, ShareStatus> = new Map()
+  #isDeleted = false
   /** Dropped messages that the row of the output does not count yet. */
   #newlyDropped = 0
   /** When the oldest message has been kept long enough, in the store's time. */
@@ -38,21 +52,32 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
 
   constructor(
     address: string,
-    definition: BufferStreamDefinition,
+    definition: OutputBufferDefinition,
     context: DestinationContext & { readonly quotas: Quotas },
     sessions: readonly RecoveredSession[],
+    host: BufferHost,
   ) {
     super(address, definition, context)
     this.#name = outputOfAddress(address)!
+    this.#host = host
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
     this.shares = new BufferShares(this.log, context.quotas, () => this.#sharedBytes)
+    this.shares.onLeftChanged = () => this.announceShares()
+    this.shares.onFull = (user, isFull) => {
+      for (const filter of this.definition.filters) host.publishShare({ type: 'usedUp', address, filter, user }, isFull)
+    }
+    if (this.log.messages > 0)
+      host.fullQueues.awaitCount(address, {
+        filters: () => this.definition.filters,
+        isUncounted: () => !this.#isDeleted && this.#refuses && this.shares.isUncounted,
+      })
     let confirmed = 0
     this.trim = context.tasks.create(() => {
       const reads = this.shares.update(this.#confirmed, this.#refuses)
       if (this.#removeOldest() || reads) this.trim()
       this.sizeChanged()
-      if (this.#confirmed !== confirmed) this.shares.onRooms()
+      if (this.#confirmed !== confirmed) this.announceShares()
       confirmed = this.#confirmed
     })
   }
@@ -92,7 +117,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     throw noSuchDestination(this.address)
   }
 
-  configure(definition: BufferStreamDefinition): void {
+  configure(definition: OutputBufferDefinition): void {
     this.shares.reset()
     this.definition = definition
     this.#dueMs = 0
@@ -113,11 +138,28 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     this.#recordDropped()
     this.arrivals.check()
     this.shares.review()
-    this.shares.onRooms()
+    this.announceShares()
     if (this.log.messages > 0) this.trim()
   }
 
+  /** Tells all nodes what is left of the shares, so that they can refuse a large message before they acknowledge it. */
+  announceShares(): void {
+    const { address, definition, shares } = this
+    const host = this.#host
+    const isChecked = this.#refuses && host.takesMessages()
+    if (isChecked) host.fullQueues.localShares.set(address, shares)
+    else host.fullQueues.localShares.delete(address)
+    const statuses = (isChecked ? shares.left : []).flatMap((left) =>
+      definition.filters.map((filter): ShareStatus => ({ type: 'left', address, filter, ...left })),
+    )
+    const before = this.#announced
+    this.#announced = new Map(statuses.map((status) => [JSON.stringify(status), status]))
+    for (const [key, status] of this.#announced) if (!before.has(key)) host.publishShare(status, true)
+    for (const [key, status] of before) if (!this.#announced.has(key)) host.publishShare(status, false)
+  }
+
   override delete(): void {
+    this.#isDeleted = true
     this.shares.reset()
     super.delete()
     this.arrivals.delete()
@@ -140,7 +182,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
   /** What the users divide. A copy that is still arriving has no limit. */
   get #sharedBytes(): number {
     const { maxBytes } = this.definition
-    return maxBytes === undefined ? Infinity : Math.min(maxBytes, this.log.bytes + Math.max(0, this.spareBytes()))
+    return maxBytes === undefined ? Infinity : Math.min(maxBytes, this.log.bytes + Math.max(0, this.#host.spareBytes()))
   }
 
   /** True: there is more to do. */
@@ -148,7 +190,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     const { log, arrivals } = this
     const { maxBytes = Infinity, keepSeconds = Infinity } = this.definition
     const confirmed = this.#confirmed
-    const keepMs = this.isSpaceShort() ? 0 : keepSeconds * 1000
+    const keepMs = this.#host.isSpaceShort() ? 0 : keepSeconds * 1000
     const { nowMs } = arrivals
     let steps = 0
     for (let offset = log.seek(0); steps < stepsPerRun && offset < log.end; offset = log.seek(offset), steps++) {
@@ -171,7 +213,7 @@ export class BufferStream extends Destination<BufferStreamDefinition> {
     return steps === stepsPerRun
   }
 
-  /** Makes room with the oldest messages of the user that has most. True: there is more to do. */
+  /** Drops the oldest messages of the user that has most. True: there is more to do. */
   #dropUnsent(): boolean {
     const { log, shares } = this
     const { maxBytes = Infinity } = this.definition

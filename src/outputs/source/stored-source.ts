@@ -3,7 +3,7 @@ import type { StreamStart } from '../../destinations/consumer.ts'
 import { hashOf } from '../../util/hash.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
-import { BufferStream } from '../../destinations/output/buffer-stream.ts'
+import { OutputBuffer } from '../../destinations/buffer/output-buffer.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'
 import { offsetOf } from '../../destinations/stream/start.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
@@ -12,7 +12,7 @@ import { Message } from '../../message/message.ts'
 import { originInStream, samePublisher } from '../../message/origin.ts'
 import type { OutputStats } from '../control.ts'
 import { outputOfInstance } from '../instances.ts'
-import { LetterOffsets } from '../reader/letter-offsets.ts'
+import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from '../reader/resume.ts'
 import type { SharedDestination } from '../shared-destination.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
@@ -25,7 +25,7 @@ import { decodedPayload } from '../../expressions/decoded-payload.ts'
 /** About what a dead letter adds to a message, besides the topic and the reason. */
 const letterBytes = 512
 
-export interface BufferFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
+export interface SourceFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
   /** With the confirmed messages that are kept. */
   readonly storedBytes: number
   /** Messages that a limit has kept out, or has removed before they were confirmed, or before the destination has lost them. */
@@ -45,7 +45,7 @@ export interface OtherSources {
 const noOtherSources: OtherSources = { give: () => false, gaps: () => 0, obstacle: () => undefined }
 
 /** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
-export class OutputBuffer implements OutputSource, PositionHolder {
+export class StoredSource implements OutputSource, PositionHolder {
   /** Of the instance. */
   readonly name: string
   readonly output: string
@@ -74,7 +74,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   readonly others: OtherSources
   /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
   isOnlyOfThisRelease = false
-  readonly #stream: BufferStream | MessageStream
+  readonly #stream: OutputBuffer | MessageStream
   readonly #log: MessageLog
   readonly #idPrefix: string
 
@@ -84,7 +84,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     this.output = outputOfInstance(name)
     this.partition = partitionIndex(hosted.destination.address)
     this.hosted = hosted
-    this.#stream = hosted.destination as BufferStream | MessageStream
+    this.#stream = hosted.destination as OutputBuffer | MessageStream
     this.#log = this.#stream.log
     this.#idPrefix = hashOf(`${name} ${hosted.state.id}`).toString(36)
   }
@@ -105,7 +105,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
 
   /** The owners whose messages it refuses, because they have used up their share. */
   get fullOwners(): string[] {
-    return this.#stream instanceof BufferStream ? this.#stream.shares.fullOwners : []
+    return this.#stream instanceof OutputBuffer ? this.#stream.shares.fullOwners : []
   }
 
   /** Only durable messages are read, so an offset never names two messages. */
@@ -144,7 +144,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
     this.#update({ generation, offset, atMs, sent, rejected, periods, rewind, isSending })
-    if (this.#stream instanceof BufferStream) this.#stream.trim()
+    if (this.#stream instanceof OutputBuffer) this.#stream.trim()
   }
 
   reject(rejections: readonly Rejection[], progress: OutputProgress): void {
@@ -196,7 +196,7 @@ export class OutputBuffer implements OutputSource, PositionHolder {
   }
 
   /** May wait for the disk. */
-  figures(): BufferFigures {
+  figures(): SourceFigures {
     const log = this.#log
     const { arrivals, definition } = this.#stream
     const { offset, dropped } = this.#row

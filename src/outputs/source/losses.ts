@@ -2,10 +2,10 @@
 // lacks messages of the former one. The output then returns to that source, which refills it like any other.
 
 import type { Log } from '../../host.ts'
-import { intakesKey, type OutputIntake, type SentFromSource } from '../buffer/intakes.ts'
-import { lostDataText, resumedWithout } from './resume.ts'
+import { intakesKey, type OutputIntake, type SentFromSource } from './intervals.ts'
+import { lostDataText, resumedWithout } from '../reader/resume.ts'
 import type { FoundPosition } from '../sink.ts'
-import type { OutputLosses } from '../buffer/source.ts'
+import type { OutputLosses } from './source.ts'
 import type { OutputState } from '../states.ts'
 
 /** In the `OutputState`, because the count outlasts a source: the messages that a destination has lost and could not get again. */

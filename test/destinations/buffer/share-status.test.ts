@@ -1,0 +1,69 @@
+import { describe, expect, test } from 'vitest'
+import { type Channel, type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
+import type { ShareStatus } from '../../../src/destinations/buffer/share-status.ts'
+import { FullQueues } from '../../../src/destinations/full-queues.ts'
+import { Directory } from '../../../src/destinations/remote/directory.ts'
+import type { Message } from '../../../src/message/message.ts'
+import { noOrigin } from '../../../src/message/origin.ts'
+
+/** A directory whose announcements are recorded: `queues` is the channel that 0.4.0 has too. */
+function nodeOf(self: string) {
+  const announced = { queues: [] as [string, number][], shares: [] as [string, number][] }
+  const channelTo = (list: [string, number][]): Channel => ({
+    ...noChannel,
+    self,
+    announce: (key, value) => void list.push([key, value]),
+  })
+  const full = new FullQueues()
+  const listeners: ChannelListener[] = []
+  const open = (_kind: number, listener: ChannelListener): Channel => {
+    listeners.push(listener)
+    return channelTo(announced.shares)
+  }
+  const directory = new Directory(channelTo(announced.queues), open, full)
+  const refuses = (user: string): boolean => {
+    const origin = { ...noOrigin, user }
+    const message = { topic: { name: 'a/b', bytes: Buffer.from('a/b') }, origin, bytes: 10_000 } as unknown as Message
+    return full.exceedsShare(message)
+  }
+  return { announced, directory, refuses, shares: listeners[0] }
+}
+
+const buffer = { address: '$output/db', filter: 'a/#' }
+/** With the keys that 0.4.0 writes and reads. */
+const cases: [ShareStatus, string][] = [
+  [{ type: 'usedUp', ...buffer, user: 'eve' }, '$output/db \u0000["a/#","eve"]'],
+  [
+    { type: 'left', ...buffer, user: 'eve', bytes: 4096, smallBytes: 2048 },
+    '$output/db \u0001["a/#",["eve",4096,2048]]',
+  ],
+]
+
+describe.each(cases)('the share status %j', (status, previousKey) => {
+  test('reaches other nodes in its typed form, and can be withdrawn', () => {
+    const [a, b] = [nodeOf('a'), nodeOf('b')]
+    for (const isValid of [true, false]) {
+      a.directory.publishShare(status, isValid)
+      for (const [key, value] of a.announced.shares.splice(0)) b.shares?.announced?.('a', key, value)
+      expect([a.refuses('eve'), b.refuses('eve'), b.refuses('bob')]).toEqual([isValid, isValid, false])
+    }
+  })
+
+  test('is announced to nodes of 0.4.0', () => {
+    const { directory, announced } = nodeOf('a')
+    directory.publishShare(status, true)
+    directory.publishShare(status, false)
+    expect(announced.queues).toEqual([
+      [previousKey, 1],
+      [previousKey, 0],
+    ])
+  })
+
+  test('is understood from a node of 0.4.0', () => {
+    const { directory, refuses } = nodeOf('a')
+    for (const value of [1, 0]) {
+      directory.announced('old', previousKey, value)
+      expect([refuses('eve'), refuses('bob')]).toEqual([value === 1, false])
+    }
+  })
+})
