@@ -156,7 +156,7 @@ export type SessionDecision =
 
 /** The sessions that other nodes have for a client id. */
 export interface SessionsElsewhere {
-  readonly births: readonly number[]
+  readonly creationIds: readonly number[]
   /** `moves`: a node is not reachable, and may have begun a session. But none that was known here has moved there unnoticed. */
   readonly known: 'all' | 'moves' | 'some'
 }
@@ -237,7 +237,7 @@ export interface Cluster {
     /** Another node has a different persistent session of this client. */
     awaitsMerge(session: Session): boolean
     /** Tells a session from others with its client id, and stays when it moves. Undefined without a cluster. */
-    birthOf(session: Session): number | undefined
+    creationIdOf(session: Session): number | undefined
     sessionsElsewhere(clientId: string): SessionsElsewhere
     readonly heldIds: {
       /** A client has sent a PUBLISH with QoS 2. Releases the packet id if the session holds it for another message. */

@@ -29,8 +29,8 @@ export const alone: Cluster = {
     began() {},
     ended() {},
     awaitsMerge: () => false,
-    birthOf: () => undefined,
-    sessionsElsewhere: () => ({ births: [], known: 'all' }),
+    creationIdOf: () => undefined,
+    sessionsElsewhere: () => ({ creationIds: [], known: 'all' }),
     heldIds: { received() {}, released() {} },
   },
   retained: {

@@ -12,7 +12,9 @@ export type ReceivedNote =
   | { readonly kind: 'runs'; readonly node: NodeId; readonly text: string }
   | { readonly kind: 'direct-since'; readonly node: NodeId; readonly serial: number }
   | { readonly kind: 'records-direct' }
+  /** The result of `encodeTarget`. */
   | { readonly kind: 'relayed'; readonly epoch: number }
+  | { readonly kind: 'inherited'; readonly epoch: number }
   | { readonly kind: 'subscriptions-merged' }
 
 /** All of a session was sent to a node, which may own it now. See `SessionExporter`. */

@@ -9,11 +9,11 @@
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
 //   p<group>/<filter>   the same, of members with a persistent session
 //   c<hash>             the node has the session of the client id with this hash: 2 × epoch, plus 1 if it is persistent
-//   m<hash>             the node relays late messages of a session that has moved: 1 + its epoch there, or 1 if that is not known
-//   e<hash>/<birth>     the session with this birth has ended up to this epoch, although another node claims it
+//   m<hash>             the node relays late messages of a session that has moved: see `relayValueOf`
+//   e<hash>/<id>        the session with this creation id has ended up to this epoch, although another node claims it
 //   q<kind><key>        a value of a feature of the broker, see `Channels`
 //
-// Nodes of all releases read these keys, and `PersistedTables` stores them: do not change them.
+// Nodes of the previous release read these keys, and `PersistedTables` stores them: do not change them.
 export const KeyKind = {
   nodeState: 'n',
   start: 's',
@@ -58,8 +58,8 @@ export function relayKey(hash: string): string {
   return KeyKind.relay + hash
 }
 
-export function endedKey(hash: string, birth: number): string {
-  return `${KeyKind.ended}${hash}/${birth.toString(36)}`
+export function endedKey(hash: string, creationId: number): string {
+  return `${KeyKind.ended}${hash}/${creationId.toString(36)}`
 }
 
 /** What follows the kind: an address, a filter, a group with its filter, or a hash. */

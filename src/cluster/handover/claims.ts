@@ -2,6 +2,8 @@ import { claimKey, keyName, relayKey } from '../gossip/keys.ts'
 import type { Session } from '../../sessions/session.ts'
 import { KeyedHash } from '../../util/keyed-hash.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { relayValueOf } from './relay-codec.ts'
+import type { RelayTarget } from './relay-target.ts'
 
 /** Another node says that it has a client's session. */
 export interface SessionClaim {
@@ -61,12 +63,9 @@ export class SessionClaims {
     if (!this.#sessions.has(key)) this.#own.set(key, 0)
   }
 
-  /**
-   * Messages may still come here for a session that has moved to another node.
-   * @param epoch of the session when it was here; 0 when it is not known
-   */
-  announceRelay(clientId: string, epoch: number): void {
-    this.#own.set(relayKeyOf(this.keyOf(clientId)), 1 + epoch)
+  /** Messages may still come here for a session that has moved to another node. */
+  announceRelay(clientId: string, target: RelayTarget): void {
+    this.#own.set(relayKeyOf(this.keyOf(clientId)), relayValueOf(target))
   }
 
   /** No more messages come here for it. */

@@ -8,7 +8,7 @@ import type { Sessions } from '../../sessions/sessions.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
-import { type Epochs, isLater } from './epochs.ts'
+import type { Epochs } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
 import { NoteTable } from './session-notes.ts'
 import type { ReceivedNote } from '../tables.ts'
@@ -25,6 +25,8 @@ import { HeldPacketIds } from './held-packet-ids.ts'
 import type { RetainedCorrections } from '../retained/corrections.ts'
 import { ExportWindow } from './export-window.ts'
 import { remedies } from '../../message/remedies.ts'
+import { targetOfRelayValue } from './relay-codec.ts'
+import { continuesTarget, newestTarget, type RelayTarget, unknownTarget } from './relay-target.ts'
 
 export interface HandoverParts extends Pick<
   ForwardingParts,
@@ -190,17 +192,22 @@ export class HandoverContext {
     return this.parts.endedSessions.has(this.parts.claims.keyOf(clientId), epoch)
   }
 
-  /** Does another node relay late messages for the session of this claim key? */
-  isRelayed(key: string): boolean {
-    for (const [, value] of this.parts.nodes.valuesOf(relayKeyOf(key))) if (value > 0) return true
-    return false
+  /** The other nodes that relay late messages for a session of this claim key. */
+  relaysOf(key: string): Map<NodeId, RelayTarget> {
+    const relays = new Map<NodeId, RelayTarget>()
+    for (const [node, value] of this.parts.nodes.valuesOf(relayKeyOf(key))) {
+      const target = targetOfRelayValue(value)
+      if (target) relays.set(node, target)
+    }
+    return relays
   }
 
   /** The highest epoch of a session of the client for which any node relays late messages; 0: there is none. */
   relayedEpoch(clientId: string): number {
-    const { claims, gossip, nodes } = this.parts
-    const key = relayKeyOf(claims.keyOf(clientId))
-    return Math.max(1, gossip.own.get(key), ...Array.from(nodes.valuesOf(key), ([, value]) => value)) - 1
+    const { claims, gossip } = this.parts
+    const key = claims.keyOf(clientId)
+    const own = targetOfRelayValue(gossip.own.get(relayKeyOf(key))) ?? unknownTarget
+    return newestTarget([own, ...this.relaysOf(key).values()]).epoch
   }
 
   /** May a node still send copies in place of a relay that was lost? See `LostRelays`. */
@@ -225,25 +232,19 @@ export class HandoverContext {
     return new Map([peers.self, ...nodes.all()].map((node) => [node, 0]))
   }
 
-  /** A node relays messages for the session that it had with `epoch`. */
-  filterRelayed(session: Session, epoch: number): void {
-    if (isLater(session.epoch, epoch)) {
+  /** A node relays messages for a session of the client. */
+  filterRelayed(session: Session, target: RelayTarget): void {
+    if (continuesTarget(session.epoch, target)) {
       this.directSince.set(session, this.directSinceOf(session))
       this.duplicates.begin(session)
     } else this.duplicates.beginForMerge(session)
-    this.duplicates.noteRelay(session, epoch)
+    this.duplicates.recordRelay(session, target)
   }
 
   /**
    * True if the session gets the message directly from its publisher's node, or got it before it moved: a relayed copy is redundant.
-   * @param epoch of the session for which it was relayed; 0 if that is not known
+   * It holds only for a message that was meant for this session, because another one of its client had other subscriptions.
    */
-  isDirect(session: Session, message: Message, epoch: number): boolean {
-    // Another session of the client had other subscriptions.
-    return isLater(session.epoch, epoch) && this.comesDirectly(session, message)
-  }
-
-  /** `isDirect` for a message that was meant for this session, and not for another one of its client. */
   comesDirectly(session: Session, message: Message): boolean {
     const { firstNode = this.parts.peers.self, qos, serial } = message
     if (qos === 0 || serial === 0) return false

@@ -8,6 +8,7 @@ import type { ReceivedSummary, LastReceived } from './snapshot-frame.ts'
 import type { ReceivedNote } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { nothingReceived, ReceivedMessages } from './received-messages.ts'
+import type { RelayTarget } from './relay-target.ts'
 
 interface FilteredSession {
   readonly received: ReceivedMessages
@@ -63,18 +64,18 @@ export class DuplicateFilter {
     return this.#sessions.get(session)?.received.recordsDirect === false
   }
 
-  /** See `ReceivedMessages.relayedEpoch`. */
-  relayedEpochOf(session: Session): number | undefined {
-    return this.#sessions.get(session)?.received.relayedEpoch
+  /** See `ReceivedMessages.relayTarget`. */
+  relayTargetOf(session: Session): RelayTarget | undefined {
+    return this.#sessions.get(session)?.received.relayTarget
   }
 
-  noteRelay(session: Session, epoch: number): void {
-    this.#sessions.get(session)?.received.noteRelay(epoch)
+  recordRelay(session: Session, target: RelayTarget): void {
+    this.#sessions.get(session)?.received.recordRelay(target)
   }
 
   /** See `ReceivedMessages.inherited`. The filter lasts as long as their relays. */
   inheritedBy(session: Session): readonly number[] {
-    return this.#sessions.get(session)?.received.inherited() ?? []
+    return [...(this.#sessions.get(session)?.received.inherited ?? [])]
   }
 
   inherit(session: Session, epoch: number): void {
@@ -193,7 +194,7 @@ export class DuplicateFilter {
     if (received === undefined || qos === 0 || serial === 0) return true
     received.makeRoomFor(session.pending)
     if (group !== undefined) return received.add(`${firstNode}\0${group}`, serial, qos === 2)
-    // `HandoverContext.isDirect` drops relayed copies of these.
+    // `needsLateMessage` drops relayed copies of these.
     if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(firstNode) ?? Infinity))
       return true
     return received.add(firstNode, serial, qos === 2)
@@ -212,7 +213,12 @@ export class DuplicateFilter {
     this.#finishReading(session)
     const received = this.#sessions.get(session)?.received
     if (received === undefined) return nothingReceived
-    return { ranges: received.ranges(), runs: received.runs(), recordsDirect: received.recordsDirect }
+    return {
+      ranges: received.ranges(),
+      runs: received.runs(),
+      inherited: [...received.inherited],
+      recordsDirect: received.recordsDirect,
+    }
   }
 
   /** See `ReceivedMessages.floors`. */

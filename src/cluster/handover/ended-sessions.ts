@@ -3,7 +3,7 @@ import { fnv } from '../../util/hash.ts'
 import { claimKey, endedKey, keyName } from '../gossip/keys.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { claimedEpoch } from './claims.ts'
-import { birthOf } from './epochs.ts'
+import { creationIdOf } from './epochs.ts'
 import type { RequiredOwner } from './owner-field.ts'
 
 const rowsPerTick = 1000
@@ -108,7 +108,7 @@ function valueOf(user = ''): number {
 }
 
 function keyOf(claim: string, epoch: number): string {
-  return endedKey(keyName(claim), birthOf(epoch))
+  return endedKey(keyName(claim), creationIdOf(epoch))
 }
 
 /** The claim key of the session whose end a key announces. */

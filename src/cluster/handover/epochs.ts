@@ -5,25 +5,25 @@ import type { NodeId } from '../transport/peers.ts'
 // The epoch of a session orders all sessions that one client id ever had, and says what one of them contains of another. The
 // highest epoch is the owner's.
 //
-//   takeovers (28 bits) · birth (24 bits)
+//   takeovers (28 bits) · creation id (24 bits)
 //
-//   takeovers   grows by one when the session moves to another node, and when another session replaces it
-//   birth       drawn when the session begins, and kept when it moves: two epochs of one birth are the same session, and the
-//               higher one contains all of the lower one
+//   takeovers     grows by one when the session moves to another node, and when another session replaces it
+//   creation id   drawn when the session begins, and kept when it moves: two epochs with one creation id are the same session, and
+//                 the higher one contains all of the lower one
 //
-//   birth after a clean start   1 · takeovers at that time (12 bits) · slot (11 bits)
-//   any other birth             0 · slot (11 bits) · random (12 bits)
+//   creation id after a clean start   1 · takeovers at that time (12 bits) · slot (11 bits)
+//   any other creation id             0 · slot (11 bits) · random (12 bits)
 //
-// Births are even, so that the odd one below can stand for the sessions that were merged into this one (`mergedEpoch`).
+// Creation ids are even, which `relay-codec.ts` relies on.
 //
 // A clean start can end only sessions of the client with fewer takeovers. Which ones it has ended is announced (`EndedSessions`).
 //
-// Each slot belongs to one node, so sessions that begin on the two sides of a partition never have the same birth. The owner of a
-// slot is the node with the highest hash of (node, slot) (rendezvous hashing). Two nodes that know each other compare the same two
-// hashes, so they agree on every slot, whatever else each of them knows. Other nodes can draw the same birth, so a node drops a
-// session for a later epoch only if it has exported it.
+// Each slot belongs to one node, so sessions that begin on the two sides of a network split never have the same creation id.
+// The owner of a slot is the node with the highest hash of (node, slot) (rendezvous hashing). Two nodes that know each other compare
+// the same two hashes, so they agree on every slot, whatever else each of them knows. Other nodes can draw the same creation id, so a
+// node drops a session for a later epoch only if it has exported it.
 
-const birthValues = 2 ** 24
+const creationIds = 2 ** 24
 const cleanBit = 2 ** 23
 const takeoverValues = 2 ** 12
 const resumedTakeovers = 16
@@ -46,21 +46,21 @@ export class Epochs {
 
   /** For a client without a known session. */
   first(): number {
-    return birthValues + this.#otherBirth()
+    return creationIds + this.#otherCreationId()
   }
 
   /** For a session that begins while the one of `epoch` cannot be reached, and will be merged with it. */
   fresh(epoch: number): number {
-    return (takeovers(epoch) + 1) * birthValues + this.#otherBirth()
+    return (takeovers(epoch) + 1) * creationIds + this.#otherCreationId()
   }
 
   /** For a clean start, which ends the session of `epoch`. */
   clean(epoch: number): number {
     const count = takeovers(epoch) + 1
-    return count * birthValues + cleanBit + (count % takeoverValues) * slots + this.#slot(this.#random.below(slots))
+    return count * creationIds + cleanBit + (count % takeoverValues) * slots + this.#slot(this.#random.below(slots))
   }
 
-  #otherBirth(): number {
+  #otherCreationId(): number {
     const random = this.#random.below(cleanBit)
     return this.#slot(Math.floor(random / otherRandom)) * otherRandom + even(random % otherRandom)
   }
@@ -89,7 +89,7 @@ export class Epochs {
 
 /** The epoch of a session after its move to another node. */
 export function movedEpoch(epoch: number): number {
-  return epoch + birthValues
+  return epoch + creationIds
 }
 
 /**
@@ -97,12 +97,12 @@ export function movedEpoch(epoch: number): number {
  * exported copy, unless that has moved on more than 14 times.
  */
 export function resumedEpoch(epoch: number): number {
-  return epoch + resumedTakeovers * birthValues
+  return epoch + resumedTakeovers * creationIds
 }
 
 /** A later epoch of the same session that also beats `other`, and its next moves. */
 export function epochAbove(epoch: number, other: number): number {
-  return resumedEpoch(takeovers(Math.max(epoch, other)) * birthValues + birthOf(epoch))
+  return resumedEpoch(takeovers(Math.max(epoch, other)) * creationIds + creationIdOf(epoch))
 }
 
 /** May the session of `epoch` have been resumed after its export to the node that has `copy`? */
@@ -110,41 +110,28 @@ export function mayBeResumed(epoch: number, copy: number): boolean {
   return isLater(epoch, copy) && movedEpoch(epoch) >= resumedEpoch(copy)
 }
 
-/** Stands for a session that was merged into the one of `epoch`: it is lower, has another birth, and is ended by the same clean starts. */
-export function mergedEpoch(epoch: number): number {
-  return epoch - 1
-}
-
-/**
- * The epochs that a session can have on its new node, if the old one relays for it with `relayed`: after a move, or after a merge.
- * Births of earlier releases can be odd, so `relayed` does not say which it was.
- */
-export function successorsOf(relayed: number): readonly number[] {
-  return [movedEpoch(relayed), relayed + 1]
-}
-
-export function birthOf(epoch: number): number {
-  return epoch % birthValues
+export function creationIdOf(epoch: number): number {
+  return epoch % creationIds
 }
 
 /** Does the session of `epoch` contain all that the one of `earlier` had? */
 export function isLater(epoch: number, earlier: number): boolean {
-  return birthOf(epoch) === birthOf(earlier) && epoch > earlier
+  return creationIdOf(epoch) === creationIdOf(earlier) && epoch > earlier
 }
 
 /** Did the session of `epoch` begin with a clean start that can have ended the one of `earlier`? */
 export function hasEnded(epoch: number, earlier: number): boolean {
-  const birth = birthOf(epoch)
-  if (birth < cleanBit) return false
+  const creationId = creationIdOf(epoch)
+  if (creationId < cleanBit) return false
   const count = takeovers(epoch)
-  const floor = Math.floor((birth - cleanBit) / slots)
-  // The birth has the takeovers of that time modulo 4,096: the session has moved less often than that since.
+  const floor = Math.floor((creationId - cleanBit) / slots)
+  // The creation id has the takeovers of that time modulo 4,096: the session has moved less often than that since.
   const began = count - ((((count - floor) % takeoverValues) + takeoverValues) % takeoverValues)
   return takeovers(earlier) < began
 }
 
 function takeovers(epoch: number): number {
-  return Math.floor(epoch / birthValues)
+  return Math.floor(epoch / creationIds)
 }
 
 function even(value: number): number {

@@ -2,7 +2,7 @@ import { assert } from '../../message/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'
-import { mergedEpoch, resumedEpoch } from './epochs.ts'
+import { resumedEpoch } from './epochs.ts'
 import { NoteTable, SessionNotes } from './session-notes.ts'
 import { writeSessionSnapshot } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
@@ -39,8 +39,8 @@ export interface ExportResult {
   readonly completedTo: number
   /** Later messages of these nodes may arrive here only. */
   readonly missingNodes: readonly NodeId[]
-  /** For their relay, if the session was merged into another one. */
-  readonly epoch?: number
+  /** The epoch of the session that it was merged into. Undefined: it has moved. */
+  readonly mergedInto?: number | undefined
 }
 
 /** Two nodes can import at their full rate. `ExportWindow` limits the memory. */
@@ -278,7 +278,7 @@ export class SessionExporter {
   onCommitted(exported: ExportedSession): void {
     const { session, to, isOffer } = exported
     const winner = isOffer ? this.#context.claimsOf(session.clientId).find(({ node }) => node === to) : undefined
-    this.#handOver(session, { ...resultOf(exported), ...(winner && { epoch: mergedEpoch(winner.epoch) }) }, to)
+    this.#handOver(session, { ...resultOf(exported), mergedInto: winner?.epoch }, to)
   }
 
   /** Deletes the session, and sends `released` when that is durable. */

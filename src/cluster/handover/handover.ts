@@ -8,7 +8,7 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { ImportBuffer } from './imported-session.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
-import { birthOf, isLater, movedEpoch, successorsOf } from './epochs.ts'
+import { creationIdOf, isLater, movedEpoch } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
 import { readSessionSnapshot } from './snapshot-frame.ts'
 import {
@@ -32,6 +32,9 @@ import { LateMessageRelay } from './late-messages.ts'
 import { WaitingClients } from './waiting-clients.ts'
 import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
+import { targetOfRelayValue } from './relay-codec.ts'
+import { precedesTarget, successorOf } from './relay-target.ts'
+import { oddReadingOf } from '../../older-formats/creation-ids.ts'
 
 // A session moves from its owner (the exporting node) to the node where its client connects (the importing node).
 //
@@ -61,7 +64,7 @@ import { FrameType } from '../transport/wire.ts'
 //
 // Either node can send `refused`: the exporting one also for another user, for a busy session, and when the client connects again.
 //
-// Merge (`SessionMerger`): two nodes have different sessions of a client, after a partition or two connections at once. The node with the
+// Merge (`SessionMerger`): two nodes have different sessions of a client, after a network split or two connections at once. The node with the
 // lower claim sends `offer` and `offeredState` instead of `snapshot`, and continues as in sending. The other node adds the subscriptions
 // and each `entry` to its own session, and answers `complete` with `committed`. Its `progress` says for how much its disk has room.
 // Late messages are relayed with `offer` alone.
@@ -127,9 +130,7 @@ export class Handover implements ClusterModule {
       isRelaying: (clientId) => this.relay.has(clientId),
       isBusy: (session) => this.#isBusy(session),
     })
-    this.relay = new LateMessageRelay(this.#context, this.#exporter, (session, from, seq, isFor) =>
-      this.#merger.copyEntry(session, from, seq, isFor),
-    )
+    this.relay = new LateMessageRelay(this.#context, this.#exporter)
   }
 
   /** Finished handovers, the number of current exports, and when one of them last made progress. */
@@ -220,18 +221,18 @@ export class Handover implements ClusterModule {
     return other?.persistent === true && !isLater(epoch, other.epoch)
   }
 
-  birthOf({ epoch }: Session): number {
-    return birthOf(epoch)
+  creationIdOf({ epoch }: Session): number {
+    return creationIdOf(epoch)
   }
 
   sessionsElsewhere(clientId: string): SessionsElsewhere {
     const { claims, missedMoves, nodes } = this.#parts
-    const births = this.#context.claimsOf(clientId).map(({ epoch }) => birthOf(epoch))
+    const creationIds = this.#context.claimsOf(clientId).map(({ epoch }) => creationIdOf(epoch))
     const areCurrent = (all: Iterable<NodeId>): boolean => [...all].every((node) => nodes.isCurrent(node))
-    if (this.#importer.has(clientId)) return { births, known: 'some' }
-    if (areCurrent(nodes.all())) return { births, known: 'all' }
-    const hasMoved = this.#context.relayedEpoch(clientId) > 0 || missedMoves.epochOf(claims.keyOf(clientId)) > 0
-    return { births, known: !hasMoved && nodes.hasAllTables() && areCurrent(nodes.reachable()) ? 'moves' : 'some' }
+    if (this.#importer.has(clientId)) return { creationIds, known: 'some' }
+    if (areCurrent(nodes.all())) return { creationIds, known: 'all' }
+    const hasMoved = this.#context.relayedEpoch(clientId) > 0 || missedMoves.targetOf(claims.keyOf(clientId)).epoch > 0
+    return { creationIds, known: !hasMoved && nodes.hasAllTables() && areCurrent(nodes.reachable()) ? 'moves' : 'some' }
   }
 
   /** Are the subscriptions of the session left out of this node's table? */
@@ -278,14 +279,15 @@ export class Handover implements ClusterModule {
   #decideWithoutClaim(waiting: WaitingClient): void {
     const { absentOwner, claims, endedSessions, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting
-    const epoch = missedMoves.epochOf(claims.keyOf(request.clientId))
+    const missed = missedMoves.targetOf(claims.keyOf(request.clientId))
+    const { epoch } = missed
     const mayBeElsewhere = epoch > 0 || this.#context.awaitsTables
     // The claims and relays that are left are of sessions that have ended. The new epoch says so, which keeps their late messages out.
     const relayed = request.clean || !mayBeElsewhere ? this.#context.relayedEpoch(request.clientId) : 0
     const ended = Math.max(relayed, ...this.#context.claimsOf(request.clientId).map((claim) => claim.epoch))
     const begin = (after: number) => decide({ epoch: after > 0 ? epochs.clean(after) : epochs.first() })
     if (request.clean && epoch > 0)
-      for (const successor of successorsOf(epoch))
+      for (const successor of [missed, oddReadingOf(missed)].map(successorOf))
         endedSessions.add(claims.keyOf(request.clientId), successor, request.claimant, this.#parts.clock.wall())
     if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
     if (absentOwner !== 'wait' || !mayBeElsewhere) return begin(ended)
@@ -299,7 +301,7 @@ export class Handover implements ClusterModule {
     const { claims, missedMoves } = this.#parts
     return (
       this.#exporter.awaitsReceiver(session) ||
-      isLater(missedMoves.epochOf(claims.keyOf(session.clientId)), session.epoch)
+      precedesTarget(session.epoch, missedMoves.targetOf(claims.keyOf(session.clientId)))
     )
   }
 
@@ -343,8 +345,9 @@ export class Handover implements ClusterModule {
 
   /** Another node has begun to relay late messages for a session, or ended it. */
   relayChanged(key: string, value: number): void {
-    const session = value > 0 ? this.#parts.claims.relayedSession(key) : undefined
-    if (session) this.#context.filterRelayed(session, value - 1)
+    const target = targetOfRelayValue(value)
+    const session = this.#parts.claims.relayedSession(key)
+    if (target && session) this.#context.filterRelayed(session, target)
   }
 
   /** See `LateMessageRelay.deliverCopy`. */

@@ -281,7 +281,7 @@ export class SessionImporter {
       (this.#context.awaitsBacklog && received.recordsDirect !== true) ||
       unreachable.length > 0 ||
       !parts.nodes.hasAllTables() ||
-      this.#context.isRelayed(parts.claims.keyOf(pending.clientId))
+      this.#context.relaysOf(parts.claims.keyOf(pending.clientId)).size > 0
     const here = [...pending.directSince].filter(([node]) => !withoutBarrier.includes(node))
     directSince.set(session, imported.directSince(here, unreachable))
     const wasRelayedHere = this.#effects.adopted(session, received)

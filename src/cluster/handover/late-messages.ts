@@ -9,15 +9,15 @@ import type { SessionContext } from '../../sessions/session-context.ts'
 import { type Durability, Entry, type Lsn, type RecoveredSession } from '../../store/port.ts'
 import type { ExportResult, SessionExporter } from './exporter.ts'
 import { confirmTimeoutMs, type HandoverContext } from './context.ts'
-import { hasInherited, isUndecided, mayStillGet } from './late-recipients.ts'
-import { hasEnded, isLater, mergedEpoch, movedEpoch } from './epochs.ts'
+import { hasInherited, isUndecided, needsLateMessage } from './late-recipients.ts'
+import { hasEnded } from './epochs.ts'
 import type { Drainable } from '../../cluster-port/cluster-port.ts'
 import { isForeign } from './owner-field.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { ReceivedSummary } from './snapshot-frame.ts'
-
-/** Copies entry `seq` of the queue of `from` to `session`, if `isFor` accepts the message. */
-type CopyEntry = (session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean) => void
+import { copyOf, mergeEntry } from './merged-entries.ts'
+import { decodeTarget, encodeTarget } from './relay-codec.ts'
+import { continuesTarget, isNewerTarget, type RelayTarget, successorOf } from './relay-target.ts'
 
 const { prefix } = internalQueues.moved
 
@@ -57,6 +57,15 @@ class RelayedSession extends Session {
     return this.clientId.slice(prefix.length)
   }
 
+  /** The store has it in place of the epoch. */
+  get target(): RelayTarget {
+    return decodeTarget(this.epoch)
+  }
+
+  set target(target: RelayTarget) {
+    this.epoch = encodeTarget(target)
+  }
+
   override deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
     return this.#isLate(message) && super.deliver(message, delivery, retain)
   }
@@ -68,9 +77,9 @@ class RelayedSession extends Session {
   }
 }
 
-/** Another session of the client, begun during a partition, lacks the subscriptions of the relay until the two are merged. */
+/** Another session of the client, begun during a network split, lacks the subscriptions of the relay until the two are merged. */
 function isSeparate({ epoch }: Session, relayed: RelayedSession): boolean {
-  return !isLater(epoch, relayed.epoch) && !hasEnded(epoch, relayed.epoch)
+  return !continuesTarget(epoch, relayed.target) && !hasEnded(epoch, relayed.target.epoch)
 }
 
 /** After this time following a restart, all nodes and their claims are known. */
@@ -90,13 +99,11 @@ const idleChecksPerTick = 1000
 export class LateMessageRelay implements Drainable {
   readonly #context: HandoverContext
   readonly #exporter: SessionExporter
-  readonly #copyEntry: CopyEntry
   readonly #sessions = new Map<string, RelayedSession>()
 
-  constructor(context: HandoverContext, exporter: SessionExporter, copyEntry: CopyEntry) {
+  constructor(context: HandoverContext, exporter: SessionExporter) {
     this.#context = context
     this.#exporter = exporter
-    this.#copyEntry = copyEntry
   }
 
   has(clientId: string): boolean {
@@ -165,8 +172,9 @@ export class LateMessageRelay implements Drainable {
   }
 
   /** A session has moved to another node, which has the part `result` of it. Relays the rest of its queue, and later messages. */
-  begin(moved: Session, { completedTo, missingNodes, epoch = moved.epoch }: ExportResult): void {
+  begin(moved: Session, { completedTo, missingNodes, mergedInto }: ExportResult): void {
     const { clientId } = moved
+    const target: RelayTarget = { epoch: mergedInto ?? moved.epoch, isMerged: mergedInto !== undefined }
     const known = this.#sessions.get(clientId)
     const absent = [...this.#context.unreachable(), ...this.#context.parts.evictedSenders.all()]
     const pendingNodes = [...new Set([...absent, ...missingNodes, ...(known?.pendingNodes ?? [])])]
@@ -174,10 +182,10 @@ export class LateMessageRelay implements Drainable {
     if (known && !kept) this.#end(known)
     if (pendingNodes.length === 0) return
     const floors = this.#context.duplicates.floorsOf(moved)
-    const relayed = kept ?? this.#create(moved, epoch, { pendingNodes, floors })
+    const relayed = kept ?? this.#create(moved, target, { pendingNodes, floors })
     // The relay serves two sessions now, and must not count as ended by the clean start of this one.
-    if (kept && hasEnded(epoch, kept.epoch))
-      this.#setEpoch(relayed, epoch === moved.epoch ? mergedEpoch(movedEpoch(epoch)) : epoch)
+    if (kept && hasEnded(target.epoch, kept.target.epoch))
+      this.#setTarget(kept, { epoch: successorOf(target), isMerged: true })
     for (const node of pendingNodes) {
       relayed.pendingNodes.add(node)
       relayed.passedNodes?.delete(node)
@@ -191,18 +199,24 @@ export class LateMessageRelay implements Drainable {
       if ((outbox.entryOf(seq) & Entry.shared) === 0) this.#copyEntry(relayed, moved, seq, isFor)
   }
 
+  /** Copies entry `seq` of the queue of `from` to `session`, if `isFor` accepts the message. */
+  #copyEntry(session: Session, from: Session, seq: number, isFor: (message: Message) => boolean): void {
+    const copy = copyOf(from, seq, this.#context)
+    if (copy && isFor(copy.message)) mergeEntry(session, copy, 0, this.#context)
+  }
+
   /** May the relay have messages that the moved session has not taken along, and that a session still needs? */
   #outlasts(relayed: RelayedSession, moved: Session): boolean {
     if (this.#isOfOtherUser(relayed, moved)) return false
     return (
       isSeparate(moved, relayed) ||
       this.#isUndecided(relayed, moved.epoch) ||
-      hasInherited(this.#context, moved, relayed.epoch)
+      hasInherited(this.#context, moved, relayed.target)
     )
   }
 
-  #isUndecided({ relayedClientId, epoch }: RelayedSession, other = 0): boolean {
-    return isUndecided(this.#context, relayedClientId, other, epoch)
+  #isUndecided({ relayedClientId, target }: RelayedSession, other = 0): boolean {
+    return isUndecided(this.#context, relayedClientId, other, target)
   }
 
   #isOfOtherUser(relayed: RelayedSession, { username, account }: Session): boolean {
@@ -211,17 +225,17 @@ export class LateMessageRelay implements Drainable {
     return isForeign(relayed, { user: username }) || parts.accounts.excludeEachOther(username, relayed.account, account)
   }
 
-  #setEpoch(relayed: RelayedSession, epoch: number): void {
+  #setTarget(relayed: RelayedSession, target: RelayTarget): void {
     const { claims, store } = this.#context.parts
-    relayed.epoch = epoch
+    relayed.target = target
     if (relayed.number !== 0) store.session(relayed)
-    claims.announceRelay(relayed.relayedClientId, epoch)
+    claims.announceRelay(relayed.relayedClientId, target)
   }
 
-  #create({ clientId, username, account }: Session, epoch: number, state: RelayState): RelayedSession {
+  #create({ clientId, username, account }: Session, target: RelayTarget, state: RelayState): RelayedSession {
     const { store } = this.#context.parts
     const relayed = new RelayedSession(clientId, this.#context.sessions, state)
-    relayed.epoch = epoch
+    relayed.target = target
     relayed.username = username
     relayed.account = account
     relayed.number = store.newSessionNumber()
@@ -248,7 +262,7 @@ export class LateMessageRelay implements Drainable {
     const clientId = relayed.relayedClientId
     this.#sessions.set(clientId, relayed)
     broker().stored.add(relayed)
-    claims.announceRelay(clientId, relayed.epoch)
+    claims.announceRelay(clientId, relayed.target)
     this.#context.keepHidden(relayed)
   }
 
@@ -270,12 +284,14 @@ export class LateMessageRelay implements Drainable {
     const exported = this.#exporter.bySession(relayed)
     if (exported) this.#exporter.preempt(exported)
     this.#context.duplicates.begin(session, undefined, received)
-    if (!isLater(session.epoch, relayed.epoch)) this.#context.duplicates.beginForMerge(session)
+    if (!continuesTarget(session.epoch, relayed.target)) this.#context.duplicates.beginForMerge(session)
     if (waits) return true
     if (!isSeparate(session, relayed)) this.#unsubscribe(relayed)
     else if (relayed.pending === 0 || this.#exporter.bySession(session)) return true
     const { outbox } = relayed
-    for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++) this.#copyEntry(session, relayed, seq)
+    const isNeeded = (message: Message) => needsLateMessage(this.#context, session, message, relayed.target)
+    for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++)
+      this.#copyEntry(session, relayed, seq, isNeeded)
     if (outbox) this.onCommitted(relayed, outbox.next)
     this.#context.duplicates.queryAgain(session)
     return true
@@ -308,11 +324,11 @@ export class LateMessageRelay implements Drainable {
     if (session instanceof RelayedSession) return true
     const { duplicates } = this.#context
     if (duplicates.isComplete(session)) return !this.#context.comesDirectly(session, message)
-    const epoch = duplicates.relayedEpochOf(session)
-    if (epoch === undefined) return false
+    const target = duplicates.relayTargetOf(session)
+    if (target === undefined) return false
     // Finishes reading the queue.
     duplicates.begin(session)
-    return !this.#context.isDirect(session, message, epoch) && mayStillGet(this.#context, session, message.topic, epoch)
+    return needsLateMessage(this.#context, session, message, target)
   }
 
   /** The session belongs to another user now: drops its late messages. False if `session` is not a relayed one. */
@@ -363,9 +379,9 @@ export class LateMessageRelay implements Drainable {
     else if (pendingNodes.size === 0 && relayed.pending === 0 && knowsAll) this.#end(relayed)
   }
 
-  #mayHaveMovedOn({ relayedClientId, epoch }: RelayedSession): boolean {
+  #mayHaveMovedOn({ relayedClientId, target }: RelayedSession): boolean {
     const { missedMoves, claims } = this.#context.parts
-    return missedMoves.epochOf(claims.keyOf(relayedClientId)) > epoch || this.#context.awaitsTables
+    return isNewerTarget(missedMoves.targetOf(claims.keyOf(relayedClientId)), target) || this.#context.awaitsTables
   }
 
   #queryNodes(relayed: RelayedSession, members: ReadonlySet<NodeId>): void {

@@ -1,22 +1,22 @@
-import type { Message } from '../../message/message.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
-import { beats, claimedEpoch, relayKeyOf } from './claims.ts'
+import { beats, claimedEpoch } from './claims.ts'
 import type { SessionExporter } from './exporter.ts'
 import { Resumptions } from './resumptions.ts'
 import { readEntry, type TransferredEntry } from './entry-frame.ts'
 import { epochAbove, hasEnded, isLater, mayBeResumed } from './epochs.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
-import { isUndecided, mayStillGet } from './late-recipients.ts'
+import { isUndecided, needsLateMessage } from './late-recipients.ts'
 import { longQueueBytes, mergeRoomBytes } from './disk-room.ts'
-import { copyOf, mergeEntry } from './merged-entries.ts'
+import { mergeEntry } from './merged-entries.ts'
 import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
+import { continuesTarget, type RelayTarget } from './relay-target.ts'
 
 /** More than the window of an export. */
 const maxRoomBytes = 2 ** 30
@@ -27,10 +27,8 @@ interface OfferedSession {
   readonly id: number
   /** The session here. */
   readonly session: Session
-  /** The messages are for the session itself: it was on the other node before, and they arrived there late. */
-  readonly isRelayed: boolean
-  /** The epoch that the session had on the other node; 0 if it is not known, or another session. */
-  readonly epoch: number
+  /** Set if these are late messages: the session was on the other node before, and they arrived there after it had left. */
+  readonly relayTarget: RelayTarget | undefined
   readonly progress: TransferProgress
   /** Set when the live nodes know the merged subscriptions: the other nodes. */
   uninformed?: readonly NodeId[]
@@ -82,8 +80,8 @@ export class SessionMerger {
     const { claims, nodes } = this.#context.parts
     claims.claim(session)
     const key = claims.keyOf(session.clientId)
-    for (const [, value] of nodes.valuesOf(relayKeyOf(key)))
-      if (value > 0 && !isLater(session.epoch, value - 1)) this.#context.duplicates.beginForMerge(session)
+    for (const target of this.#context.relaysOf(key).values())
+      if (!continuesTarget(session.epoch, target)) this.#context.duplicates.beginForMerge(session)
     for (const [node, value] of [...nodes.valuesOf(key)]) if (value > 0) this.onClaim(node, key, value)
     // The end may have been announced during the import.
     this.onEnded(this.#context.parts.peers.self, key)
@@ -160,7 +158,7 @@ export class SessionMerger {
     return [...session.subscriptions.keys()].some((filter) => filter.startsWith('$share/'))
   }
 
-  /** The same birth is not enough: nodes that do not know each other can give it to different sessions. */
+  /** The same creation id is not enough: nodes that do not know each other can give it to different sessions. */
   #isOlderCopy(session: Session, epoch: number): boolean {
     if (!isLater(epoch, session.epoch)) return false
     if (this.#exporter.wasExported(session)) return true
@@ -190,9 +188,10 @@ export class SessionMerger {
     const session = this.#context.sessions.get(clientId)
     if (session === undefined || !this.#isOpen({ session }))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
-    // Undefined: the change of that node's table has not arrived yet.
-    const epoch = isRelayed ? this.#relayedEpoch(from, clientId) : 0
-    if (epoch === undefined || isUndecided(this.#context, clientId, session.epoch, epoch))
+    const key = this.#context.parts.claims.keyOf(clientId)
+    const relayTarget = isRelayed ? this.#context.relaysOf(key).get(from) : undefined
+    // Without a target, the change of that node's table has not arrived yet.
+    if (isRelayed && (relayTarget === undefined || isUndecided(this.#context, clientId, session.epoch, relayTarget)))
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
     if (isForeign(session, owner) && !isRelayed && this.#mayBeFromBackup(session, from)) {
       this.#exporter.end(session, from)
@@ -205,7 +204,7 @@ export class SessionMerger {
       const isOver = isRelayed && accounts.hasEnded(session.username, owner?.account)
       return this.#context.refuse(from, id, isOver ? HandoverRefusal.foreign : HandoverRefusal.notNow)
     }
-    if (isRelayed) this.#context.filterRelayed(session, epoch)
+    if (relayTarget) this.#context.filterRelayed(session, relayTarget)
     else this.#context.duplicates.beginForMerge(session)
     if (this.#context.duplicates.isReading(session)) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     const progress = new TransferProgress(this.#context.parts, () => this.#sendProgress(offer))
@@ -213,8 +212,7 @@ export class SessionMerger {
       from,
       id,
       session,
-      isRelayed,
-      epoch,
+      relayTarget,
       progress,
       isPaused: false,
       wasPaused: false,
@@ -228,14 +226,6 @@ export class SessionMerger {
     const isUnused =
       !session.online && session.sinceSeconds * 1000 <= this.#firstTickMs && !this.#reclaimed.has(session)
     return isUnused && (gossip.replica(other)?.incarnation ?? 0) < incarnation
-  }
-
-  /** The epoch that the session had on a node that relays messages for it; 0 if not known, undefined if the node does not relay. */
-  #relayedEpoch(from: NodeId, clientId: string): number | undefined {
-    const { claims, nodes } = this.#context.parts
-    for (const [node, value] of nodes.valuesOf(relayKeyOf(claims.keyOf(clientId))))
-      if (node === from) return value > 0 ? value - 1 : undefined
-    return undefined
   }
 
   onState(offer: OfferedSession, state: OfferedState): void {
@@ -269,11 +259,12 @@ export class SessionMerger {
 
   onEntry(offer: OfferedSession, reader: RecordReader): void {
     const { peers, topics } = this.#context.parts
-    const { session, isRelayed, epoch } = offer
+    const { session, relayTarget } = offer
     const entry = readEntry(reader, peers.self, topics, this.#context.now)
     if (!this.#isOpen(offer)) return this.#refuse(offer)
-    if (!isRelayed) this.#mergeOffered(offer, entry)
-    else if (this.#isMissing(session, entry.message, epoch)) mergeEntry(session, entry, 0, this.#context)
+    if (relayTarget === undefined) this.#mergeOffered(offer, entry)
+    else if (needsLateMessage(this.#context, session, entry.message, relayTarget))
+      mergeEntry(session, entry, 0, this.#context)
     offer.progress.received(entry.message)
   }
 
@@ -285,21 +276,9 @@ export class SessionMerger {
     parts.store.atomically(() => duplicates.acceptEntry(session, from, epoch, entry.seq) && merge())
   }
 
-  /** Copies entry `seq` of the queue of another session on this node. @param isFor default: late messages that the session needs */
-  copyEntry(session: Session, from: Session, seq: number, isFor?: (message: Message) => boolean): void {
-    const copy = copyOf(from, seq, this.#context)
-    if (copy && (isFor?.(copy.message) ?? this.#isMissing(session, copy.message, from.epoch)))
-      mergeEntry(session, copy, 0, this.#context)
-  }
-
-  /** Does the session need a late message for the one that had `epoch`? */
-  #isMissing(session: Session, message: Message, epoch: number): boolean {
-    return !this.#context.isDirect(session, message, epoch) && mayStillGet(this.#context, session, message.topic, epoch)
-  }
-
   /** Late messages do not wait: the limits of the queue apply to them. */
-  #roomBytes({ session, isRelayed }: OfferedSession): number {
-    const bytes = isRelayed ? Infinity : mergeRoomBytes(session, this.#context) / Math.max(1, this.#offers.size)
+  #roomBytes({ session, relayTarget }: OfferedSession): number {
+    const bytes = relayTarget ? Infinity : mergeRoomBytes(session, this.#context) / Math.max(1, this.#offers.size)
     return Math.ceil(Math.min(bytes, maxRoomBytes))
   }
 
@@ -385,7 +364,7 @@ export class SessionMerger {
   /** Does another node claim a session of the client, or relay messages for it? */
   #isElsewhere(key: string): boolean {
     for (const [, value] of this.#context.parts.nodes.valuesOf(key)) if (value > 0) return true
-    return this.#context.isRelayed(key)
+    return this.#context.relaysOf(key).size > 0
   }
 
   /** Offers a superseded session again, unless the higher claim was withdrawn. */

@@ -3,6 +3,8 @@ import { claimKey, KeyKind, keyName } from '../gossip/keys.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { claimedEpoch } from './claims.ts'
+import { targetOfRelayValue } from './relay-codec.ts'
+import { isAfterTarget, newestTarget, type RelayTarget, unknownTarget } from './relay-target.ts'
 
 export interface MissedMovesParts {
   readonly own: { get(key: string): number }
@@ -13,8 +15,8 @@ export interface MissedMovesParts {
 }
 
 interface OldOwner {
-  /** The epochs that the sessions had there, by claim key. */
-  readonly epochs: Map<string, number>
+  /** The sessions that have left it, by claim key. */
+  readonly targets: Map<string, RelayTarget>
   /** Changes of its table. */
   readonly held: Map<string, number>
 }
@@ -37,18 +39,16 @@ export class MissedMoves {
     return this.#owners.has(node)
   }
 
-  /** The highest epoch with which the session of this claim key has moved to an unknown node; 0: it has not. */
-  epochOf(key: string): number {
-    let highest = 0
-    for (const { epochs } of this.#owners.values()) highest = Math.max(highest, epochs.get(key) ?? 0)
-    return highest
+  /** The newest session of this claim key that has moved to an unknown node; `unknownTarget`: none has. */
+  targetOf(key: string): RelayTarget {
+    return newestTarget([...this.#owners.values()].flatMap(({ targets }) => targets.get(key) ?? []))
   }
 
   /** Takes each change of another node's table. True: it must not be applied now. */
   holds(node: NodeId, key: string, value: number): boolean {
-    if (key.startsWith(KeyKind.relay)) this.#relayChanged(node, claimKey(keyName(key)), value - 1)
+    if (key.startsWith(KeyKind.relay)) this.#relayChanged(node, claimKey(keyName(key)), targetOfRelayValue(value))
     const isClaim = key.startsWith(KeyKind.claim)
-    if (isClaim) for (const { epochs } of this.#owners.values()) this.#resolve(epochs, key)
+    if (isClaim) for (const { targets } of this.#owners.values()) this.#resolve(targets, key)
     const held = this.#owners.get(node)?.held
     if (held === undefined || !(isClaim || key.startsWith(KeyKind.filter))) return false
     const isRemoved = persistentPart(key, value) === 0 && this.#parts.persistedTables.get(node, key) !== 0
@@ -65,29 +65,29 @@ export class MissedMoves {
 
   tick(): void {
     const { nodes, persistedTables, apply } = this.#parts
-    for (const [node, { epochs, held }] of this.#owners) {
+    for (const [node, { targets, held }] of this.#owners) {
       // If no current table has the sessions, they have ended.
-      if (epochs.size > 0 && [...nodes.all()].some((other) => other !== node && !nodes.isCurrent(other))) continue
+      if (targets.size > 0 && [...nodes.all()].some((other) => other !== node && !nodes.isCurrent(other))) continue
       this.#owners.delete(node)
       for (const [key, value] of held) apply(node, key, value, persistedTables.get(node, key))
     }
   }
 
-  #relayChanged(node: NodeId, key: string, epoch: number): void {
+  #relayChanged(node: NodeId, key: string, target = unknownTarget): void {
     const known = this.#owners.get(node)
-    if (epoch <= 0 || this.#isClaimed(key, epoch)) return void known?.epochs.delete(key)
-    if (known) known.epochs.set(key, epoch)
-    else this.#owners.set(node, { epochs: new Map([[key, epoch]]), held: new Map() })
+    if (target.epoch === 0 || this.#isClaimed(key, target)) return void known?.targets.delete(key)
+    if (known) known.targets.set(key, target)
+    else this.#owners.set(node, { targets: new Map([[key, target]]), held: new Map() })
   }
 
-  #resolve(epochs: Map<string, number>, key: string): void {
-    const epoch = epochs.get(key)
-    if (epoch !== undefined && this.#isClaimed(key, epoch)) epochs.delete(key)
+  #resolve(targets: Map<string, RelayTarget>, key: string): void {
+    const target = targets.get(key)
+    if (target !== undefined && this.#isClaimed(key, target)) targets.delete(key)
   }
 
-  #isClaimed(key: string, epoch: number): boolean {
+  #isClaimed(key: string, target: RelayTarget): boolean {
     const { own, nodes } = this.#parts
     const values = [own.get(key), ...Array.from(nodes.valuesOf(key), ([, value]) => value)]
-    return values.some((value) => claimedEpoch(value) > epoch)
+    return values.some((value) => isAfterTarget(claimedEpoch(value), target))
   }
 }

@@ -3,19 +3,20 @@ import { decodeRuns, type SerialPage, SerialSet } from './serial-set.ts'
 import type { SessionNotes } from './session-notes.ts'
 import type { ReceivedSummary, LastReceived, ReceivedRuns, SerialRange } from './snapshot-frame.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { decodeTarget, encodeTarget } from './relay-codec.ts'
+import type { RelayTarget } from './relay-target.ts'
+import { convertInheritedEpoch } from '../../older-formats/inherited-epochs.ts'
 
 export const nothingReceived: ReceivedSummary = { ranges: [], runs: [] }
 
 /**
  * Runs of serials that are remembered for one session besides those of its queue, in about 20 MB; then the oldest are forgotten.
- * Only a client that goes on reading during a long partition reaches it.
+ * Only a client that goes on reading during a long network split reaches it.
  */
 const defaultSpareRuns = 4_000_000
 /** The changed pages are stored when there are so many of them, or so many notes of single serials. */
 const maxChangedPages = 16
 const maxSingleNotes = 128
-/** Precedes an epoch in place of a node, so that earlier releases also store it and pass it on. */
-const inheritedMark = '\0inherited/'
 
 /** The messages that one session has received, by node and serial. Also stored as notes, which survive a crash. */
 export class ReceivedMessages {
@@ -23,8 +24,10 @@ export class ReceivedMessages {
   readonly floors: Map<NodeId, number>
   /** Another session of the client may be merged with this one and have received the same messages, so direct ones count too. */
   recordsDirect = false
-  /** The epoch of the last relay that another node has announced for the session. That node may lose it. */
-  relayedEpoch: number | undefined = undefined
+  /** The target of the last relay that another node has announced for the session. That node may lose the relay. */
+  relayTarget: RelayTarget | undefined = undefined
+  /** The epochs of other sessions of the client whose late messages this one gets. */
+  readonly inherited: Set<number>
   readonly #ranges: SerialRange[]
   readonly #sets = new Map<NodeId, SerialSet>()
   readonly #spareRuns: number
@@ -40,10 +43,11 @@ export class ReceivedMessages {
 
   constructor(
     floors: Iterable<LastReceived>,
-    { ranges, runs }: ReceivedSummary = nothingReceived,
+    { ranges, runs, inherited }: ReceivedSummary = nothingReceived,
     spareRuns = defaultSpareRuns,
   ) {
     this.floors = new Map(floors)
+    this.inherited = new Set(inherited)
     this.#ranges = joinRanges(ranges)
     this.#maxRuns = this.#spareRuns = spareRuns
     for (const [node, text] of runs) this.#addRuns(node, text)
@@ -56,9 +60,11 @@ export class ReceivedMessages {
   } {
     const received = new ReceivedMessages([])
     const directSince = new Map<NodeId, number>()
-    for (const [index, note] of notes) {
+    for (const [index, stored] of notes) {
+      const note = convertInheritedEpoch(stored)
       if (note.kind === 'records-direct') received.recordsDirect = true
-      else if (note.kind === 'relayed') received.relayedEpoch = note.epoch
+      else if (note.kind === 'relayed') received.relayTarget = decodeTarget(note.epoch)
+      else if (note.kind === 'inherited') received.inherited.add(note.epoch)
       else if (note.kind === 'subscriptions-merged') {
         received.#clearRanges()
         directSince.clear()
@@ -78,6 +84,7 @@ export class ReceivedMessages {
   keep(notes: SessionNotes<ReceivedNote>): void {
     this.#notes = notes
     notes.add({ kind: 'ranges', floors: [...this.floors], ranges: [...this.#ranges] })
+    for (const epoch of this.inherited) notes.add({ kind: 'inherited', epoch })
     for (const [node, { pages }] of this.#sets) for (const page of pages) this.#changedPages.set(page, node)
     this.#storePages(notes)
   }
@@ -119,15 +126,9 @@ export class ReceivedMessages {
     return true
   }
 
-  /** The epochs of other sessions of the client whose late messages this one gets. */
-  inherited(): number[] {
-    return [...this.#sets.keys()].flatMap((key) =>
-      key.startsWith(inheritedMark) ? Number(key.slice(inheritedMark.length)) : [],
-    )
-  }
-
   inherit(epoch: number): void {
-    this.add(inheritedMark + epoch, 1, true)
+    if (!this.inherited.has(epoch)) this.#notes?.add({ kind: 'inherited', epoch })
+    this.inherited.add(epoch)
   }
 
   recordDirect(): void {
@@ -135,9 +136,10 @@ export class ReceivedMessages {
     this.#notes?.add({ kind: 'records-direct' })
   }
 
-  noteRelay(epoch: number): void {
-    if (epoch !== this.relayedEpoch) this.#notes?.add({ kind: 'relayed', epoch })
-    this.relayedEpoch = epoch
+  recordRelay(target: RelayTarget): void {
+    const isKnown = target.epoch === this.relayTarget?.epoch && target.isMerged === this.relayTarget.isMerged
+    if (!isKnown) this.#notes?.add({ kind: 'relayed', epoch: encodeTarget(target) })
+    this.relayTarget = target
   }
 
   /** The ranges do not hold for subscriptions that the session did not have. */

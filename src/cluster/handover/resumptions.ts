@@ -7,7 +7,7 @@ import type { Resumption } from './ended-sessions.ts'
 const kind = 'resumed'
 
 /**
- * When clients have last resumed their sessions, for a comparison with clean starts that are not known here yet. A partition is noticed
+ * When clients have last resumed their sessions, for a comparison with clean starts that are not known here yet. A network split is noticed
  * late, so each resumption is stored until all nodes have answered after it. Their later clean starts win, whatever the clocks say.
  */
 export class Resumptions {

@@ -7,6 +7,7 @@ import { readGrant, readWill, writeSubscription, writeWill } from '../../store/r
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { longQueueBytes } from './disk-room.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { encodeRuns } from './serial-set.ts'
 
 /** The serial of the last message of a node that was received. Each node numbers the messages that are published there. */
 export type LastReceived = readonly [node: NodeId, serial: number]
@@ -22,6 +23,8 @@ export interface ReceivedSummary {
   readonly ranges: readonly SerialRange[]
   /** Messages outside the ranges. */
   readonly runs: readonly ReceivedRuns[]
+  /** See `ReceivedMessages.inherited`. */
+  readonly inherited?: readonly number[]
   /** See `ReceivedMessages.recordsDirect`. The next node may not know of the other session or its relay. */
   readonly recordsDirect?: boolean
 }
@@ -97,10 +100,7 @@ export function writeSessionSnapshot(
   writer.text(session.account ?? '')
   writeFeeds(writer, session.retainedProgress ?? noFeeds)
   writer.varint(outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0)
-  writer.list(received.runs, ([node, text]) => {
-    writer.text(node)
-    writer.text(text)
-  })
+  writeRuns(writer, received)
   writer.u8(received.recordsDirect === true ? 1 : 0)
 }
 
@@ -150,6 +150,30 @@ function readLastReceived(reader: RecordReader): LastReceived[] {
   return reader.list(() => [reader.text(), reader.varint()] as const)
 }
 
+/** The list of runs also has an item for each inherited epoch: this prefix and the epoch in place of a node, and the serial 1. */
+const inheritedPrefix = '\0inherited/'
+
+/** Undefined: it is the name of a node. */
+export function inheritedEpochOf(node: string): number | undefined {
+  return node.startsWith(inheritedPrefix) ? Number(node.slice(inheritedPrefix.length)) : undefined
+}
+
+function writeRuns(writer: RecordWriter, { runs, inherited = [] }: ReceivedSummary): void {
+  const epochs = inherited.map((epoch): ReceivedRuns => [inheritedPrefix + epoch, encodeRuns([1, 1])])
+  writer.list([...runs, ...epochs], ([node, text]) => {
+    writer.text(node)
+    writer.text(text)
+  })
+}
+
+function readRuns(reader: RecordReader): Pick<ReceivedSummary, 'runs' | 'inherited'> {
+  const all = reader.list(() => [reader.text(), reader.text()] as const)
+  return {
+    runs: all.filter(([node]) => inheritedEpochOf(node) === undefined),
+    inherited: all.flatMap(([node]) => inheritedEpochOf(node) ?? []),
+  }
+}
+
 function writeRanges(writer: RecordWriter, all: readonly SerialRange[]): void {
   writer.list(all, ([node, after, upTo]) => {
     writer.text(node)
@@ -187,7 +211,7 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     account: reader.text() || undefined,
     feeds: readFeeds(reader),
     queueBytes: reader.varint(),
-    runs: reader.list(() => [reader.text(), reader.text()] as const),
+    ...readRuns(reader),
     recordsDirect: reader.u8() === 1,
   }
 }

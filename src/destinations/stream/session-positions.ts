@@ -35,7 +35,7 @@ export class SessionPositions {
     parts.sessions.listeners.onEnd = (session) => this.#ended(session)
     parts.sessions.listeners.onMerge = (session) => {
       if (streamsOf(session).length > 0)
-        starts.setMerged(session.clientId, parts.cluster.handover.birthOf(session), true)
+        starts.setMerged(session.clientId, parts.cluster.handover.creationIdOf(session), true)
     }
   }
 
@@ -45,7 +45,7 @@ export class SessionPositions {
     const { handover } = this.#parts.cluster
     const session = this.#parts.sessions.get(client)
     if (!session || !address.startsWith('$stream/') || group !== undefined || keepSeconds === undefined) return request
-    const birth = handover.birthOf(session)
+    const birth = handover.creationIdOf(session)
     return { ...request, birth, inherits: handover.awaitsMerge(session) || this.#starts.isMerged(client, birth) }
   }
 
@@ -100,8 +100,8 @@ export class SessionPositions {
       return false
     const { client } = reader
     const own = sessions.get(client)
-    const { births, known } = cluster.handover.sessionsElsewhere(client)
-    const hasSession = (own ? [cluster.handover.birthOf(own), ...births] : births).some(
+    const { creationIds, known } = cluster.handover.sessionsElsewhere(client)
+    const hasSession = (own ? [cluster.handover.creationIdOf(own), ...creationIds] : creationIds).some(
       (birth) => (reader.birth ?? birth) === birth || this.#starts.isMerged(client, birth),
     )
     if (hasSession) this.#seen.add(reader)
@@ -111,7 +111,7 @@ export class SessionPositions {
   #ended(session: Session): void {
     const { cluster } = this.#parts
     const { hosted, partitions } = this.#destinations
-    const birth = cluster.handover.birthOf(session)
+    const birth = cluster.handover.creationIdOf(session)
     this.#starts.setMerged(session.clientId, birth, false)
     for (const base of streamsOf(session)) {
       this.#starts.setSession(`${base}/client/${session.clientId}`, birth, undefined)

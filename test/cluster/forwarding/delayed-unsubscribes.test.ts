@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { SessionClaims } from '../../../src/cluster/handover/claims.ts'
 import { TestCluster } from '../support/test-cluster.ts'
+import { unknownTarget } from '../../../src/cluster/handover/relay-target.ts'
 
 // A session moves from a to b while c has no contact with b. Node c still sends messages for it to a, which forwards them to b.
 
@@ -93,7 +94,7 @@ test('a relay that an older format has stored without its epoch delivers all mes
     this: SessionClaims,
     clientId,
   ) {
-    announceRelay.call(this, clientId, 0)
+    announceRelay.call(this, clientId, unknownTarget)
   })
   const { cluster, client, publisher } = moved()
   cluster.publish(publisher, 't', ['1'], 2)

@@ -1,7 +1,9 @@
 import { describe, expect, test, vi } from 'vitest'
-import { Epochs, hasEnded, isLater, mergedEpoch, movedEpoch } from '../../../src/cluster/handover/epochs.ts'
+import { Epochs, hasEnded, isLater, movedEpoch } from '../../../src/cluster/handover/epochs.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import { TestCluster } from '../support/test-cluster.ts'
+import { decodeTarget, encodeTarget } from '../../../src/cluster/handover/relay-codec.ts'
+import { continuesTarget, isAfterTarget, precedesTarget } from '../../../src/cluster/handover/relay-target.ts'
 
 const epochs = new Epochs('a', new SimulationRandom(1), () => ['b', 'c'])
 const moved = (epoch: number, times: number) => Array.from({ length: times }).reduce<number>(movedEpoch, epoch)
@@ -56,9 +58,10 @@ describe('sessions that start on two nodes', () => {
     }
   })
 
-  test('never have the epoch that stands for a merged session', () => {
-    const all = new Set(Array.from({ length: 20_000 }, () => [epochs.fresh(earlier), epochs.clean(earlier)]).flat())
-    expect([...all].filter((epoch) => all.has(mergedEpoch(epoch)))).toEqual([])
+  test.each([true, false])('have epochs with which a relay keeps its target, merged: %s', (isMerged) => {
+    const all = Array.from({ length: 2000 }, () => [epochs.fresh(earlier), epochs.clean(earlier)]).flat()
+    const targets = all.map((epoch) => ({ epoch, isMerged }))
+    expect(targets.map(encodeTarget).map(decodeTarget)).toEqual(targets)
   })
 
   test('get epochs in a cluster with more nodes than slots, too', () => {
@@ -87,5 +90,18 @@ describe('sessions that start on two nodes', () => {
     cluster.run(20_000)
     expect(client.texts).toEqual(['1', '2', '3'])
     cluster.audit()
+  })
+})
+
+describe.each([
+  ['an even creation id', epochs.first()],
+  ['an odd creation id of an older format', epochs.first() + 1],
+])('the target of a relay for a session with %s', (_, first) => {
+  const epoch = movedEpoch(first)
+  test.each([false, true])('is a version of that session unless it was merged into it: %s', (isMerged) => {
+    const target = decodeTarget(encodeTarget({ epoch, isMerged }))
+    expect(continuesTarget(movedEpoch(epoch), target)).toBe(!isMerged)
+    expect(precedesTarget(first, target)).toBe(!isMerged)
+    expect(isAfterTarget(epoch, target)).toBe(isMerged)
   })
 })

@@ -1,4 +1,4 @@
-import { birthOf } from '../../../src/cluster/handover/epochs.ts'
+import { creationIdOf } from '../../../src/cluster/handover/epochs.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import type { ClusterSimulation } from './simulation.ts'
 
@@ -52,7 +52,7 @@ export class SessionLog {
 
   /** The nodes that have this session, running or not. */
   nodesOf(clientId: string, epoch: number): NodeId[] {
-    return [...(this.#of(clientId).find(({ birth }) => birth === birthOf(epoch))?.nodes ?? [])]
+    return [...(this.#of(clientId).find(({ birth }) => birth === creationIdOf(epoch))?.nodes ?? [])]
   }
 
   /** The number of sessions that the client had at some time between these events. */
@@ -81,7 +81,7 @@ export class SessionLog {
   #update(node: NodeId, clientId: string): void {
     const { time, clients } = this.#simulation
     const epoch = this.#simulation.machine(node).broker.sessions.get(clientId)?.epoch ?? 0
-    const birth = epoch === 0 ? -1 : birthOf(epoch)
+    const birth = epoch === 0 ? -1 : creationIdOf(epoch)
     const all = this.#of(clientId)
     for (const one of all)
       if (one.birth !== birth && one.nodes.delete(node) && one.nodes.size === 0) one.toSeq = time.seq
