@@ -23,7 +23,7 @@ async function twoNodes(isOlder: boolean) {
   const brokers = { a: await startBroker(), b: await startBroker() }
   const answers = new Map<string, (request: object) => Promise<object>>()
   const callsOf = (self: 'a' | 'b'): ApiCall => {
-    const routes = deadLetterRoutes(brokers[self].node.broker, self)
+    const routes = deadLetterRoutes(brokers[self].node.broker.parts, self)
     const parse = (method: string, target: string, body: Bytes) => {
       const { pathname, searchParams } = new URL(target, 'http://node')
       const id = /\/(\d+)$/.exec(pathname)?.[1]

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { QueueAdmin } from '../../src/admin/sessions/queue.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import type { QueueItem, QueueSearch } from '../../src/api/queue.ts'
 import { startBroker, temporaryFolder, type TestBroker } from '../support/broker.ts'
@@ -9,7 +10,13 @@ const skipInvalid = { dryRun: false, skipInvalid: false }
 
 async function openQueue(data: string): Promise<{ broker: TestBroker; queue: QueueAdmin }> {
   const broker = await startBroker({ data })
-  return { broker, queue: new QueueAdmin(broker.node.broker, new SessionAdmin(broker.node.broker, 'alone')) }
+  return {
+    broker,
+    queue: new QueueAdmin(
+      adminServices(broker.node.broker),
+      new SessionAdmin(adminServices(broker.node.broker), 'alone'),
+    ),
+  }
 }
 
 async function all(queue: QueueAdmin, search: Partial<QueueSearch>, payload: boolean): Promise<QueueItem[][]> {

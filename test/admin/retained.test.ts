@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { RetainedAdmin } from '../../src/admin/messages/retained.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import type { RetainedItem, RetainedSearch } from '../../src/api/retained.ts'
 import { startBroker } from '../support/broker.ts'
 
@@ -7,7 +8,7 @@ const content = { payload: 'x', encoding: 'utf8', qos: 0 } as const
 
 async function started(topics: readonly string[]) {
   const { node, ...broker } = await startBroker()
-  const retained = new RetainedAdmin(node.broker)
+  const retained = new RetainedAdmin(adminServices(node.broker))
   for (const topic of topics) await retained.set(topic, undefined, content)
   const pages = async (search: RetainedSearch, limit: number, payload = false): Promise<RetainedItem[][]> => {
     const all: RetainedItem[][] = []

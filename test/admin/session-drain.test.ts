@@ -11,7 +11,7 @@ test('sends the clients that connected first to the other nodes in turn', async 
   const clients: RawClient[] = []
   for (const clientId of ['c', 'a', 'b', 'd']) clients.push(await RawClient.connect(broker, 5, { clientId }))
   const control = { otherServers: () => ['one:1883', 'two:1883'] }
-  expect(await drainClients(broker.node.broker, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(3)
+  expect(await drainClients(broker.node.broker.parts, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(3)
   const references = []
   for (const client of clients.slice(0, 3)) {
     const { reasonCode, properties } = await client.expect('disconnect')
@@ -23,15 +23,15 @@ test('sends the clients that connected first to the other nodes in turn', async 
     [0x9c, 'one:1883'],
   ])
   await clients[3]!.expectQuiet()
-  expect(await drainClients(broker.node.broker, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(1)
-  expect(await drainClients(broker.node.broker, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(0)
+  expect(await drainClients(broker.node.broker.parts, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(1)
+  expect(await drainClients(broker.node.broker.parts, control, { count: 3, clientsPerSecond: 1_000_000 })).toBe(0)
 })
 
 test('needs another node', async () => {
   const broker = await startBroker()
   const client = await RawClient.connect(broker, 5, { clientId: 'a' })
   const control = { otherServers: () => [] }
-  await expect(drainClients(broker.node.broker, control, { count: 1, clientsPerSecond: 100 })).rejects.toThrow(
+  await expect(drainClients(broker.node.broker.parts, control, { count: 1, clientsPerSecond: 100 })).rejects.toThrow(
     AdminProblem,
   )
   await client.expectQuiet()

@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import type { SessionBlock } from '../../src/admin/sessions/session-block.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { positionOf, SessionIndex } from '../../src/admin/sessions/session-index.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import { SubscriptionAdmin } from '../../src/admin/sessions/subscriptions.ts'
@@ -65,7 +66,7 @@ function setUp(seed: number) {
 
 test.each([1, 2, 3, 4])('seed %i: pages of sessions equal those of a sorted list', async (seed) => {
   const { server, random, pick, change, index } = setUp(seed)
-  const admin = new SessionAdmin(server.broker, 'a', index)
+  const admin = new SessionAdmin(adminServices(server.broker), 'a', index)
   for (let round = 0; round < 200; round++) {
     for (let count = round === 0 ? 30 : random.below(5); count > 0; count--) change()
     const [[filter, matches], sort, sign] = [pick(filters), pick(sessionOrders), pick([1, -1])]
@@ -92,7 +93,7 @@ test.each([
   [{ group: 'g' }, ['$share/g/t/1']],
 ])('the pages of subscriptions with %o have each one once', async (search, matching) => {
   const { server, change, index } = setUp(2)
-  const admin = new SubscriptionAdmin(server.broker, 'a', index)
+  const admin = new SubscriptionAdmin(adminServices(server.broker), 'a', index)
   for (let round = 0; round < 10; round++) {
     for (let count = 0; count < 20; count++) change()
     const expected = [...server.broker.sessions.values()].flatMap(({ clientId, subscriptions }) =>

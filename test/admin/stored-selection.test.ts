@@ -18,11 +18,11 @@ function clusterWith(...names: string[]) {
     process.enter(() => deadLetters.add('expired', '$queue/q', message, 1))
   }
   const letters = async (node: string, selection: Partial<LetterSelection>) => {
-    const admin = new DeadLetterAdmin(cluster.machine(node).broker, node)
+    const admin = new DeadLetterAdmin(cluster.machine(node).broker.parts, node)
     return (await admin.removeAll({ ...flags, ...selection })).messages
   }
   const delayed = (selection: Partial<DelayedSelection>) =>
-    [...broker.parts.delayed.numbers()].filter(delayedSelector(broker, { ...flags, ...selection })).length
+    [...broker.parts.delayed.numbers()].filter(delayedSelector(broker.parts, { ...flags, ...selection })).length
   return { cluster, letters, delayed }
 }
 

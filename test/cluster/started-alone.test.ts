@@ -13,5 +13,5 @@ test.for([
   cluster.crash('b')
   const machine = cluster.machine('b')
   machine.startAlone()
-  expect([...new NodeAlarms({ broker: machine.broker, replica: undefined }).problems(0, [])]).toMatchObject(alarms)
+  expect([...new NodeAlarms(machine.broker.parts, undefined).problems(0, [])]).toMatchObject(alarms)
 })

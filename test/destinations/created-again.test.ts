@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { type ClientDefinition, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 
@@ -10,7 +11,7 @@ describe.each([
   [queue, 'q', queueDefaults],
 ] as const)('%s is deleted on a and created again', (address, name, defaults) => {
   const adminOf = (cluster: DestinationCluster, node: string) =>
-    new DestinationAdmin(defaults.kind, cluster.machine(node).broker, node)
+    new DestinationAdmin(defaults.kind, adminServices(cluster.machine(node).broker), node)
 
   /** As a request to the admin API of b does. */
   function add(cluster: DestinationCluster, settings: Pick<ClientDefinition, 'node' | 'filter'>, through = 'b'): void {

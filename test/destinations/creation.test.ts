@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import { StreamRanges } from '../../src/destinations/creation/stream-ranges.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
@@ -30,7 +31,7 @@ function heal(cluster: DestinationCluster): void {
 /** Defines the stream as the admin API does on the node that it has selected. */
 function define(cluster: DestinationCluster, node: string): DestinationAdmin {
   const { broker, process } = cluster.machine(node)
-  const admin = new DestinationAdmin('stream', broker, node)
+  const admin = new DestinationAdmin('stream', adminServices(broker), node)
   process.enter(() => void admin.declare('s', { ...streamDefaults, filter: 't/#' }))
   cluster.run(500)
   return admin

@@ -2,6 +2,7 @@
 import type { IPublishPacket } from 'mqtt-packet'
 import { describe, expect, test, vi } from 'vitest'
 import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
@@ -214,7 +215,7 @@ test('a queue that moves has the state "moved", and a change is refused with 409
   const cluster = new DestinationCluster('ab').configure(queue, { node: 'a' })
   cluster.send('a', ['kept'])
   const { broker } = cluster.machine('a')
-  const admin = new DestinationAdmin('queue', broker, 'a')
+  const admin = new DestinationAdmin('queue', adminServices(broker), 'a')
   cluster.configure(queue, { node: 'b' }, 0).until(() => broker.destinations.hosted.get(queue)!.isLeaving)
   expect(admin.show('q').state).toBe('moved')
   await expect(admin.change('q', () => broker.destinations.delete(queue))).rejects.toMatchObject({

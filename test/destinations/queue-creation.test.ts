@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import { Reason } from '../../src/message/reason.ts'
 import { DestinationCluster, queue } from './destination-cluster.ts'
@@ -51,7 +52,7 @@ describe('a queue that is defined on both sides of a partition takes each messag
 
   test.each(['the admin API', 'a subscription'])('admin API, and %s on the other side: it keeps them', slow, (way) => {
     const cluster = split()
-    const adminOf = (node: string) => new DestinationAdmin('queue', cluster.machine(node).broker, node)
+    const adminOf = (node: string) => new DestinationAdmin('queue', adminServices(cluster.machine(node).broker), node)
     for (const node of way === 'the admin API' ? 'ac' : 'c')
       cluster.machine(node).process.enter(
         () =>
@@ -79,7 +80,7 @@ test.each([
 ] as const)('a message that is kept only for a pending %s is acknowledged with success', (kind, defaults) => {
   const cluster = split()
   const { broker, process } = cluster.machine('c')
-  const admin = new DestinationAdmin(kind, broker, 'c')
+  const admin = new DestinationAdmin(kind, adminServices(broker), 'c')
   process.enter(() => void admin.declare('q', { ...defaults, filter: 't/#' }).catch(String))
   cluster.run(500)
   const client = cluster.client('c', 'publisher')

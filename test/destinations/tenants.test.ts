@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { destinationsSchema } from '../../src/config/destinations.ts'
 import { tenantsSchema } from '../../src/config/tenants.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
@@ -121,7 +122,7 @@ describe('a queue that the operator defines for a tenant', () => {
 
   test('is administered with the topics of the tenant', async () => {
     const cluster = start('a')
-    const admin = new DestinationAdmin('queue', cluster.machine('a').broker, 'a')
+    const admin = new DestinationAdmin('queue', adminServices(cluster.machine('a').broker), 'a')
     // A new queue waits for the vote, and then for the disk.
     const done = async <T>(promise: Promise<T>) => {
       cluster.run(3000)

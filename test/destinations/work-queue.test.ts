@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { numbers, DestinationBroker } from './kit.ts'
 
 const letters = ({ broker }: DestinationBroker) =>
@@ -192,7 +193,7 @@ test('keys that have no room in memory keep all their values, and the room is fr
 
 test('a key that has no room in memory raises an alarm that names its queue', () => {
   const hand = DestinationBroker.queue({ lastValue: true })
-  const alarms = new LimitAlarms(hand.broker)
+  const alarms = new LimitAlarms(adminServices(hand.broker))
   Object.defineProperty(hand.broker.parts.memory, 'tableBytes', { value: 200 })
   hand.publish('1', 't/a')
   expect([...alarms.problems(0)]).toEqual([])

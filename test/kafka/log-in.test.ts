@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Api } from '../../src/kafka/api.ts'
@@ -177,7 +178,7 @@ test('a client id with a control character is refused', async () => {
 test('an operator lists, shows and disconnects Kafka clients', async () => {
   const { open, broker } = await start()
   for (const clientId of ['b', 'c', 'a']) await Object.assign(open(), { clientId }).plain()
-  const admin = new SessionAdmin(broker, 'node')
+  const admin = new SessionAdmin(adminServices(broker), 'node')
   const query = { sort: 'client', descending: false, limit: 2, cursor: undefined } as const
   const page = await admin.list(query)
   expect(page).toMatchObject({ total: 3, items: [{ client: 'a', user: 'ann' }, { client: 'b' }] })
@@ -192,7 +193,7 @@ test('a topic keeps its id when an operator changes it', async () => {
   await client.plain()
   const topics = [{ name: 'own' }]
   const { id } = (await client.ask(createTopics, { topics }))!.topics[0]!
-  const admin = new DestinationAdmin('stream', broker, 'node')
+  const admin = new DestinationAdmin('stream', adminServices(broker), 'node')
   const changed = await admin.declare('own', { ...streamDefaults, partitions: 2 })
   expect(changed.settings).not.toHaveProperty('incarnation')
   expect((await client.ask(metadata, { topics }))!.topics).toMatchObject([{ id }])

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Audit, AuditEvent } from '../../src/access/audit.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { createPartitions, createTopics, deleteTopics, describeConfigs } from '../../src/kafka/admin/apis.ts'
 import { metadata } from '../../src/kafka/metadata.ts'
@@ -181,7 +182,7 @@ test('a full topic that only compacts refuses records, and keeps its oldest keys
   cluster.run(5000)
   expect([put('c'), ...fetched(client).records.map(({ key }) => key)]).toEqual([none, 'a', 'b', 'c'])
   const changed = { ...streamDefaults, compact: true, maxBytes: 1500 }
-  void new DestinationAdmin('stream', cluster.machine('a').broker, 'a').declare('s', changed)
+  void new DestinationAdmin('stream', adminServices(cluster.machine('a').broker), 'a').declare('s', changed)
   cluster.run(2000)
   expect(fetched(client).records).toHaveLength(3)
 })

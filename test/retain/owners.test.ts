@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { Message } from '../../src/message/message.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { noOrigin, type Origin } from '../../src/message/origin.ts'
@@ -118,7 +119,7 @@ test.each([
 test('dropped tombstones raise an alarm only while a node can miss them', () => {
   const cluster = new TestCluster(['a', 'b'])
   const { broker } = cluster.machine('a')
-  const alarms = new LimitAlarms(broker)
+  const alarms = new LimitAlarms(adminServices(broker))
   const drop = () => {
     broker.parts.retained.droppedTombstones++
     return [...alarms.problems(cluster.time.now())].map(({ reason }) => reason)

@@ -2,13 +2,14 @@ import { type AlarmKind, alarmKinds, kindNames } from '../../api/alarm-kinds.ts'
 import type { Alarm } from '../../api/status.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
-import type { Log } from '../../host.ts'
+import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import type { OutputControl } from '../../outputs/control.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
+import { adminServices } from '../services.ts'
 import { type AlarmCause, maxPerKind } from './alarm.ts'
 import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
@@ -45,6 +46,7 @@ interface AlarmCheck {
  */
 export class Alarms {
   readonly #node: WatchedNode
+  readonly #clock: Clock
   readonly #checks: readonly AlarmCheck[]
   /** One for each kind, so that many alarms of clients do not hide another one. */
   readonly #throttles: ReadonlyMap<AlarmKind, LogThrottle>
@@ -52,23 +54,26 @@ export class Alarms {
   #stopTimer = (): void => {}
 
   constructor(node: WatchedNode) {
-    const { broker } = (this.#node = node)
+    const services = adminServices(node.broker)
+    const { clock, cluster, destinations } = services
+    this.#node = node
+    this.#clock = clock
     this.#checks = [
-      new NodeAlarms(node),
-      new LossAlarms(node),
-      new DestinationAlarms(broker.destinations),
+      new NodeAlarms(services, node.replica),
+      new LossAlarms(node, services),
+      new DestinationAlarms(destinations),
       new OutputAlarms(node.outputs),
-      new ClientAlarms(broker.parts),
-      new LimitAlarms(broker),
-      new ClockAlarms(broker.parts.cluster.channel, broker.parts.clock),
+      new ClientAlarms(services),
+      new LimitAlarms(services),
+      new ClockAlarms(cluster.channel, clock),
       { problems: () => settingsAlarms(node.settings) },
-      { problems: () => certificateAlarms(node.certificates(), broker.parts.clock.wall()) },
+      { problems: () => certificateAlarms(node.certificates(), clock.wall()) },
     ]
-    this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(broker.parts.clock)]))
+    this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(clock)]))
   }
 
   start(): void {
-    this.#stopTimer = this.#node.broker.parts.clock.every(1000, () => void this.read())
+    this.#stopTimer = this.#clock.every(1000, () => void this.read())
   }
 
   stop(): void {
@@ -77,9 +82,9 @@ export class Alarms {
 
   /** The current alarms, the most urgent kind first. */
   read(): Alarm[] {
-    const { broker, log } = this.#node
+    const { log } = this.#node
     const before = this.#active
-    const now = timeText(broker.parts.clock.wall())
+    const now = timeText(this.#clock.wall())
     this.#active = new Map()
     for (const problem of this.#problems()) {
       const id = JSON.stringify([problem.alarm, problem.reason, problem.names])
@@ -100,8 +105,8 @@ export class Alarms {
   }
 
   #problems(): AlarmCause[] {
-    const { broker, cluster } = this.#node
-    const nowMs = broker.parts.now()
+    const { cluster } = this.#node
+    const nowMs = this.#clock.now()
     const nodes = cluster?.status() ?? []
     const all = this.#checks.flatMap((check) => [...check.problems(nowMs, nodes)])
     return kindNames.flatMap((kind) => bounded(all.filter(({ alarm }) => alarm === kind)))

@@ -1,7 +1,9 @@
-import type { Broker } from '../../broker/broker.ts'
 import { ownerText, type Quota } from '../../store/quotas.ts'
 import { counted, type AlarmCause, shortened } from './alarm.ts'
 import { Increases, RecentEvents } from './recent.ts'
+import type { AdminServices } from '../services.ts'
+
+type LimitServices = Pick<AdminServices, 'sessions' | 'ledger' | 'retained' | 'cluster' | 'destinations'>
 
 /** With the default share, one user of a tenant is refused at 81% of a limit. */
 const nearlyFull = 0.75
@@ -12,7 +14,7 @@ const limitRemedy = 'raise the limit in the configuration and reload, or remove 
 
 /** Alarms for the limits that clients share. */
 export class LimitAlarms {
-  readonly #broker: Broker
+  readonly #services: LimitServices
   readonly #increases = new Increases()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
@@ -20,12 +22,12 @@ export class LimitAlarms {
     remedy: limitRemedy,
   }))
 
-  constructor(broker: Broker) {
-    this.#broker = broker
+  constructor(services: LimitServices) {
+    this.#services = services
   }
 
   *problems(nowMs: number): Generator<AlarmCause> {
-    const { sessions, ledger, retained, cluster } = this.#broker.parts
+    const { sessions, ledger, retained, cluster } = this.#services
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
@@ -66,7 +68,7 @@ export class LimitAlarms {
 
   #diskFilling(percent: number): AlarmCause {
     let largest = { address: '', bytes: -1 }
-    for (const { destination } of this.#broker.destinations.hosted.values())
+    for (const { destination } of this.#services.destinations.hosted.values())
       if (destination.bytes > largest.bytes) largest = destination
     const { address: source, bytes } = largest
     const size = `${(bytes / 2 ** 20).toFixed(1)} MiB`

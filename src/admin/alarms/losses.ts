@@ -4,6 +4,7 @@ import type { Message } from '../../message/message.ts'
 import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
+import type { AdminServices } from '../services.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Increases, RecentEvents } from './recent.ts'
@@ -54,9 +55,8 @@ export class LossAlarms {
     remedy: replayRemedy,
   }))
 
-  constructor(node: WatchedNode) {
+  constructor(node: WatchedNode, { ledger, deadLetters }: Pick<AdminServices, 'ledger' | 'deadLetters'>) {
     this.#node = node
-    const { ledger, deadLetters } = node.broker.parts
     ledger.onLoss = (loss, subscriber, message) => this.#lost(loss, subscriber, message)
     deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)

@@ -6,23 +6,27 @@ import { isUnreachable } from '../cluster/control.ts'
 import { counted, type AlarmCause } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
 import { Lasting } from './recent.ts'
+import type { AdminServices } from '../services.ts'
+
+type NodeServices = Pick<AdminServices, 'store' | 'memory' | 'cluster'>
 
 /** Time in which the nodes of a cluster find each other and agree on the node of a queue. */
 export const graceMs = 10_000
 
 /** Alarms for the disk, the memory, the replica and the other nodes. */
 export class NodeAlarms {
-  readonly #node: Pick<WatchedNode, 'broker' | 'replica'>
+  readonly #services: NodeServices
+  readonly #replica: WatchedNode['replica']
   readonly #withoutLink = new Lasting(graceMs)
   readonly #unjoined = new Lasting(graceMs)
 
-  constructor(node: Pick<WatchedNode, 'broker' | 'replica'>) {
-    this.#node = node
+  constructor(services: NodeServices, replica: WatchedNode['replica']) {
+    this.#services = services
+    this.#replica = replica
   }
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    const { broker, replica } = this.#node
-    const { store, memory } = broker.parts
+    const { store, memory } = this.#services
     if (store.full && !store.replica?.refuses)
       yield {
         alarm: 'disk',
@@ -35,18 +39,18 @@ export class NodeAlarms {
         text: stepTexts[memory.step]!,
         remedy: 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what needs the memory',
       }
-    if (replica) yield* replicaProblems(replica)
+    if (this.#replica) yield* replicaProblems(this.#replica)
     yield* this.#nodesDown(nowMs, nodes)
   }
 
   *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
-    if (this.#unjoined.of(this.#node.broker.parts.cluster.hasJoined ? [] : ['join'], nowMs).has('join'))
+    const { cluster, store } = this.#services
+    if (this.#unjoined.of(cluster.hasJoined ? [] : ['join'], nowMs).has('join'))
       yield {
         alarm: 'node-down',
         text: 'no address of cluster.join has answered, so subscribers on other nodes miss the messages of this one',
         remedy: 'start those nodes, or check the network; if they are gone, remove their addresses and restart',
       }
-    const { cluster, store } = this.#node.broker.parts
     for (const node of cluster.alone ? storedPeers(store) : [])
       yield {
         alarm: 'node-down',

@@ -1,7 +1,6 @@
 import type { MessageContent } from '../../api/messages.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { GroupSummary, SourceDetails, SourceSummary } from '../../api/destinations.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import {
   baseAddress,
@@ -20,6 +19,7 @@ import { whyFull } from '../../store/port.ts'
 import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf, partitionOf, withPartition } from './stats.ts'
 import { totalOf } from './totals.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
+import type { AdminServices } from '../services.ts'
 
 export interface PartitionRequest {
   readonly path: { readonly name: string }
@@ -29,13 +29,18 @@ export interface PartitionRequest {
 /** Less than the time limit of the commands. */
 const spreadMs = 12_000
 
+type DestinationServices = Pick<
+  AdminServices,
+  'destinations' | 'consuming' | 'cluster' | 'partitionRoutes' | 'clock' | 'limits' | 'topics' | 'store'
+>
+
 /** Shows and changes the queues, or the streams, of this node. Methods throw an `AdminProblem`. */
 export class DestinationAdmin<Kind extends Destination = Destination> {
   readonly #node: string
 
   constructor(
     readonly kind: Kind['definition']['kind'],
-    readonly broker: Broker,
+    readonly services: DestinationServices,
     node: string,
   ) {
     this.#node = node
@@ -46,7 +51,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   countOf(name: string): number {
-    return this.broker.destinations.partitions.countOf(this.addressOf(name))
+    return this.services.destinations.partitions.countOf(this.addressOf(name))
   }
 
   /** The name of the one partition that a request means, as the methods for messages and groups take it. */
@@ -64,14 +69,14 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   partitionFor(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): number {
     const base = this.addressOf(name)
-    const message = addedMessage(this.broker, topic, topicPrefixOf(base)?.tenant, content)
-    return partitionIndex(this.broker.parts.partitionRoutes.of(base)!.targetOf(message).address)
+    const message = addedMessage(this.services, topic, topicPrefixOf(base)?.tenant, content)
+    return partitionIndex(this.services.partitionRoutes.of(base)!.targetOf(message).address)
   }
 
   /** @param topic with the prefix of its tenant */
   partitionOfTopic(name: string, topic: string): number {
     const base = this.addressOf(name)
-    if (this.broker.destinations.partitions.definitionOf(base)!.key.startsWith('property:'))
+    if (this.services.destinations.partitions.definitionOf(base)!.key.startsWith('property:'))
       throw malformed('partition: it is needed, because the key of the stream is a property')
     return this.partitionFor(name, {
       topic: topic.slice(topicPrefixOf(base)?.text.length),
@@ -82,13 +87,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   groupWithPartition({ address }: Kind, summary: GroupSummary): GroupSummary {
-    const partition = partitionOf(this.broker.destinations, address)
+    const partition = partitionOf(this.services.destinations, address)
     const { group: _, ...counts } = summary
     return partition === undefined ? summary : { ...summary, partitions: [{ partition, node: this.#node, ...counts }] }
   }
 
   async untilPartitions(name: string, count: number): Promise<void> {
-    const { partitions, directory } = this.broker.destinations
+    const { partitions, directory } = this.services.destinations
     const exist = (): boolean =>
       this.countOf(name) >= count &&
       partitions.addressesOf(this.addressOf(name)).every((one) => directory.takesMessages(one))
@@ -98,8 +103,8 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   /** @param isConfigured in the file of another node */
   async deletePartitions(name: string, isConfigured: boolean): Promise<void> {
     this.#refuseConfigured(name, isConfigured)
-    refuseStalled(this.broker.parts.store)
-    const { partitions, directory, formerHosts } = this.broker.destinations
+    refuseStalled(this.services.store)
+    const { partitions, directory, formerHosts } = this.services.destinations
     const addresses = partitions.addressesOf(this.addressOf(name))
     partitions.delete(this.addressOf(name))
     await new Promise<void>((resolve) => formerHosts.whenTried(resolve))
@@ -119,7 +124,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   /** The nodes that must get a definition. The old ones come first, so nothing changes while they are down. */
   nodesToDeclare(name: string, node: string | undefined, partitions?: number): string[] {
     const nodes = this.#nodesFor(name, node)
-    const older = nodes.find((one) => this.broker.destinations.partitions.isEarlierRelease(one))
+    const older = nodes.find((one) => this.services.destinations.partitions.isEarlierRelease(one))
     if (partitions === undefined || older === undefined) return nodes
     throw new AdminProblem(
       409,
@@ -129,9 +134,9 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #nodesFor(name: string, named: string | undefined): string[] {
-    const { parts, destinations } = this.broker
+    const { destinations } = this.services
     this.#refuseConfigured(name)
-    if (parts.cluster.alone) return [this.#node]
+    if (this.services.cluster.alone) return [this.#node]
     const nodes = this.#knownNodes(name)
     // The node that has it moves it.
     if (nodes.length > 0 && named !== undefined && (this.kind === 'stream' || destinations.moves.reaches(named)))
@@ -142,7 +147,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   list(request: PageRequest): Page<SourceSummary> {
-    const { destinations } = this.broker
+    const { destinations } = this.services
     const { hosted, pending, partitions } = destinations
     const order = {
       value: (address: string) => address,
@@ -164,7 +169,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     const pending = this.#pending(name)
     return pending
       ? pendingDetailsOf(name, pending, this.#node)
-      : withPartition(this.broker.destinations, this.#hosted(name), detailsOf(this.#hosted(name), this.#node))
+      : withPartition(this.services.destinations, this.#hosted(name), detailsOf(this.#hosted(name), this.#node))
   }
 
   find(name: string): Kind {
@@ -176,7 +181,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseFullDisk()
     this.#refuseMoving(name)
     const address = this.addressOf(name)
-    const { destinations, parts } = this.broker
+    const { destinations } = this.services
     let stored = parseField('filter', () => withTenantFilter(address, definition))
     const before = destinations.partitions.definitionOf(address)
     // A topic keeps its id for Kafka's clients.
@@ -188,7 +193,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
     if (wanted > count && destinations.partitions.hasEarlierRelease)
       throw new AdminProblem(409, 'older-node', 'partitions cannot be added while a node has an earlier release')
-    if (parts.cluster.alone || destinations.hosted.has(address)) destinations.declare(address, stored, 'api')
+    if (this.services.cluster.alone || destinations.hosted.has(address)) destinations.declare(address, stored, 'api')
     else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
     await this.#effective(destinations.hosted.get(address))
     return this.show(name)
@@ -197,7 +202,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   /** @returns the number of its messages */
   async delete(name: string): Promise<number> {
     this.#refuseConfigured(name)
-    const { destinations } = this.broker
+    const { destinations } = this.services
     if (this.countOf(name) > 1)
       throw malformed(`the ${this.kind} ${name} has partitions, and cannot be deleted on one node`)
     const count = await this.change(name, ({ address, messages }) => {
@@ -213,13 +218,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
 
   /** Adds a message without publishing it. For a tenant, the topic is as its clients see it. */
   add(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): Promise<void> {
-    const { destinations } = this.broker
+    const { destinations } = this.services
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
     if (hosted.destination.rejects || hosted.isFull)
       throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     const tenant = topicPrefixOf(hosted.destination.address)?.tenant
-    const message = addedMessage(this.broker, topic, tenant, content)
+    const message = addedMessage(this.services, topic, tenant, content)
     return this.change(name, () => destinations.add(hosted, message))
   }
 
@@ -227,7 +232,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async change<Result>(name: string, apply: (destination: Kind) => Result): Promise<Result> {
     this.#refuseMoving(name)
     const hosted = this.#hosted(name)
-    refuseStalled(this.broker.parts.store)
+    refuseStalled(this.services.store)
     const result = apply(hosted.destination as Kind)
     hosted.checkFull()
     await this.#effective(hosted)
@@ -235,7 +240,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   async #until(isDone: () => boolean, otherwise: string): Promise<void> {
-    const { clock } = this.broker.parts
+    const { clock } = this.services
     const endMs = clock.now() + spreadMs
     while (!isDone()) {
       if (clock.now() > endMs) throw new AdminProblem(504, 'incomplete', otherwise)
@@ -247,11 +252,11 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #effective(hosted: HostedDestination | undefined): Promise<void> {
-    return untilStored(this.broker.parts, (done) => this.broker.destinations.whenEffective(hosted, done))
+    return untilStored(this.services, (done) => this.services.destinations.whenEffective(hosted, done))
   }
 
   #hosted(name: string): HostedDestination {
-    const hosted = this.broker.destinations.hosted.get(this.addressOf(name))
+    const hosted = this.services.destinations.hosted.get(this.addressOf(name))
     if (this.#pending(name))
       throw new AdminProblem(
         409,
@@ -263,13 +268,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #pending(name: string): PendingStream | undefined {
-    const { hosted, pending } = this.broker.destinations
+    const { hosted, pending } = this.services.destinations
     return hosted.has(this.addressOf(name)) ? undefined : pending.own.get(this.addressOf(name))
   }
 
   /** Without a cluster, the directory has no name for this node. */
   #knownNodes(name: string): string[] {
-    const { directory, pending, moves } = this.broker.destinations
+    const { directory, pending, moves } = this.services.destinations
     const nodes = directory.nodesOf(this.addressOf(name))
     if (nodes.length === 0)
       for (const { address, node } of pending.filters)
@@ -278,19 +283,19 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #refuseConfigured(name: string, isElsewhere = false): void {
-    if (!isElsewhere && !this.broker.destinations.isInFile(this.addressOf(name))) return
+    if (!isElsewhere && !this.services.destinations.isInFile(this.addressOf(name))) return
     const advice = 'change it there, or remove it there and reload first'
     throw new AdminProblem(409, 'configured', `the ${this.kind} ${name} is defined in the configuration: ${advice}`)
   }
 
   #refuseMoving(name: string): void {
-    const { hosted, moves } = this.broker.destinations
+    const { hosted, moves } = this.services.destinations
     const address = this.addressOf(name)
     if (hosted.get(address)?.isLeaving ?? moves.has(address))
       throw new AdminProblem(409, 'moving', `the ${this.kind} ${name} is moving to another node: try again afterwards`)
   }
 
   #refuseFullDisk(): void {
-    if (this.broker.parts.store.full) throw new AdminProblem(409, 'full', whyFull(this.broker.parts.store))
+    if (this.services.store.full) throw new AdminProblem(409, 'full', whyFull(this.services.store))
   }
 }

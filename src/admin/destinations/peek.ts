@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import { Slices } from '../../util/steps.ts'
 import type { peekPage, peekQuery, DestinationItem } from '../../api/destinations.ts'
-import type { Broker } from '../../broker/broker.ts'
+import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
 import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
@@ -17,13 +17,13 @@ const pageBytes = 512 * 1024
 
 /** Reads messages without changing anything: the highest priority first, then the oldest or newest. @param first offset in a stream */
 export async function peek(
-  broker: Broker,
+  clock: Clock,
   destination: Destination,
   { limit, cursor, payload, last, newest }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
   first = 0,
 ): Promise<z.output<typeof peekPage>> {
   if (cursor?.includes('.')) throw malformed('cursor: it is that of all partitions')
-  const slices = new Slices(broker.parts.clock, 1)
+  const slices = new Slices(clock, 1)
   const deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
   const items: DestinationItem[] = []
   let bytes = 0
@@ -41,7 +41,7 @@ export async function peek(
       topic: entry.message.topic.name,
       qos: entry.message.qos,
       bytes: entry.message.payloadLength,
-      ...expiryField(broker, entry.message.expiresAtMs),
+      ...expiryField(clock, entry.message.expiresAtMs),
       ...deliveryOf?.(priority, offset),
       ...(payload && contentOf(entry.message)),
     })

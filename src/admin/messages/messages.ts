@@ -1,17 +1,18 @@
 import { isUtf8 } from 'node:buffer'
 import type { MessageContent, ShownContent } from '../../api/messages.ts'
 import { isReserved } from '../../publish/admission/address.ts'
-import type { Broker } from '../../broker/broker.ts'
+import type { Clock } from '../../host.ts'
 import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
 import { Message } from '../../message/message.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../../message/message-properties.ts'
 import { MqttError } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import type { Topic } from '../../message/topic.ts'
+import type { Topic, TopicTable } from '../../message/topic.ts'
 import { timeText } from '../../platform/host.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { AdminProblem, malformed, parseField } from '../http/problem.ts'
+import type { AdminServices } from '../services.ts'
 
 /** The payload and the properties, which only tokens with the scope `operate` may see. */
 export function contentOf(message: Message): ShownContent {
@@ -39,13 +40,12 @@ export function shownProperties(encoded: Uint8Array): ShownContent['properties']
  * @throws AdminProblem for a topic that no client could publish to
  */
 export function requestTopic(
-  broker: Broker,
+  { admission, topics }: Pick<AdminServices, 'admission' | 'topics'>,
   topic: string,
   tenant: string | undefined,
   origin: 'admin' | 'replay' = 'replay',
 ): Topic {
-  const { admission } = broker
-  const named = namedTopic(broker, topic, tenant)
+  const named = namedTopic(topics, topic, tenant)
   if (origin === 'replay' && isAboutDeadLetters(named.shown)) return named
   const address = admission.address(origin, named)
   if (address instanceof MqttError) throw malformed(`topic: ${address.message}`)
@@ -58,12 +58,11 @@ export function requestTopic(
 
 /** @returns undefined when the message has expired already @throws AdminProblem */
 export function requestMessage(
-  broker: Broker,
+  { clock, limits }: Pick<AdminServices, 'clock' | 'limits'>,
   topic: Topic,
   retain: boolean,
   content: MessageContent,
 ): Message | undefined {
-  const { clock, limits } = broker.parts
   const { qos, properties = {}, expiresAt } = content
   const { messageExpiryInterval = Infinity } = properties
   const payload = payloadOf(content)
@@ -83,31 +82,30 @@ export function requestMessage(
 
 /** A message that is added to a queue, a stream or an output without being published. @throws AdminProblem */
 export function addedMessage(
-  broker: Broker,
+  services: Pick<AdminServices, 'clock' | 'limits' | 'topics' | 'store'>,
   topic: string,
   tenant: string | undefined,
   content: MessageContent,
 ): Message {
   if (isTenantTopic(topic)) throw malformed('topic: it belongs to a tenant')
-  const message = requestMessage(broker, namedTopic(broker, topic, tenant), false, content)
+  const message = requestMessage(services, namedTopic(services.topics, topic, tenant), false, content)
   if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
-  message.persistent = broker.parts.store.hasDisk
+  message.persistent = services.store.hasDisk
   return message
 }
 
 /** The expiry of a message for answers. */
-export function expiryField(broker: Broker, expiresAtMs: number | undefined): { expiresAt?: string } {
+export function expiryField(clock: Clock, expiresAtMs: number | undefined): { expiresAt?: string } {
   if (expiresAtMs === undefined || expiresAtMs === Infinity) return {}
-  const { clock } = broker.parts
   return { expiresAt: timeText(Math.round(expiresAtMs - clock.now() + clock.wall())) }
 }
 
-function namedTopic(broker: Broker, topic: string, tenant: string | undefined): Topic {
+function namedTopic(topics: TopicTable, topic: string, tenant: string | undefined): Topic {
   const prefix = tenant === undefined ? undefined : new TenantTopicPrefix(tenant)
   return parseField('topic', () => {
     // With the prefix of a tenant, an empty topic would look valid.
-    const checked = broker.parts.topics.named(topic)
-    return prefix === undefined ? checked : broker.parts.topics.named(prefix.topic(checked.name))
+    const checked = topics.named(topic)
+    return prefix === undefined ? checked : topics.named(prefix.topic(checked.name))
   })
 }
 

@@ -1,18 +1,28 @@
 import { Slices } from '../../util/steps.ts'
 import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../../api/messages.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { Message } from '../../message/message.ts'
 import { Reason, MqttError } from '../../message/reason.ts'
 import { type Lsn, type Store, takesDeletions, whyFull } from '../../store/port.ts'
 import { requestMessage, requestTopic } from './messages.ts'
 import { AdminProblem, checkedBy, malformed } from '../http/problem.ts'
 import { untilStored } from '../full-disk.ts'
+import type { AdminServices } from '../services.ts'
+
+type StoreAndClock = Pick<AdminServices, 'store' | 'clock'>
+export type PublishServices = Pick<
+  AdminServices,
+  'clock' | 'limits' | 'topics' | 'store' | 'retained' | 'admission' | 'publishing'
+>
 
 /** Publishes in order, without the permissions and rates of clients. Resolves when they are on disk. */
-export function publishAll(broker: Broker, messages: readonly unknown[], options: AcceptOptions): Promise<Accepted> {
-  return acceptAll(broker, messages, options, {
-    read: (one) => readMessage(broker, one),
-    accept: (message) => publishMessage(broker, message),
+export function publishAll(
+  services: PublishServices,
+  messages: readonly unknown[],
+  options: AcceptOptions,
+): Promise<Accepted> {
+  return acceptAll(services, messages, options, {
+    read: (one) => readMessage(services, one),
+    accept: (message) => publishMessage(services, message),
   })
 }
 
@@ -21,27 +31,27 @@ export function publishAll(broker: Broker, messages: readonly unknown[], options
  * @returns for `untilDurable`
  * @throws AdminProblem when the disk or a queue is full, or a limit of retained messages is reached
  */
-export function publishMessage(broker: Broker, message: Message): Lsn {
-  const { store, retained } = broker.parts
+export function publishMessage(services: PublishServices, message: Message): Lsn {
+  const { store, retained } = services
   if (store.full) throw storeFull(store)
   const refusal = message.retain && message.payloadLength > 0 ? retained.refusal(message) : undefined
   if (refusal) throw new AdminProblem(409, 'retained-full', `the limit limits.${refusal.limit} is reached`)
-  const result = broker.publishing.submit('admin', message)
+  const result = services.publishing.submit('admin', message)
   if (!(result instanceof MqttError)) return result
   if (result.reason === Reason.quotaExceeded) throw new AdminProblem(409, 'full', result.message)
   throw malformed(`topic: ${result.message}`)
 }
 
 /** Deletes a retained message. @returns for `untilDurable` @throws AdminProblem when the disk is full */
-export function clearRetained(broker: Broker, name: string): Lsn {
-  const { store, topics } = broker.parts
+export function clearRetained(services: Pick<AdminServices, 'store' | 'topics' | 'clearRetained'>, name: string): Lsn {
+  const { store, topics } = services
   if (!takesDeletions(store)) throw storeFull(store)
-  return broker.clearRetained(topics.named(name))
+  return services.clearRetained(topics.named(name))
 }
 
-function readMessage(broker: Broker, value: unknown): Message | undefined {
+function readMessage(services: PublishServices, value: unknown): Message | undefined {
   const { topic, tenant, retain, ...content } = checkedBy(publication, value)
-  return requestMessage(broker, requestTopic(broker, topic, tenant, 'admin'), retain, content)
+  return requestMessage(services, requestTopic(services, topic, tenant, 'admin'), retain, content)
 }
 
 export function storeFull(store: Store): AdminProblem {
@@ -61,12 +71,12 @@ interface Acceptance<T> {
  * when the messages are on disk.
  */
 export async function acceptAll<T>(
-  broker: Broker,
+  services: StoreAndClock,
   values: readonly unknown[],
   { dryRun, skipInvalid }: AcceptOptions,
   { read, accept }: Acceptance<T>,
 ): Promise<Accepted> {
-  const slices = new Slices(broker.parts.clock)
+  const slices = new Slices(services.clock)
   const refused: RefusedMessage[] = []
   const valid: { readonly index: number; readonly message: T }[] = []
   let expired = 0
@@ -94,17 +104,17 @@ export async function acceptAll<T>(
     }
     if (slices.isOver()) await slices.next()
   }
-  await untilDurable(broker.parts, last)
+  await untilDurable(services, last)
   return { accepted, expired, refused, ...(stopped && { stopped }) }
 }
 
 /** `whenDurable` of the store or the `AckGate` as a promise. @param lsn 0: nothing was written */
 export function untilDurable(
-  parts: Broker['parts'],
+  services: StoreAndClock,
   lsn: Lsn,
-  log: Pick<Store, 'whenDurable'> = parts.store,
+  log: Pick<Store, 'whenDurable'> = services.store,
 ): Promise<void> {
-  return untilStored(parts, (done) => log.whenDurable(lsn, done))
+  return untilStored(services, (done) => log.whenDurable(lsn, done))
 }
 
 /** The text of a problem; any other error is a bug, and thrown again. */

@@ -1,7 +1,6 @@
 import { Slices } from '../../util/steps.ts'
 import type { MessageContent } from '../../api/messages.ts'
 import type { RetainedItem, RetainedPage, RetainedSearch } from '../../api/retained.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { KeyedHash } from '../../util/keyed-hash.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { parseFilter, type TopicFilter } from '../../message/topic.ts'
@@ -10,8 +9,11 @@ import type { Lsn } from '../../store/port.ts'
 import type { PackedRetained } from '../../store/records/packed-message.ts'
 import { contentOf, requestMessage, requestTopic, expiryField } from './messages.ts'
 import { AdminProblem, malformed, parseField } from '../http/problem.ts'
-import { untilDurable, publishMessage, clearRetained } from './publishing.ts'
+import { untilDurable, publishMessage, clearRetained, type PublishServices } from './publishing.ts'
 import { pageBytes, textBytes } from '../pages.ts'
+import type { AdminServices } from '../services.ts'
+
+type RetainedServices = PublishServices & Pick<AdminServices, 'now' | 'clearRetained'>
 
 interface RetainedPageRequest {
   readonly limit: number
@@ -24,10 +26,10 @@ const stride = 16
 
 /** Lists and changes retained messages. They are the same on all nodes of a cluster. */
 export class RetainedAdmin {
-  readonly #broker: Broker
+  readonly #services: RetainedServices
 
-  constructor(broker: Broker) {
-    this.#broker = broker
+  constructor(services: RetainedServices) {
+    this.#services = services
   }
 
   /** One page, sorted by topic. @throws AdminProblem for an invalid filter */
@@ -64,11 +66,11 @@ export class RetainedAdmin {
    */
   async set(topic: string, tenant: string | undefined, content: MessageContent): Promise<RetainedItem> {
     if (content.payload === '') throw malformed('payload: an empty one would delete the message; use DELETE for that')
-    const message = requestMessage(this.#broker, requestTopic(this.#broker, topic, tenant), true, content)
+    const message = requestMessage(this.#services, requestTopic(this.#services, topic, tenant), true, content)
     if (message === undefined) throw new AdminProblem(400, 'expired', 'expiresAt: this time is over')
-    const lsn = publishMessage(this.#broker, message)
+    const lsn = publishMessage(this.#services, message)
     const item = this.get(topic, tenant, false)
-    await untilDurable(this.#broker.parts, lsn)
+    await untilDurable(this.#services, lsn)
     return item
   }
 
@@ -76,7 +78,7 @@ export class RetainedAdmin {
   async remove(topic: string, tenant: string | undefined): Promise<RetainedItem> {
     const stored = this.#find(topic, tenant)
     const item = this.#show(stored, false)
-    await untilDurable(this.#broker.parts, clearRetained(this.#broker, stored.name))
+    await untilDurable(this.#services, clearRetained(this.#services, stored.name))
     return item
   }
 
@@ -94,16 +96,16 @@ export class RetainedAdmin {
     let last = ''
     await this.#each(search, cursor, (stored) => {
       last = stored.name
-      lsn = Math.max(lsn, clearRetained(this.#broker, stored.name))
+      lsn = Math.max(lsn, clearRetained(this.#services, stored.name))
       return ++deleted < limit
     })
-    await untilDurable(this.#broker.parts, lsn)
+    await untilDurable(this.#services, lsn)
     return { deleted, ...(deleted === limit && { next: cursorOf(last) }) }
   }
 
   #find(topic: string, tenant: string | undefined): PackedRetained {
     const filter = this.#filter(topic, tenant)
-    const { retained, now } = this.#broker.parts
+    const { retained, now } = this.#services
     const found = /[+#]/.test(topic) ? undefined : retained.entries(filter, '', now(), Infinity).next().value
     if (!found)
       throw new AdminProblem(404, 'no-such-message', `there is no retained message for ${JSON.stringify(topic)}`)
@@ -124,7 +126,7 @@ export class RetainedAdmin {
     cursor: string | undefined,
     visit: (stored: PackedRetained) => boolean,
   ): Promise<void> {
-    const { retained, clock } = this.#broker.parts
+    const { retained, clock } = this.#services
     const filter = this.#filter(search.filter, search.tenant)
     const slices = new Slices(clock)
     const after = cursor === undefined ? '' : await this.#topicOf(cursor, filter, slices)
@@ -143,13 +145,13 @@ export class RetainedAdmin {
     if (bytesAbove === undefined && bytesBelow === undefined) return true
     // The packed message is never shorter than its payload.
     if (stored.packed.length <= (bytesAbove ?? -1)) return false
-    const { payloadLength } = this.#broker.retained.unpack(stored)
+    const { payloadLength } = this.#services.retained.unpack(stored)
     return payloadLength > (bytesAbove ?? -1) && payloadLength < (bytesBelow ?? Infinity)
   }
 
   /** In a cluster, messages have the time of their last change. */
   #ageMs(stored: PackedRetained): number {
-    const { retained, clock } = this.#broker.parts
+    const { retained, clock } = this.#services
     const { stamp } = stored
     if (stamp !== undefined && stamp.ms > 0) return Math.max(0, clock.wall() - stamp.ms)
     const nowMs = clock.now()
@@ -157,7 +159,7 @@ export class RetainedAdmin {
   }
 
   #show(stored: PackedRetained, payload: boolean): RetainedItem {
-    const message = this.#broker.retained.unpack(stored)
+    const message = this.#services.retained.unpack(stored)
     const { topic, qos, payloadLength } = message
     const publisher = message.publisher as { readonly clientId: string } | undefined
     return {
@@ -166,7 +168,7 @@ export class RetainedAdmin {
       qos,
       bytes: payloadLength,
       ageSeconds: Math.floor(this.#ageMs(stored) / 1000),
-      ...expiryField(this.#broker, stored.expiresAtMs),
+      ...expiryField(this.#services.clock, stored.expiresAtMs),
       ...(publisher && { client: clientIdOf(publisher.clientId) }),
       ...(payload && contentOf(message)),
     }
@@ -180,7 +182,7 @@ export class RetainedAdmin {
     const cut = text.indexOf('\0')
     if (cut < 0) return text
     const prefix = text.slice(0, cut)
-    const { retained, now } = this.#broker.parts
+    const { retained, now } = this.#services
     for (const stored of retained.entries(filter, prefix, now(), stride)) {
       if (stored !== undefined && !stored.name.startsWith(prefix)) break
       if (stored !== undefined && shortened(stored.name) === text) return stored.name

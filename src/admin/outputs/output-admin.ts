@@ -103,7 +103,7 @@ export class OutputAdmin {
       throw new AdminProblem(409, 'no-buffer', `the output ${name} reads the stream ${stream}: ${advice}`)
     }
     if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
-    const message = addedMessage(this.#broker, topic, tenant, content)
+    const message = addedMessage(this.#broker.parts, topic, tenant, content)
     if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
     message.origin = {
       ...noOrigin,

@@ -77,7 +77,7 @@ export function workQueueRoutes(admin: DestinationAdmin<WorkQueue>): readonly Ro
         const all = allPartitions(admin, request)
         return all && mergedPeek(all, request.query)
       },
-      handle: (request) => peek(admin.broker, admin.find(admin.nameOf(request)), request.query),
+      handle: (request) => peek(admin.services.clock, admin.find(admin.nameOf(request)), request.query),
     },
     purge: {
       hosts: (request) => admin.nodesOf(admin.nameOf(request)),

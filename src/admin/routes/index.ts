@@ -15,6 +15,7 @@ import { publishAll } from '../messages/publishing.ts'
 import { QueueAdmin } from '../sessions/queue.ts'
 import { RetainedAdmin } from '../messages/retained.ts'
 import { bind, type Route } from '../http/route.ts'
+import { adminServices } from '../services.ts'
 import { SessionAdmin } from '../sessions/sessions.ts'
 import { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { SubscriptionAdmin } from '../sessions/subscriptions.ts'
@@ -52,42 +53,42 @@ export interface AdminParts extends ScrapedNode {
 /** All routes of the admin API. */
 export function adminRoutes(node: AdminParts): readonly Route[] {
   const { broker, control, refusals, version } = node
-  const sessions = new SessionAdmin(broker, node.name)
-  const subscriptions = new SubscriptionAdmin(broker, node.name, sessions.index)
+  const services = adminServices(broker)
+  const { clock, events, packetTrace } = services
+  const sessions = new SessionAdmin(services, node.name)
+  const subscriptions = new SubscriptionAdmin(services, node.name, sessions.index)
   const routes = [
     ...healthRoutes(control),
     ...clusterRoutes(control, () => [...broker.destinations.hosted.keys()]),
     ...bind(partitionContract, { rebalance: () => ({ moves: broker.destinations.partitions.rebalance() }) }),
-    ...eventRoutes(broker.parts.events, node.name),
+    ...eventRoutes(events, node.name),
     ...messageRoutes(node, node.name),
-    ...replicaRoutes(node.replica, node.copy ?? node.name, broker.parts.clock),
-    ...traceRoutes(broker.parts.packetTrace, node.name),
+    ...replicaRoutes(node.replica, node.copy ?? node.name, clock),
+    ...traceRoutes(packetTrace, node.name),
     ...bind(statsContract, { tenants: () => tenantStats(broker.tenants, broker.retained), refusals }),
     ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
-    ...sessionRoutes(sessions, broker, control),
-    ...queueRoutes(new QueueAdmin(broker, sessions)),
-    ...retainedRoutes(new RetainedAdmin(broker)),
-    ...bind(messageContract, { publish: ({ body }) => publishAll(broker, body.messages, body) }),
+    ...sessionRoutes(sessions, services, control),
+    ...queueRoutes(new QueueAdmin(services, sessions)),
+    ...retainedRoutes(new RetainedAdmin(services)),
+    ...bind(messageContract, { publish: ({ body }) => publishAll(services, body.messages, body) }),
     ...banRoutes(broker, node.name),
-    ...deadLetterRoutes(broker, node.name),
-    ...delayedRoutes(broker, node.name),
+    ...deadLetterRoutes(services, node.name),
+    ...delayedRoutes(services, node.name),
     ...bind(subscriptionContract, {
       list: ({ query }) => subscriptions.list(query),
       match: ({ query }) => subscriptions.match(query),
     }),
-    ...workQueueRoutes(new DestinationAdmin('queue', broker, node.name)),
-    ...streamRoutes(new DestinationAdmin('stream', broker, node.name), sessions),
+    ...workQueueRoutes(new DestinationAdmin('queue', services, node.name)),
+    ...streamRoutes(new DestinationAdmin('stream', services, node.name), sessions),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
-    ...topicRoutes(new DestinationAdmin('stream', broker, node.name)),
-    ...accessRoutes(node.access, broker.parts.clock, node.random),
-    ...historyRoutes(node.dashboard.history, broker.parts.clock, (source) =>
-      broker.destinations.partitions.addressesOf(source),
-    ),
+    ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),
+    ...accessRoutes(node.access, clock, node.random),
+    ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),
-    ...logInRoutes({ ...node.dashboard, clock: broker.parts.clock, name: node.name, version }),
+    ...logInRoutes({ ...node.dashboard, clock, name: node.name, version }),
   ]
   return [...routes, ...openApiRoutes(routes, version)]
 }

@@ -1,13 +1,17 @@
 import { sessionQueueContract } from '../../api/queue.ts'
 import { sessionContract } from '../../api/sessions.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { ClusterControl } from '../cluster/control.ts'
 import type { QueueAdmin } from '../sessions/queue.ts'
 import { bind, type Route } from '../http/route.ts'
 import { drainClients } from '../sessions/session-drain.ts'
 import type { SessionAdmin } from '../sessions/sessions.ts'
+import type { AdminServices } from '../services.ts'
 
-export function sessionRoutes(sessions: SessionAdmin, broker: Broker, control: ClusterControl): readonly Route[] {
+export function sessionRoutes(
+  sessions: SessionAdmin,
+  services: Pick<AdminServices, 'sessions' | 'clock'>,
+  control: ClusterControl,
+): readonly Route[] {
   return bind(sessionContract, {
     list: ({ query }) => sessions.list(query),
     showByPath: ({ path, query }) => sessions.details({ ...path, ...query }),
@@ -18,7 +22,7 @@ export function sessionRoutes(sessions: SessionAdmin, broker: Broker, control: C
     delete: ({ body }) => sessions.remove(body, body.will),
     disconnectAll: ({ body }) => sessions.disconnectAll(body, body, body.dryRun),
     deleteAll: ({ body }) => sessions.removeAll(body, body.will, body.dryRun),
-    drain: async ({ body }) => ({ disconnected: await drainClients(broker, control, body) }),
+    drain: async ({ body }) => ({ disconnected: await drainClients(services, control, body) }),
   })
 }
 

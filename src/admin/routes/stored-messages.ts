@@ -7,16 +7,16 @@ import {
 } from '../../api/stored-messages.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { retainedContract } from '../../api/retained.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { timeText } from '../../platform/host.ts'
 import { selectPage } from '../pages.ts'
 import { missing } from '../http/problem.ts'
 import type { RetainedAdmin } from '../messages/retained.ts'
 import { bind, type OlderNode, type Route } from '../http/route.ts'
-import { DeadLetterAdmin, LetterReplay } from '../stored/dead-letter-admin.ts'
+import { DeadLetterAdmin, type DeadLetterServices, LetterReplay } from '../stored/dead-letter-admin.ts'
 import { delayedSelector } from '../stored/delayed-selector.ts'
 import { OlderLetters } from '../stored/older-letters.ts'
 import { removeSelected } from '../stored/selection.ts'
+import type { AdminServices } from '../services.ts'
 
 /** Retained messages. */
 export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
@@ -30,9 +30,9 @@ export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
 }
 
 /** Deliveries that were lost. An id belongs to one node, so name it with `node`. @param node the name of this one */
-export function deadLetterRoutes(broker: Broker, node: string): readonly Route[] {
-  const letters = new DeadLetterAdmin(broker, node)
-  const lettersOf = (older: OlderNode): OlderLetters => new OlderLetters(older, broker.parts.clock)
+export function deadLetterRoutes(services: DeadLetterServices, node: string): readonly Route[] {
+  const letters = new DeadLetterAdmin(services, node)
+  const lettersOf = (older: OlderNode): OlderLetters => new OlderLetters(older, services.clock)
   return bind(deadLetterContract, {
     list: {
       handle: ({ query }) => letters.list(query),
@@ -44,7 +44,7 @@ export function deadLetterRoutes(broker: Broker, node: string): readonly Route[]
     },
     show: ({ path }) => letters.show(path.id),
     delete: ({ path: { id } }) => {
-      if (!broker.parts.deadLetters.remove(id)) throw missing('message', String(id))
+      if (!services.deadLetters.remove(id)) throw missing('message', String(id))
       return { id }
     },
     replayAll: {
@@ -71,8 +71,11 @@ function sumOfReplays(answers: readonly ReplayedLetters[]): ReplayedLetters {
 }
 
 /** Messages that were published to `$delayed/SECONDS/TOPIC` and wait for their time. @param node the name of this one */
-export function delayedRoutes(broker: Broker, node: string): readonly Route[] {
-  const { delayed } = broker.parts
+export function delayedRoutes(
+  services: Pick<AdminServices, 'delayed' | 'clock' | 'store'>,
+  node: string,
+): readonly Route[] {
+  const { delayed } = services
   return bind(delayedContract, {
     list: ({ query }) =>
       selectPage(
@@ -89,7 +92,7 @@ export function delayedRoutes(broker: Broker, node: string): readonly Route[] {
       return { id }
     },
     deleteAll: {
-      handle: ({ body }) => removeSelected(broker, delayed, delayedSelector(broker, body), body.dryRun),
+      handle: ({ body }) => removeSelected(services, delayed, delayedSelector(services, body), body.dryRun),
       combine: sumOfAffected,
     },
   })

@@ -33,7 +33,7 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
       },
       handle: ({ path, query }) => {
         const stream = admin.find(admin.nameOf({ path, query }))
-        return peek(admin.broker, stream, query, stream.offsetOf(query.from ?? 'earliest'))
+        return peek(admin.services.clock, stream, query, stream.offsetOf(query.from ?? 'earliest'))
       },
     },
     trim: {
@@ -52,7 +52,7 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
         throw malformed('since: each partition has its own offsets, so give earliest or a time')
       const session = sessions.find({ id: client, user })
       return new Promise<ReplayResult>((done) =>
-        admin.broker.consuming.replay(session, admin.addressOf(name), since, done),
+        admin.services.consuming.replay(session, admin.addressOf(name), since, done),
       )
     },
     groups: {

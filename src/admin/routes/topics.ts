@@ -1,5 +1,6 @@
 import { api } from '../../api/index.ts'
 import { topicContract } from '../../api/topics.ts'
+import type { Broker } from '../../broker/broker.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { bind, type Route } from '../http/route.ts'
@@ -9,8 +10,8 @@ import { activeNode, allPartitions } from './destinations.ts'
 import { inSlices } from '../../util/steps.ts'
 
 /** The topic explorer. */
-export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly Route[] {
-  const { broker } = streams
+export function topicRoutes(broker: Broker, streams: DestinationAdmin<MessageStream>): readonly Route[] {
+  const { clock, formats } = broker.parts
   const tree = new TopicTree(broker)
   return bind(topicContract, {
     list: {
@@ -23,7 +24,7 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
     },
     recent: ({ query }) => {
       tree.watch()
-      return inSlices(recentValues(broker, query.topic, query.payload), broker.parts.clock)
+      return inSlices(recentValues(broker, query.topic, query.payload), clock)
     },
     stored: {
       hosts: activeNode(streams),
@@ -34,12 +35,7 @@ export function topicRoutes(streams: DestinationAdmin<MessageStream>): readonly 
           streams.partitionOfTopic(request.path.name, request.query.topic),
         ),
       handle: ({ path, query }) =>
-        storedValues(
-          streams.find(streams.nameOf({ path, query })).log,
-          query,
-          broker.parts.clock,
-          broker.parts.formats,
-        ),
+        storedValues(streams.find(streams.nameOf({ path, query })).log, query, clock, formats),
     },
   })
 }

@@ -9,7 +9,6 @@ import {
   type QueueSearch,
 } from '../../api/queue.ts'
 import type { SessionName } from '../../api/sessions.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { Message } from '../../message/message.ts'
 import { parseFilter, topicMatches } from '../../message/topic.ts'
 import type { Outbox } from '../../sessions/outbox.ts'
@@ -21,6 +20,9 @@ import { acceptAll, storeFull } from '../messages/publishing.ts'
 import type { SessionAdmin } from './sessions.ts'
 import { pageBytes, textBytes } from '../pages.ts'
 import { refuseStalled } from '../full-disk.ts'
+import type { AdminServices } from '../services.ts'
+
+type QueueServices = Pick<AdminServices, 'clock' | 'limits' | 'topics' | 'store' | 'sessions' | 'admission'>
 
 interface Queued {
   readonly position: number
@@ -36,11 +38,11 @@ const searchMs = 1000
 
 /** Shows and changes the queues of sessions. */
 export class QueueAdmin {
-  readonly #broker: Broker
+  readonly #services: QueueServices
   readonly #sessions: SessionAdmin
 
-  constructor(broker: Broker, sessions: SessionAdmin) {
-    this.#broker = broker
+  constructor(services: QueueServices, sessions: SessionAdmin) {
+    this.#services = services
     this.#sessions = sessions
   }
 
@@ -64,7 +66,7 @@ export class QueueAdmin {
    */
   async purge(name: SessionName, search: QueueSearch, { inflight, dryRun }: PurgeOptions): Promise<Purged> {
     const session = this.#sessions.find(name)
-    if (!dryRun && session.persistent) refuseStalled(this.#broker.parts.store)
+    if (!dryRun && session.persistent) refuseStalled(this.#services.store)
     const counts = { purged: 0, inflight: 0 }
     const next = await this.#each(session, search, ({ position, state, entry }) => {
       // While the client is connected, its receive maximum counts them.
@@ -82,14 +84,14 @@ export class QueueAdmin {
   /** Adds messages to the queue, or sends them if the client is connected. @throws AdminProblem */
   add(name: SessionName, messages: readonly unknown[], options: AcceptOptions): Promise<Accepted> {
     const session = this.#sessions.find(name)
-    return acceptAll(this.#broker, messages, options, {
+    return acceptAll(this.#services, messages, options, {
       read: (value) => {
         const { topic, retain, subscriptionIds, ...content } = checkedBy(queuedMessage, value)
-        const named = requestTopic(this.#broker, topic, session.tenant?.name)
+        const named = requestTopic(this.#services, topic, session.tenant?.name)
         // `mayReceive` is only for topics to which the client has subscribed.
         if (session.rights?.receives(named) === false)
           throw new AdminProblem(409, 'not-allowed', `topic: the client may not receive ${JSON.stringify(topic)}`)
-        const message = requestMessage(this.#broker, named, retain, content)
+        const message = requestMessage(this.#services, named, retain, content)
         return message && { message, subscriptionIds }
       },
       accept: ({ message, subscriptionIds }) => this.#deliver(session, message, subscriptionIds),
@@ -97,7 +99,7 @@ export class QueueAdmin {
   }
 
   #deliver(session: Session, message: Message, subscriptionIds: readonly number[] | undefined): Lsn {
-    const { store, sessions } = this.#broker.parts
+    const { store, sessions } = this.#services
     if (sessions.get(session.clientId) !== session) throw new AdminProblem(409, 'ended', 'the session has ended')
     if (store.full) throw storeFull(store)
     const { outbox } = session
@@ -118,7 +120,7 @@ export class QueueAdmin {
     { filter, olderSeconds = 0, from }: QueueSearch,
     visit: (queued: Queued) => boolean,
   ): Promise<number | undefined> {
-    const { clock } = this.#broker.parts
+    const { clock } = this.#services
     const isWanted = filter === undefined ? () => true : filterOf(filter)
     const slices = new Slices(clock)
     const endMs = clock.now() + searchMs
@@ -152,7 +154,7 @@ export class QueueAdmin {
    * window can be in flight.
    */
   #sentTo(outbox: Outbox): number {
-    const { inflightMessages } = this.#broker.parts.limits
+    const { inflightMessages } = this.#services.limits
     let position = outbox.head
     for (let alive = 0; position < outbox.sentTo && alive < inflightMessages; position++)
       if ((outbox.entryOf(position) & Entry.stateBits) !== Entry.gone) alive++
@@ -161,7 +163,7 @@ export class QueueAdmin {
 
   /** Undefined: the message must be fetched from the disk. Its payload is valid until the next read. */
   #read(session: Session, position: number, isFetched = false): Omit<Queued, 'state'> | undefined {
-    const { store, clock } = this.#broker.parts
+    const { store, clock } = this.#services
     const outbox = session.outbox!
     const lsn = outbox.lsnOf(position)
     const copy = lsn === 0 ? undefined : store.read(lsn, session.number, position)
@@ -180,7 +182,7 @@ export class QueueAdmin {
 
   /** Undefined: the message is gone meanwhile. */
   async #fetched(session: Session, outbox: Outbox, position: number): Promise<Omit<Queued, 'state'> | undefined> {
-    const { store } = this.#broker.parts
+    const { store } = this.#services
     for (;;) {
       const lsn = outbox.lsnOf(position)
       const isFound = await new Promise<boolean>((resolve) => store.fetch(lsn, resolve))
@@ -202,7 +204,7 @@ export class QueueAdmin {
       ...(message && {
         topic: message.topic.shown,
         bytes: message.payloadLength,
-        ...expiryField(this.#broker, message.expiresAtMs),
+        ...expiryField(this.#services.clock, message.expiresAtMs),
         ...(payload && contentOf(message)),
       }),
       ...(ageSeconds !== undefined && { ageSeconds }),

@@ -1,9 +1,9 @@
-import type { Broker } from '../../broker/broker.ts'
 import { Reason } from '../../message/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { ClusterControl } from '../cluster/control.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem } from '../http/problem.ts'
+import type { AdminServices } from '../services.ts'
 
 const tickMs = 50
 
@@ -15,12 +15,11 @@ const tickMs = 50
  * @throws AdminProblem when no other node accepts clients
  */
 export async function drainClients(
-  broker: Broker,
+  { sessions, clock }: Pick<AdminServices, 'sessions' | 'clock'>,
   control: Pick<ClusterControl, 'otherServers'>,
   { count, clientsPerSecond }: { count: number; clientsPerSecond: number },
 ): Promise<number> {
   serversOf(control)
-  const { sessions, clock } = broker.parts
   const order = {
     value: ({ connection }: Session) => connection!.connectNumber,
     id: () => '',

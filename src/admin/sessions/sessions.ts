@@ -10,7 +10,6 @@ import type {
   SessionSummary,
   SubscriptionOptions,
 } from '../../api/sessions.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { TransientSession } from '../../broker/connect/transient-session.ts'
 import { hiddenPrefixLength } from '../../message/tenant-name.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
@@ -32,17 +31,23 @@ import { PageSelection } from '../page-selection.ts'
 import { offerAll, showPage } from '../pages.ts'
 import { refuseStalled } from '../full-disk.ts'
 import { remedies } from '../../message/remedies.ts'
+import type { AdminServices } from '../services.ts'
+
+type SessionServices = Pick<
+  AdminServices,
+  'sessions' | 'peers' | 'disconnects' | 'destinations' | 'clock' | 'wheel' | 'limits' | 'throttle' | 'store' | 'gate'
+>
 
 /** Lists and changes the sessions of this node. */
 export class SessionAdmin {
   readonly index: SessionIndex
-  readonly #broker: Broker
+  readonly #services: SessionServices
   readonly #node: string
   #naturalIndex: SessionIndex | undefined
 
-  constructor(broker: Broker, node: string, index = new SessionIndex(broker.parts)) {
+  constructor(services: SessionServices, node: string, index = new SessionIndex(services)) {
     this.index = index
-    this.#broker = broker
+    this.#services = services
     this.#node = node
   }
 
@@ -50,15 +55,16 @@ export class SessionAdmin {
     request: PageRequest & SessionFilter & { readonly sort: SessionOrder; readonly descending: boolean },
   ): Promise<Page<SessionSummary>> {
     const { sort, cursor } = request
-    const { peers, parts } = this.#broker
-    const { clock } = parts
+    const { peers, clock } = this.#services
     // Keys are compared with those of other nodes, so they have the wall clock's time.
     const offset = sort === 'since' ? this.#wallSeconds(0) : 0
     const selection = new PageSelection<ListedSession>({
       ...request,
       cursor: cursor && [Number(cursor[0]) - offset, cursor[1]],
     })
-    const index = request.natural ? (this.#naturalIndex ??= new SessionIndex(parts, undefined, true)) : this.index
+    const index = request.natural
+      ? (this.#naturalIndex ??= new SessionIndex(this.#services, undefined, true))
+      : this.index
     await index.offerTo(selection, { where: sessionConditions(request, clock.now()), sortBy: sortBy[sort] })
     const transientOrder = {
       value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds : 0),
@@ -78,7 +84,7 @@ export class SessionAdmin {
     const [transient] = this.#transientNamed(name)
     if (transient) return this.#transientDetails(transient)
     const session = this.find(name)
-    const { limits, throttle, store } = this.#broker.parts
+    const { limits, throttle, store } = this.#services
     const { connection, will, expirySeconds, clientId, window } = session
     const { inflightMessages, subscriptionsPerSession } = limits
     const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
@@ -113,14 +119,14 @@ export class SessionAdmin {
         messagesPerSecond: messages?.perSecond,
         bytesPerSecond: bytes?.perSecond,
       },
-      disconnects: this.#broker.disconnects
+      disconnects: this.#services.disconnects
         .of(clientId)
         .map(({ atMs, remote, reason }) => ({ at: this.#time(Math.floor(atMs / 1000)), address: remote, reason })),
     }
   }
 
   #transientDetails(session: TransientSession): SessionDetails {
-    const { messages, bytes } = this.#broker.parts.throttle.rates.client
+    const { messages, bytes } = this.#services.throttle.rates.client
     const rates = { messagesPerSecond: messages?.perSecond, bytesPerSecond: bytes?.perSecond }
     const limits = { queueMessages: 0, queueBytes: 0, inflight: 0, subscriptions: 0, ...rates }
     return { ...this.#summary(session), expirySeconds: 0, filters: [], limits, disconnects: [] }
@@ -129,7 +135,7 @@ export class SessionAdmin {
   /** The connections of other protocols with a name that no MQTT session has. */
   #transientNamed(name: SessionName): TransientSession[] {
     if (this.#lookUp(name)) return []
-    return [...this.#broker.peers.transient].filter(
+    return [...this.#services.peers.transient].filter(
       ({ clientId, tenant, username }) =>
         clientIdOf(clientId) === name.id && tenant?.name === name.tenant && (name.user ?? username) === username,
     )
@@ -153,7 +159,7 @@ export class SessionAdmin {
     if (this.#transientNamed(name).length > 0) return this.disconnect(name, {})
     const session = this.find(name)
     const summary = this.#summary(session)
-    await untilDurable(this.#broker.parts, this.#end(session, will), this.#broker.parts.gate)
+    await untilDurable(this.#services, this.#end(session, will), this.#services.gate)
     return summary
   }
 
@@ -170,13 +176,13 @@ export class SessionAdmin {
       if (session instanceof TransientSession) disconnect(session, {})
       else last = Math.max(last, this.#end(session, will))
     })
-    await untilDurable(this.#broker.parts, last, this.#broker.parts.gate)
+    await untilDurable(this.#services, last, this.#services.gate)
     return removed
   }
 
   /** Calls `act` for all sessions that the filter selects. Serves other clients in between. */
   async #each(filter: SessionFilter, act: (session: ListedSession) => void): Promise<SelectedSessions> {
-    const { sessions, clock } = this.#broker.parts
+    const { sessions, clock } = this.#services
     const test = sessionTest(filter, clock.now())
     const counts = { sessions: 0, online: 0, messages: 0 }
     const slices = new Slices(clock)
@@ -192,7 +198,7 @@ export class SessionAdmin {
       }
       if (slices.isOver()) await slices.next()
     }
-    for (const session of [...this.#broker.peers.transient].filter(test)) {
+    for (const session of [...this.#services.peers.transient].filter(test)) {
       counts.sessions++
       counts.online++
       act(session)
@@ -202,7 +208,7 @@ export class SessionAdmin {
   }
 
   #end(session: Session, will: boolean): Lsn {
-    const { sessions, store } = this.#broker.parts
+    const { sessions, store } = this.#services
     if (session.persistent) refuseStalled(store)
     if (!will) session.will = undefined
     if (session.online) disconnect(session, { reason: 'the session was removed' })
@@ -218,7 +224,7 @@ export class SessionAdmin {
   }
 
   #lookUp({ id, tenant, user }: SessionName): Session | undefined {
-    const { sessions } = this.#broker.parts
+    const { sessions } = this.#services
     const keys = [sessionKey(tenant, undefined, id), ...(user === undefined ? [] : [sessionKey(tenant, user, id)])]
     for (const key of keys) {
       const session = sessions.get(key)
@@ -230,20 +236,20 @@ export class SessionAdmin {
   #whyMissing(id: string): string {
     const named = `there is no session ${JSON.stringify(id.length > maxNamed ? `${id.slice(0, maxNamed)}…` : id)}`
     const isSame = sessionTest({ id }, 0)
-    for (const session of this.#broker.sessions.values()) {
+    for (const session of this.#services.sessions.values()) {
       if (!isSame(session)) continue
       const owner = Object.entries({ tenant: session.tenant?.name, user: session.username })
         .flatMap(([kind, name]) => (name === undefined ? [] : [`${kind} ${JSON.stringify(name)}`]))
         .join(' and ')
       return `${named} of this owner; one belongs to ${owner || 'no user'}`
     }
-    const { directory } = this.#broker.destinations
+    const { directory } = this.#services.destinations
     const isQueue = directory.nodesOf(id.startsWith('$queue/') ? id : `$queue/${id}`).length > 0
     return isQueue ? `${named}, but a named queue: see godwit queues` : named
   }
 
   #wallSeconds(seconds: number): number {
-    const { clock } = this.#broker.parts
+    const { clock } = this.#services
     return seconds + Math.round((clock.wall() - clock.now()) / 1000)
   }
 

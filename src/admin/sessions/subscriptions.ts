@@ -1,6 +1,5 @@
 import type { Page, PageRequest, SortKey } from '../../api/pages.ts'
 import type { Recipient, SubscriberSummary, SubscriptionFilter, SubscriptionSummary } from '../../api/subscriptions.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { isTenantName, tenantNameRule } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { parseTopicName, Topic, topicMatches } from '../../message/topic.ts'
@@ -17,17 +16,20 @@ import { positionOf, type SessionIndex } from './session-index.ts'
 import { shownFilter, subscriptionOptions } from './sessions.ts'
 import { subscriptionSearch, type SubscriptionSearch } from './subscription-search.ts'
 import { inSlices } from '../../util/steps.ts'
+import type { AdminServices } from '../services.ts'
+
+type SubscriptionServices = Pick<AdminServices, 'tree' | 'topics' | 'destinations' | 'clock'>
 
 const shared = '$share/'
 
 /** Lists the subscriptions of this node. */
 export class SubscriptionAdmin {
-  readonly #broker: Broker
+  readonly #services: SubscriptionServices
   readonly #node: string
   readonly #index: SessionIndex
 
-  constructor(broker: Broker, node: string, index: SessionIndex) {
-    this.#broker = broker
+  constructor(services: SubscriptionServices, node: string, index: SessionIndex) {
+    this.#services = services
     this.#node = node
     this.#index = index
   }
@@ -48,7 +50,7 @@ export class SubscriptionAdmin {
     // The session of the cursor may have no subscription behind it, so there is one session more.
     const sessions = new PageSelection<Session>({ cursor: after, inclusive: true, limit: limit + 1 })
     await this.#index.offerTo(sessions, { where })
-    const found = await inSlices(sessions.page(), this.#broker.parts.clock)
+    const found = await inSlices(sessions.page(), this.#services.clock)
     const items: SubscriptionSummary[] = []
     const keys: SortKey[] = []
     for (const session of found.items)
@@ -69,8 +71,8 @@ export class SubscriptionAdmin {
     request: PageRequest & { readonly topic: string; readonly tenant?: string | undefined },
   ): Promise<Page<Recipient>> {
     const topic = topicOf(request.topic, request.tenant)
-    const match = this.#broker.tree.match(topic)
-    const { hosted } = this.#broker.destinations
+    const match = this.#services.tree.match(topic)
+    const { hosted } = this.#services.destinations
     // Partitions subscribe to private topics. Partition 0 stands for all.
     const routed = [...hosted].flatMap(([address, { state }]) =>
       state.definition.partitions === undefined ||
@@ -78,7 +80,7 @@ export class SubscriptionAdmin {
       partitionIndex(address) > 0 ||
       !publicFilters(address, state.definition).some((one) => matches(one, topic))
         ? []
-        : this.#broker.tree.match(this.#broker.parts.topics.named(partitionTopic(address))).deliveries,
+        : this.#services.tree.match(this.#services.topics.named(partitionTopic(address))).deliveries,
     )
     const order = {
       value: ({ subscriber }: Delivery<LocalSubscriber>) => clientOf(subscriber),
@@ -86,13 +88,13 @@ export class SubscriptionAdmin {
         shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
     const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
-    return inSlices(pageSteps([...deliveriesOf(match), ...routed], request, order, show), this.#broker.parts.clock)
+    return inSlices(pageSteps([...deliveriesOf(match), ...routed], request, order, show), this.#services.clock)
   }
 
   #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {
     const { subscriber, qos, retainAsPublished, subscriptionIds = [], group } = delivery
     const address = clientIdOf(subscriber.clientId)
-    const routed = isDestinationKey(subscriber.clientId) && this.#broker.destinations.partitions.definitionOf(address)
+    const routed = isDestinationKey(subscriber.clientId) && this.#services.destinations.partitions.definitionOf(address)
     const all = routed ? publicFilters(address, routed) : [...subscriber.subscriptions.keys()]
     const filters = group ? [group.name] : all.filter((one) => matches(one, topic))
     return {

@@ -7,7 +7,6 @@ import type {
   LetterSelection,
   ReplayedLetters,
 } from '../../api/stored-messages.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { contentOf } from '../messages/messages.ts'
 import { selectPage, pageSteps, textBytes } from '../pages.ts'
@@ -17,22 +16,25 @@ import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
 import { type FullLetter, recipientOf, resend } from '../../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 import { inSlices } from '../../util/steps.ts'
+import type { AdminServices } from '../services.ts'
 
 /** Letters that are sent together, so that they share a sync of the disk. */
 const batchLetters = 64
 const batchBytes = 1024 * 1024
 
+export type DeadLetterServices = Pick<AdminServices, 'deadLetters' | 'clock' | 'store'>
+
 /** Shows, replays and removes the dead letters of this node. */
 export class DeadLetterAdmin {
-  readonly #broker: Broker
+  readonly #services: DeadLetterServices
   readonly #letters: DeadLetters
   readonly #node: string
   /** Letters that are being sent. A second request must not send them too. */
   readonly #sending = new Set<number>()
 
-  constructor(broker: Broker, node: string) {
-    this.#broker = broker
-    this.#letters = broker.parts.deadLetters
+  constructor(services: DeadLetterServices, node: string) {
+    this.#services = services
+    this.#letters = services.deadLetters
     this.#node = node
   }
 
@@ -44,7 +46,7 @@ export class DeadLetterAdmin {
     const order = { value, id: tie, descending: true }
     if (Object.values(filters).every((filter) => filter === undefined))
       return selectPage(this.#letters.numbers(), request, order, (id) => this.#item(id))
-    const { clock } = this.#broker.parts
+    const { clock } = this.#services
     const part = await inSlices(
       pageSteps(this.#letters.numbers(), { limit: searchedLetters, cursor }, order, (id) => id),
       clock,
@@ -66,12 +68,12 @@ export class DeadLetterAdmin {
   }
 
   removeAll(selection: LetterSelection): Promise<Affected> {
-    return removeSelected(this.#broker, this.#letters, this.#selector(selection), selection.dryRun)
+    return removeSelected(this.#services, this.#letters, this.#selector(selection), selection.dryRun)
   }
 
   /** Sends the oldest first. A letter is removed when its recipient has stored the message, and stays if that fails. */
   async replayAll(selection: LetterSelection, toClient: string | undefined, call: ApiCall): Promise<ReplayedLetters> {
-    const { clock, store } = this.#broker.parts
+    const { clock, store } = this.#services
     if (selection.dryRun) return { ...(await this.removeAll(selection)), remaining: 0 }
     const replay = new LetterReplay(call, toClient)
     const batch: Promise<void>[] = []
@@ -87,7 +89,7 @@ export class DeadLetterAdmin {
       bytes = 0
     }
     await Promise.all(batch)
-    if (replay.result.messages > 0) await untilDurable(this.#broker.parts, store.sync())
+    if (replay.result.messages > 0) await untilDurable(this.#services, store.sync())
     return replay.result
   }
 

@@ -1,13 +1,16 @@
 import type { DelayedSelection } from '../../api/stored-messages.ts'
-import type { Broker } from '../../broker/broker.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../message/topic.ts'
 import { parsePublisher } from '../../access/authorization/stored-publisher.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StoredSelector } from './selection.ts'
+import type { AdminServices } from '../services.ts'
 
 /** A damaged message matches no filter. */
-export function delayedSelector({ parts: { delayed, clock } }: Broker, selection: DelayedSelection): StoredSelector {
+export function delayedSelector(
+  { delayed, clock }: Pick<AdminServices, 'delayed' | 'clock'>,
+  selection: DelayedSelection,
+): StoredSelector {
   const { all, filter, tenant, client, user, dueWithinSeconds = Infinity, dueAfterSeconds = -Infinity } = selection
   if (all) return () => true
   const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text

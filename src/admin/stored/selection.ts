@@ -1,9 +1,9 @@
 import { type SliceClock, Slices } from '../../util/steps.ts'
 import type { Affected } from '../../api/stored-messages.ts'
-import type { Broker } from '../../broker/broker.ts'
 import type { StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { untilDurable } from '../messages/publishing.ts'
 import { refuseStalled } from '../full-disk.ts'
+import type { AdminServices } from '../services.ts'
 
 /** Tests a message by its number. */
 export type StoredSelector = (id: number) => boolean
@@ -28,15 +28,15 @@ export async function* selected(
 
 /** Resolves when the removals are on disk. */
 export async function removeSelected(
-  { parts }: Broker,
+  services: Pick<AdminServices, 'clock' | 'store'>,
   stored: StoredMessages,
   selects: StoredSelector,
   dryRun: boolean,
 ): Promise<Affected> {
-  const { clock, store } = parts
+  const { clock, store } = services
   if (!dryRun) refuseStalled(store)
   let messages = 0
   for await (const id of selected(stored, selects, clock)) if (dryRun || stored.remove(id)) messages++
-  if (!dryRun && messages > 0) await untilDurable(parts, store.sync())
+  if (!dryRun && messages > 0) await untilDurable(services, store.sync())
   return { messages }
 }

@@ -45,7 +45,7 @@ function withReplica(state: string, standIns: readonly string[]): Cause {
   return async () => {
     const node = await adminNode()
     const replica = { replicator: { stats: { state }, refuses: true }, standIns } as ReplicaControl
-    const found = [...new NodeAlarms({ broker: node.broker.node.broker, replica }).problems(0, [])]
+    const found = [...new NodeAlarms(node.broker.node.broker.parts, replica).problems(0, [])]
     vi.spyOn(NodeAlarms.prototype, 'problems').mockImplementation(function* () {
       yield* found
     })

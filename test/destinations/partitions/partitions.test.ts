@@ -1,6 +1,7 @@
 // @run slow
 import { expect, test } from 'vitest'
 import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
+import { adminServices } from '../../../src/admin/services.ts'
 import { definitionSchemas, settingsOf } from '../../../src/api/destination-settings.ts'
 import { partitionIndex, partitionTopic } from '../../../src/destinations/address.ts'
 import { queueDefaults, streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
@@ -342,7 +343,7 @@ test.for([true, false])('a stream moves to an earlier release only without produ
 
 test('an earlier release gets no settings that it cannot read, and filters that it lacks are refused', () => {
   const { cluster, broker, process } = mixedCluster()
-  const admin = new DestinationAdmin('stream', broker, 'a')
+  const admin = new DestinationAdmin('stream', adminServices(broker), 'a')
   const definition = definitionSchemas.stream.parse({ filter: ['t/#', 'u/#'], node: 'b' })
   expect(() => admin.nodesToDeclare('s', 'b', definition.partitions)).toThrow('node b has an earlier release')
   expect(admin.nodesToDeclare('s', 'b')).toEqual(['b'])

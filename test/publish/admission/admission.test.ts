@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import type { PublishRequest } from '../../../src/access/hooks.ts'
 import { publishAll } from '../../../src/admin/messages/publishing.ts'
+import { adminServices } from '../../../src/admin/services.ts'
 import { explainDelivery, explainPublish } from '../../../src/admin/messages/why.ts'
 import { answerOf } from '../../../src/publish/admission/rule-test.ts'
 import { policiesOf } from '../../../src/config/permissions.ts'
@@ -53,7 +54,7 @@ describe('an invalid address', () => {
   test.each([...invalid, '$tx/1/door/a'])('%s is refused by the admin API and the library', async (topic) => {
     const { broker } = (await new Site('rules').start()).broker.node
     const options = { dryRun: false, skipInvalid: false }
-    const answer = await publishAll(broker, [{ topic, payload: '' }], options)
+    const answer = await publishAll(adminServices(broker), [{ topic, payload: '' }], options)
     expect(answer).toMatchObject({ accepted: 0, refused: [{ reason: expect.stringMatching(/^topic: /) as string }] })
     const publish = () => broker.inject({ topic, payload, qos: 1, retain: false })
     if (/\$(queue|stream)/.test(topic)) expect(publish()).toBe(false)
@@ -84,7 +85,7 @@ describe('$delayed', () => {
     const { broker } = site.broker.node
     broker.inject({ topic: '$delayed/5/door/library', payload, qos: 1, retain: false })
     const message = { topic: '$delayed/5/door/admin', payload: '' }
-    await publishAll(broker, [message], { dryRun: false, skipInvalid: false })
+    await publishAll(adminServices(broker), [message], { dryRun: false, skipInvalid: false })
     expect(await topicsOf(door)).toEqual([])
     await site.clock.advance('6s')
     expect(await topicsOf(door)).toEqual(['door/library', 'door/admin'])
@@ -166,7 +167,7 @@ describe('a full queue', () => {
     const { broker } = site.broker.node
     expect(broker.inject({ topic: 'door/a', payload, qos: 1, retain: false })).toBe(false)
     const options = { dryRun: false, skipInvalid: false }
-    const answer = await publishAll(broker, [{ topic: 'door/a', payload: '', qos: 1 }], options)
+    const answer = await publishAll(adminServices(broker), [{ topic: 'door/a', payload: '', qos: 1 }], options)
     expect([answer.stopped?.reason, destination.messages]).toEqual([expect.stringContaining('$queue/jobs'), 1])
   })
 })

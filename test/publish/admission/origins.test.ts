@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { publishAll } from '../../../src/admin/messages/publishing.ts'
+import { adminServices } from '../../../src/admin/services.ts'
 import { Message } from '../../../src/message/message.ts'
 import { type Origin, origins } from '../../../src/publish/admission/origins.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
@@ -94,7 +95,9 @@ const rows: Record<Origin, Row> = {
     isOfClient: false,
     prepare({ broker, prefix }) {
       const message = { topic: 'door/open', payload: 'x', ...(prefix !== '' && { tenant: 'north' }) }
-      return Promise.resolve(() => publishAll(broker.node.broker, [message], { dryRun: false, skipInvalid: false }))
+      return Promise.resolve(() =>
+        publishAll(adminServices(broker.node.broker), [message], { dryRun: false, skipInvalid: false }),
+      )
     },
   },
   library: { isOfClient: false, prepare: (site) => Promise.resolve(() => byLibrary(site)) },
