@@ -51,7 +51,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
     tables,
     formats: parts.formats,
-    groupStarts: new GroupStarts(tables.groupStarts, channel, clock),
+    groupStarts: new GroupStarts(parts, channel.self),
     kafkaGroups: { members: () => 0, areKnown: () => channel.reachesAll() },
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),

@@ -25,6 +25,7 @@ import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
 import { attachReader } from './stream/identity.ts'
+import { previousReaders } from '../previous-release/replicated-tables.ts'
 import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
 import { convertSession } from './format-4.ts'
@@ -102,17 +103,15 @@ export class Destinations {
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
       frame: (from, reader) => {
         const type = reader.u8()
-        if (type === Frame.readers) this.#context.knownReaders.frame(reader)
-        else if (type === Frame.groupStarts) this.#context.destinations.groupStarts.rows.frame(reader)
-        else if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader, this.tasks)
+        if (previous.frame(from, type, reader)) return
+        if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader, this.tasks)
         else this.#remote.frame(type, reader.varint(), reader)
       },
       linked: (node) => {
         this.directory.version++
         for (const { destination } of this.hosted.values())
           if (destination instanceof MessageStream) destination.linked()
-        this.#context.knownReaders.linked(node)
-        this.#context.destinations.groupStarts.rows.linked(node)
+        previous.linked(node)
       },
       unlinked: (node) => {
         consumers.unlinked(node)
@@ -137,10 +136,12 @@ export class Destinations {
     this.kafkaGroups = destinations.kafkaGroups
     this.tasks = destinations.tasks
     this.#positions = new SessionPositions(parts, this, destinations.groupStarts)
+    const knownReaders = new KnownReaders(parts, channel.self)
+    const previous = previousReaders(knownReaders.table, destinations.groupStarts.table, channel, parts.clock)
     this.#context = {
       parts,
       destinations,
-      knownReaders: new KnownReaders(destinations.tables.knownReaders, channel),
+      knownReaders,
       earlyMessages: this.earlyMessages,
       directory: this.directory,
       formerFilters: this.formerFilters,

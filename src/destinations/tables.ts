@@ -1,6 +1,6 @@
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
-import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
+import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { Definition } from './definition.ts'
 
@@ -228,8 +228,6 @@ export interface DestinationTables {
   readonly offsets: Table<StoredOffset>
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
-  readonly knownReaders: Table<number>
-  readonly groupStarts: Table<number>
   readonly outputs: Table<OutputRow>
   readonly producers: Table<ProducerRow>
 }
@@ -240,8 +238,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),
-    groupStarts: store.table('group-starts', numberCodec),
-    knownReaders: store.table('known-readers', numberCodec),
     outputs: store.table('output-positions', jsonCodec<OutputRow>()),
     producers: store.table('producer-sequences', jsonCodec<ProducerRow>()),
   }

@@ -9,11 +9,16 @@ import { ReplicatedTable, type TableDeclaration } from './table.ts'
 
 // All small tables share one frame:
 //
-//   name of the table (text) · Unix time of the sender in ms (f64) · is passed on (u8) · ( key (text) · row )…
+//   name of the table (text) · Unix time of the first sender in ms (f64) · is passed on (u8) · ( key (text) · row )…
 
 const frameBytes = 32 * 1024
 
-type Rows<T> = readonly (readonly [key: string, row: T])[]
+interface RowsFrame<T> {
+  readonly table: ReplicatedTable<T>
+  readonly sentMs: number
+  readonly isPassedOn: boolean
+  readonly rows: readonly (readonly [key: string, row: T])[]
+}
 
 /**
  * Keeps small tables equal on all nodes. One declaration shares a table:
@@ -43,7 +48,7 @@ export class ReplicatedTables {
       beforeLinked: (node) => {
         if (runsPreviousRelease(this.#channel, node)) return
         this.#linked.add(node)
-        for (const table of this.#tables.values()) this.#send(node, table, table.shared(), false)
+        for (const table of this.#tables.values()) this.#send(node, this.#ownFrame(table, table.shared()))
       },
       unlinked: (node) => void this.#linked.delete(node),
     })
@@ -55,36 +60,41 @@ export class ReplicatedTables {
     const table = new ReplicatedTable(this.#store, declaration)
     this.#tables.set(declaration.name, table as ReplicatedTable<unknown>)
     table.onUnsent((key, row) => {
-      for (const node of this.#linked) this.#send(node, table, [[key, row]], false)
+      for (const node of this.#linked) this.#send(node, this.#ownFrame(table, [[key, row]]))
     })
     return table
+  }
+
+  #ownFrame<T>(table: ReplicatedTable<T>, rows: RowsFrame<T>['rows']): RowsFrame<T> {
+    return { table, sentMs: Math.floor(this.#clock.wall()), isPassedOn: false, rows }
   }
 
   #receive(from: string, reader: RecordReader): void {
     const table = this.#tables.get(reader.text())
     if (table === undefined) return
-    const aheadMs = Math.max(0, reader.f64() - Math.floor(this.#clock.wall()))
+    const sentMs = reader.f64()
     const isPassedOn = reader.u8() === 1
-    const changed: [string, unknown][] = []
+    const aheadMs = Math.max(0, sentMs - Math.floor(this.#clock.wall()))
+    const rows: [string, unknown][] = []
     while (reader.left > 0) {
-      const key = reader.text()
-      const row = table.receive(key, table.declaration.codec.read(reader), aheadMs) ? table.get(key) : undefined
-      if (row !== undefined) changed.push([key, row])
+      const [key, row] = [reader.text(), table.declaration.codec.read(reader)]
+      if (table.receive(key, row, aheadMs)) rows.push([key, row])
     }
-    if (!isPassedOn) for (const node of this.#linked) if (node !== from) this.#send(node, table, changed, true)
+    if (isPassedOn) return
+    for (const node of this.#linked) if (node !== from) this.#send(node, { table, sentMs, isPassedOn: true, rows })
   }
 
-  #send<T>(node: string, { declaration }: ReplicatedTable<T>, rows: Rows<T>, isPassedOn: boolean): void {
+  #send<T>(node: string, { table, sentMs, isPassedOn, rows }: RowsFrame<T>): void {
+    const { name, codec } = table.declaration
     let at = 0
     for (let isLinked = true; isLinked && at < rows.length;)
       isLinked = this.#channel.send(node, (writer) => {
-        const limit = writer.length + frameBytes
-        writer.text(declaration.name)
-        writer.f64(Math.floor(this.#clock.wall()))
+        writer.text(name)
+        writer.f64(sentMs)
         writer.u8(isPassedOn ? 1 : 0)
-        for (let next = rows[at]; next && writer.length < limit; next = rows[++at]) {
+        for (let next = rows[at]; next && writer.length < frameBytes; next = rows[++at]) {
           writer.text(next[0])
-          declaration.codec.write(writer, next[1])
+          codec.write(writer, next[1])
         }
       })
   }

@@ -20,12 +20,8 @@ export const Frame = {
   extend: 5,
   /** the client has an earlier message of another subscription u8 */
   behind: 6,
-  /** To all nodes, for no attachment. It is a change u8 · (row text · mark varint)… of `KnownReaders` */
-  readers: 7,
   /** tag of a large message that no longer waits at the consumer's node varint. Older releases only settle it */
   taken: 8,
-  /** As `readers`, for `GroupStarts`. The Unix time of the sender replaces the number of the attachment */
-  groupStarts: 9,
   /** tag of the last message that the consumer has taken varint. It gives back the later ones, and wants none until `resume` */
   pause: 10,
   resume: 11,

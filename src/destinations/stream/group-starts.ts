@@ -3,10 +3,7 @@ import type { AttachRequest, StreamStart } from '../consumer.ts'
 import { maxPartitions } from '../definition.ts'
 import { addressOfKey } from '../tables.ts'
 import type { Clock } from '../../host.ts'
-import type { Channel } from '../../cluster-port/channel.ts'
-import type { Table } from '../../store/tables/table.ts'
-import { Frame } from '../remote/frames.ts'
-import { KnownReaders } from './known-readers.ts'
+import { ReaderTable, type ReaderTableParts } from './reader-table.ts'
 import { startInLog } from './start.ts'
 import type { MessageStream } from './stream.ts'
 
@@ -17,25 +14,27 @@ const maxRows = 100_000
  * for it, whatever a later member asks for. A group has two rows: how many partitions there were, and the Unix time of its start, if any.
  */
 export class GroupStarts {
-  readonly rows: KnownReaders
-  readonly #clock: Clock
+  readonly table: ReaderTable
+  readonly #clock: Pick<Clock, 'wall'>
 
-  constructor(table: Table<number>, channel: Channel, clock: Clock) {
-    this.#clock = clock
-    const wall = (): number => Math.max(0, Math.floor(clock.wall()))
-    this.rows = new KnownReaders(table, channel, Frame.groupStarts, maxRows, {
-      wall,
+  /** @param self the name of this node */
+  constructor(parts: ReaderTableParts, self: string) {
+    this.#clock = parts.clock
+    this.table = new ReaderTable(parts, {
+      name: 'group-starts',
+      self,
+      maxValues: maxRows,
       // A clock that is behind would skip messages. One that is ahead cannot be told from a slow link.
-      received: (mark, sentMs) => (mark <= maxPartitions ? mark : Math.max(1, mark - Math.max(0, sentMs - wall()))),
+      inOwnTime: (value, aheadMs) => (value <= maxPartitions ? value : Math.max(1, value - aheadMs)),
     })
   }
 
   /** For a partition without an offset of the group. */
   startIn(stream: MessageStream, group: string, asked: StreamStart): StreamStart {
     const { countKey, timeKey } = keysOf(stream, group)
-    const count = this.rows.get(countKey)
+    const count = this.table.get(countKey)
     if (count === undefined || stream.partition === undefined) return asked
-    const atMs = this.rows.get(timeKey)
+    const atMs = this.table.get(timeKey)
     if (atMs === undefined || stream.partition >= count) return 'earliest'
     return stream.offsetOf({ atMs }) < stream.offsetOf(asked) ? { atMs } : asked
   }
@@ -43,21 +42,21 @@ export class GroupStarts {
   /** Does nothing if the group is known. */
   begin(stream: MessageStream, group: string, given: StreamStart): void {
     const { countKey, timeKey } = keysOf(stream, group)
-    if (stream.partition === undefined || this.rows.get(countKey) !== undefined) return
+    if (stream.partition === undefined || this.table.get(countKey) !== undefined) return
     const start = startInLog(given, stream.log, this.#clock.wall())
     const atMs = typeof start === 'object' && 'atMs' in start ? start.atMs : stream.context.clock.wall() + 1
-    this.rows.set(timeKey, start === 'earliest' ? undefined : Math.max(1, Math.floor(atMs)))
-    this.rows.set(countKey, stream.definition.partitions ?? 1)
+    this.table.set(timeKey, start === 'earliest' ? undefined : Math.max(1, Math.floor(atMs)))
+    this.table.set(countKey, stream.definition.partitions ?? 1)
   }
 
   /** A persistent session has subscribed, or has lost its offset. Sessions leave half of the rows to groups. */
   setSession(key: string, birth: number | undefined, start: StreamStart | undefined): void {
     const time = start === 'latest' ? { atMs: this.#clock.wall() } : start
-    const isKept = typeof time === 'object' && 'atMs' in time && this.rows.size < maxRows / 2
-    this.rows.set(sessionKeyOf(key, birth), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+    const isKept = typeof time === 'object' && 'atMs' in time && this.table.size < maxRows / 2
+    this.table.set(sessionKeyOf(key, birth), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
   }
 
-  /** The node of a stream is not reachable, so that of the subscriber notes the start. */
+  /** The node of a stream is not reachable, so the node of the subscriber records the start. */
   unreached({ address, client, group, keepSeconds, birth, resets, start = 'latest' }: AttachRequest): void {
     if (address.startsWith('$stream/') && group === undefined && keepSeconds !== undefined && resets === true)
       this.setSession(`${address}/client/${client}`, birth, start)
@@ -65,22 +64,22 @@ export class GroupStarts {
 
   /** For a partition without an offset of a resumed session. @param key of that offset */
   sessionStart(key: string, birth: number | undefined): StreamStart {
-    const atMs = this.rows.get(sessionKeyOf(key, birth))
+    const atMs = this.table.get(sessionKeyOf(key, birth))
     return atMs === undefined ? 'earliest' : { atMs }
   }
 
-  /** Notes that a session contains another one, whose positions it continues. */
+  /** Records that a session contains another one, whose positions it continues. */
   setMerged(client: string, birth: number | undefined, isMerged: boolean): void {
     if (birth !== undefined && this.isMerged(client, birth) !== isMerged)
-      this.rows.set(mergeKeyOf(client, birth), isMerged ? 1 : undefined)
+      this.table.set(mergeKeyOf(client, birth), isMerged ? 1 : undefined)
   }
 
   isMerged(client: string, birth: number | undefined): boolean {
-    return birth !== undefined && this.rows.size > 0 && this.rows.get(mergeKeyOf(client, birth)) !== undefined
+    return birth !== undefined && this.table.size > 0 && this.table.get(mergeKeyOf(client, birth)) !== undefined
   }
 
   end(stream: MessageStream, group: string): void {
-    for (const key of Object.values(keysOf(stream, group))) this.rows.set(key, undefined)
+    for (const key of Object.values(keysOf(stream, group))) this.table.set(key, undefined)
   }
 }
 
