@@ -1,19 +1,46 @@
 // Module hook that lets Node import TypeScript files. typescript.mjs registers it.
-import { readFileSync } from 'node:fs'
+import { createHash, randomUUID } from 'node:crypto'
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { transformSync, TsconfigCache } from 'rolldown/utils'
 
-export function load(url, context, next) {
-  const { protocol, pathname } = new URL(url)
-  if (protocol !== 'file:' || !/\.tsx?$/.test(pathname)) return next(url, context)
-  return { format: 'module', source: compile(fileURLToPath(url)), shortCircuit: true }
+const root = fileURLToPath(new URL('../..', import.meta.url))
+/** Each test process imports hundreds of the same files, so the compiled files are kept. */
+const cache = join(root, 'node_modules/.cache/typescript')
+
+const hashOf = (...parts) => parts.reduce((hash, part) => hash.update(part), createHash('sha1')).digest('hex')
+const settingFiles = ['test/support/typescript-hooks.mjs', 'tsconfig.json', 'src/dashboard/tsconfig.json']
+const settings = hashOf(...settingFiles.map((name) => readFileSync(join(root, name))))
+
+/** Where the compiled form of a file is kept. Its source map has the same path with `.map`. */
+export function cachePathOf(path) {
+  return join(cache, hashOf(settings, path, readFileSync(path)))
 }
 
-const tsconfigs = new TsconfigCache()
+export async function load(url, context, next) {
+  const { protocol, pathname } = new URL(url)
+  if (protocol !== 'file:' || !/\.tsx?$/.test(pathname)) return next(url, context)
+  const path = fileURLToPath(url)
+  const compiled = cachePathOf(path)
+  if (!existsSync(compiled)) await compile(path, compiled)
+  return { format: 'module', source: readFileSync(compiled), shortCircuit: true }
+}
 
-function compile(path) {
+let tsconfigs
+
+async function compile(path, target) {
+  const { transformSync, TsconfigCache } = await import('rolldown/utils')
+  tsconfigs ??= new TsconfigCache()
   const { code, map, errors } = transformSync(path, readFileSync(path, 'utf8'), { sourcemap: true }, tsconfigs)
   if (errors.length > 0) throw new SyntaxError(errors.map(({ message }) => message).join('\n'))
-  const encoded = Buffer.from(JSON.stringify({ ...map, sourcesContent: undefined })).toString('base64')
-  return `${code}\n//# sourceMappingURL=data:application/json;base64,${encoded}`
+  writeAtomically(`${target}.map`, JSON.stringify({ ...map, sourcesContent: undefined }))
+  writeAtomically(target, code)
+}
+
+/** Other processes must not read a file that is half written. */
+function writeAtomically(path, text) {
+  const partial = join(cache, randomUUID())
+  mkdirSync(cache, { recursive: true })
+  writeFileSync(partial, text)
+  renameSync(partial, path)
 }
