@@ -1,3 +1,4 @@
+// @run slow
 import type { Packet } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import { topicMatches } from '../../src/message/topic.ts'

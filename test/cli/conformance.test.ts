@@ -1,3 +1,4 @@
+// @run slow
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { startBroker } from '../support/broker.ts'

@@ -1,4 +1,4 @@
-// @run alone
+// @run slow alone
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { Command } from 'commander'

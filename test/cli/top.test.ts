@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import type { BrokerStatus } from '../../src/api/status.ts'
 import type { Io } from '../../src/cli/support/io.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { readdirSync, readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'

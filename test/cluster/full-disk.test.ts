@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { variants } from '../bridges/reconnects.ts'
 import { both, SimulatedPair } from '../bridges/simulated-pair.ts'

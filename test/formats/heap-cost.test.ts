@@ -1,4 +1,4 @@
-// @run alone
+// @run slow alone
 import { expect, test } from 'vitest'
 import { cborFormat, type PayloadFormat, protobufFormat, sparkplugFormat } from '../../src/formats/formats.ts'
 import { setMember } from '../../src/formats/heap-cost.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { describe, expect, test } from 'vitest'
 import { DestinationAlarms } from '../../src/admin/alarms/destinations.ts'
 import { type StreamDefinition, streamDefaults } from '../../src/destinations/definition.ts'

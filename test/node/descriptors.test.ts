@@ -1,3 +1,4 @@
+// @run slow
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'

@@ -1,3 +1,4 @@
+// @run slow
 import { gzipSync } from 'node:zlib'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Broker } from '../../src/broker/broker.ts'

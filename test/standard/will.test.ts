@@ -1,3 +1,4 @@
+// @run slow
 import { expect } from 'vitest'
 import { Denied, type Hooks } from '../../src/access/hooks.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { sizesOf } from '../../src/store/disk-options.ts'
 import { SimulationRandom } from '../sim/random.ts'

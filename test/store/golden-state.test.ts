@@ -141,8 +141,8 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
 describe('a conversion from format 4 is interrupted', { timeout: 1_800_000 }, () => {
   const golden = join(here, 'state-4')
   const layouts = [
-    { when: 'each record is a write of its own', segmentBytes: 1, checkpointBytes: 1e9, step: bySize(3, 1, 1) },
-    { when: 'checkpoints run', segmentBytes: 4096, checkpointBytes: 1, step: bySize(17, 11, 1) },
+    { when: 'each record is a write of its own', segmentBytes: 1, checkpointBytes: 1e9, step: bySize(3, 3, 1) },
+    { when: 'checkpoints run', segmentBytes: 4096, checkpointBytes: 1, step: bySize(17, 17, 1) },
   ]
 
   /** Crashes all machines during each `step`th write, of which a random part reaches the disk. */

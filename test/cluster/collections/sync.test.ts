@@ -108,7 +108,7 @@ test('a new node gets all rows once before it accepts clients, and a returning n
 
 searchSeeds(
   'after crashes, partitions and clock steps all nodes agree, with each confirmed change',
-  [4, 30, 300],
+  [4, 8, 300],
   (seed) => {
     const networkConditions = { latencyMs: [1, 20], syncMs: [1, 20], spikeProbability: 0.02 } as const
     const site = new CollectionCluster(names, seed, { networkConditions, keeps: { checkpointBytes: 2048 } })

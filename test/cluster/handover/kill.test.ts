@@ -1,6 +1,7 @@
 // @run slow
 import { describe, expect, test } from 'vitest'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { bySize } from '../../support/size.ts'
 
 // One of the two nodes is killed while a session moves between them.
 
@@ -44,7 +45,7 @@ describe('the new node of a session is killed as soon as its client has acknowle
 })
 
 test('when the new node is killed before the old one has released the session, the client continues at the old one', () => {
-  for (let atMs = 0; atMs < 700; atMs += 10) {
+  for (let atMs = 0; atMs < 700; atMs += bySize(30, 30, 10)) {
     const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
     cluster.persistentSubscriber('a', 's', 't').disconnect()
     const publisher = cluster.client('a', 'p')

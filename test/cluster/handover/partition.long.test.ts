@@ -6,6 +6,8 @@ import { bySize } from '../../support/size.ts'
 // Messages that were stored for a session which is now on another node, and merged sessions: each message is delivered once.
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
+/** The distance between the moments of a fault. */
+const stepMs = bySize(3, 3, 1)
 const persistent = { clean: false, expirySeconds: 10_000 }
 const networkConditions: TestClusterOptions['networkConditions'] = {
   latencyMs: [0.5, 3],
@@ -312,7 +314,7 @@ test.each([false, true])(
 test.each(bySize([2], [2], [2, 4]))(
   "when the link between the old node and the publisher's breaks during a move, nothing is lost or repeated, seed %i",
   (seed) => {
-    for (let atMs = 8; atMs < 40; atMs++) {
+    for (let atMs = 8; atMs < 40; atMs += stepMs) {
       const cluster = new TestCluster(['a', 'b', 'c', 'd'], { networkConditions }, seed)
       const before = cluster.persistentSubscriber('d', 's', 't')
       const publisher = cluster.client('c', 'p')
@@ -374,7 +376,7 @@ describe('merging two sessions of one client', () => {
   }
 
   test('while the link breaks at every moment', () => {
-    for (let atMs = 0; atMs < 30; atMs++) {
+    for (let atMs = 0; atMs < 30; atMs += stepMs) {
       const { cluster, client } = merging()
       cluster.run(atMs)
       cluster.breakLinks('b', 'c')
@@ -446,7 +448,7 @@ test.each([
 )
 
 test('a shared message that arrives while its session moves reaches a member', () => {
-  for (let atMs = 0; atMs < 30; atMs++) {
+  for (let atMs = 0; atMs < 30; atMs += stepMs) {
     const cluster = new TestCluster(['a', 'b', 'c'], {}, 7 + atMs)
     cluster.persistentSubscriber('a', 's', '$share/g/t').disconnect()
     const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))

@@ -1,3 +1,4 @@
+// @run slow
 import { expect, test } from 'vitest'
 import { Membership } from '../../../src/cluster/membership/membership.ts'
 import { FrameType, WireError } from '../../../src/cluster/transport/wire.ts'

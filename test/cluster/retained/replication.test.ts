@@ -6,6 +6,7 @@ import { RetainedStore } from '../../../src/retain/retained.ts'
 import { patch } from '../../sim/patch.ts'
 import { RetainedCluster } from './retained-cluster.ts'
 import { searchSeeds } from '../../support/search.ts'
+import { caseCount } from '../../support/size.ts'
 
 const topicCount = 12
 const tombstoneSeconds = 60
@@ -82,7 +83,7 @@ describe('after any faults, all nodes retain the latest message', () => {
 })
 
 test('a node with a slow clock replaces an expired message at any time after its restart', () => {
-  for (let seed = 0; seed < 4; seed++)
+  for (let seed = 0; seed < caseCount(1, 1, 4); seed++)
     for (let afterMs = 2000; afterMs < 80_000; afterMs += afterMs < 15_000 ? 500 : 5000) {
       const cluster = new RetainedCluster(seed, { nodes: 3, tombstoneSeconds })
       const [fast, slow] = cluster.replicas

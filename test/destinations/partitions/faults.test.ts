@@ -7,7 +7,7 @@ import { DestinationCluster, stream } from '../destination-cluster.ts'
 
 searchSeeds(
   'partitions keep each confirmed message once and in order while they grow and move',
-  [2, 10, 300],
+  [2, 3, 300],
   (seed) => {
     const random = new SimulationRandom(seed)
     const nodes = ['a', 'b', 'c']

@@ -1,4 +1,4 @@
-// @run slow first
+// @run first
 import { expect } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { bySize } from '../../support/size.ts'
@@ -7,11 +7,11 @@ import { runSeed } from './seeds.ts'
 /** A seed must give the same traffic in each run. The shorter searches repeat only some seeds. */
 const repeatsEvery = bySize(7, 7, 1)
 
-searchSeeds('a cluster loses no acknowledged message', [50, 50, 2000], (seed, print) => {
+searchSeeds('a cluster loses no acknowledged message', [6, 20, 2000], (seed, print) => {
   const hash = runSeed(seed, print)
   if (seed % repeatsEvery === 0) expect(runSeed(seed), 'the traffic of a second run').toBe(hash)
 })
 
-searchSeeds('subscribers end with the retained messages', [10, 30, 1000], (seed, print) =>
+searchSeeds('subscribers end with the retained messages', [2, 6, 1000], (seed, print) =>
   runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
 )

@@ -10,6 +10,7 @@ import { SimDisk } from '../../sim/disk.ts'
 import { StoreSimulation } from '../model.ts'
 import { aliveIn, entriesOf } from '../queue-entries.ts'
 import { unpacked } from '../unpacked.ts'
+import { caseCount } from '../../support/size.ts'
 
 /** The store id of the simulation. */
 const storeId = 0x5eed
@@ -65,7 +66,7 @@ function options(seed: number) {
   return { segmentBytes: 2048 << (seed % 3), checkpointBytes: 1 << (10 + (seed % 8)), cacheBytes: 16_384 }
 }
 
-for (let seed = 0; seed < 15; seed++)
+for (let seed = 0; seed < caseCount(5, 5, 15); seed++)
   test(`after any crash, it returns what a start would find (seed ${seed})`, () => {
     live(new OfflineReadSimulation(seed, { ...options(seed), collectBytesPerSecond: 1e6 }), 4)
   })

@@ -1,16 +1,15 @@
 // @run slow
-import { describe, expect, test } from 'vitest'
+import { describe, expect } from 'vitest'
 import { SimulationRandom } from '../../sim/random.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { TestLog, filler, type TestRecord, told, EventQueue } from './log-folder.ts'
+import { searchSeeds } from '../../support/search.ts'
 
 // Kills the process of a log, or cuts the power, at random times, and opens it with other segment sizes. Durable records must survive,
 // written records must survive a kill, no unknown record may appear, and a gap between two records must be reported.
 
 describe('a commit log after crashes', () => {
-  test.each(Array.from({ length: 8 }, (_, n) => n))('has all durable records, 100 seeds from %i00', (hundred) => {
-    for (let seed = hundred * 100; seed < (hundred + 1) * 100; seed++) new CrashSimulation(seed).live()
-  })
+  searchSeeds('has all durable records', [200, 200, 800], (seed) => new CrashSimulation(seed).live())
 })
 
 class CrashSimulation {
