@@ -6,7 +6,7 @@ import { maxTopicBytes, type QoS, type Topic } from '../message/topic.ts'
 import { type OutputRecord, RecordError } from '../expressions/record.ts'
 import type { Batch, Position, SendResult } from '../outputs/sink.ts'
 import type { BridgeLink } from './link.ts'
-import { circling, type LoopMark } from './loop-mark.ts'
+import { circling, type LoopTag } from './loop-tag.ts'
 import type { BridgeRule } from '../outputs/bridge-topics.ts'
 import { mappedTopic, ruleFor } from './settings.ts'
 
@@ -22,14 +22,14 @@ export interface OutgoingMessage {
   readonly localTopic: string
   readonly qos: QoS
   retain: boolean
-  /** This broker had no room to retain it. */
+  /** A limit has kept this broker from retaining the message. */
   readonly isUnretained: boolean
   readonly expiresAtMs: number
-  /** Its properties are `batch.bytes[start, payloadStart)`, and its payload follows. */
+  /** The properties of the message are `batch.bytes[start, payloadStart)`, and its payload follows. */
   readonly start: number
   readonly payloadStart: number
   readonly end: number
-  /** Undefined: it is not settled. True: it is delivered or has expired. A text: why it is a dead letter. */
+  /** Undefined: the message is not settled. True: it is delivered or has expired. A text: why it is a dead letter. */
   outcome: true | string | undefined
 }
 
@@ -66,7 +66,7 @@ export class BatchContext {
 
   constructor(
     rules: readonly BridgeRule[],
-    readonly mark: LoopMark,
+    readonly tag: LoopTag,
     readonly send: (batch: BridgeBatch, end: Position) => void,
   ) {
     this.#rules = rules
@@ -111,9 +111,9 @@ export class BridgeBatch implements Batch {
   add(record: OutputRecord): void {
     // The remote broker recognises a repetition by offset and time, so the time of a replay must not go back.
     const { message, offset, storedMs: atMs = record.atMs } = record
-    const { mark } = this.context
-    if (mark.isOn(message)) return
-    if (mark.isCircling(message)) throw new RecordError(circling)
+    const { tag } = this.context
+    if (tag.isOn(message)) return
+    if (tag.isCircling(message)) throw new RecordError(circling)
     const topic = this.context.remoteTopic(message.topic)
     if (topic === undefined)
       throw new RecordError('the entry of `out` for this topic was removed or changed while the message waited')
@@ -121,8 +121,8 @@ export class BridgeBatch implements Batch {
     const retain = message.retain && !message.origin.isOutdated
     if (retain && !this.context.onRetained(message)) return
     const start = this.#used
-    const markStart = start + (properties?.length ?? 0)
-    const end = markStart + mark.bytes + to - from
+    const tagStart = start + (properties?.length ?? 0)
+    const end = tagStart + tag.bytes + to - from
     if (end > this.bytes.length) {
       const larger = Buffer.allocUnsafe(Math.max(end, this.bytes.length * 4))
       this.bytes.copy(larger, 0, 0, start)
@@ -130,8 +130,8 @@ export class BridgeBatch implements Batch {
     }
     if (properties) copyInto(this.bytes, start, properties, 0, properties.length)
     const change = topic.change ^ (offset < this.#rewoundEnd ? 1 : 0)
-    if (properties && change !== 0) changeBridgeId(this.bytes.subarray(start, markStart), change)
-    const payloadStart = mark.write(this.bytes, markStart, message)
+    if (properties && change !== 0) changeBridgeId(this.bytes.subarray(start, tagStart), change)
+    const payloadStart = tag.write(this.bytes, tagStart, message)
     copyInto(this.bytes, payloadStart, source, from, to)
     this.#used = end
     // QoS 0 is raised, so that the remote broker confirms the message.

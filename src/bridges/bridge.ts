@@ -10,13 +10,13 @@ import { BridgeConnection } from './connection.ts'
 import { Echoes } from './echoes.ts'
 import { ExportedTopics } from './exported-topics.ts'
 import { maxMessageId } from './link.ts'
-import { LoopMark } from './loop-mark.ts'
+import { LoopTag } from './loop-tag.ts'
 import { batchWindow, BridgeOutgoing } from './outgoing.ts'
 import { RetainedCopy } from './retained-copy.ts'
 import { RetainedMemory } from './retained-memory.ts'
 import { type BridgeSettings, type DialUrl, exportedTopic } from './settings.ts'
 import { BridgeKey, type Rewind } from './state.ts'
-import { noteStateTopic } from '../outputs/state-topics.ts'
+import { recordStateTopic } from '../outputs/state-topics.ts'
 import { MqttError } from '../message/reason.ts'
 import { noOrigin } from '../message/origin.ts'
 
@@ -35,7 +35,7 @@ export class Bridge implements Sink {
   readonly #context: SinkContext
   readonly #host: Host
   readonly #clientId: string
-  readonly #mark: LoopMark
+  readonly #tag: LoopTag
   readonly #batches: BatchContext
   readonly #connector: BridgeConnector
   readonly #outgoing: BridgeOutgoing
@@ -44,7 +44,7 @@ export class Bridge implements Sink {
   #memory: RetainedMemory | undefined = undefined
   #echoes: Echoes | undefined = undefined
   #connection: BridgeConnection | undefined = undefined
-  /** Of the last connection. */
+  /** The last connection has sent the whole buffer once. */
   #hasCaughtUp = false
   #localPort: number | undefined = undefined
   #isToItself = false
@@ -57,13 +57,13 @@ export class Bridge implements Sink {
     this.#context = context
     this.#host = context.host
     this.#clientId = settings.clientId ?? `godwit-${settings.name}-${id}`
-    this.#mark = new LoopMark(id, this.#clientId)
+    this.#tag = new LoopTag(id, this.#clientId)
     const safeDial = whileSafe(dial, context, (port) => (this.#localPort = port))
     this.#connector = new BridgeConnector(settings, this.#clientId, safeDial, context.host.clock)
     this.#outgoing = new BridgeOutgoing(settings, context)
-    // Brokers from one disk image have the same stream. The remote broker keeps a mark for each, by their client ids.
+    // Brokers from one disk image have the same stream. The remote broker keeps the last accepted offset for each, by their client ids.
     const clone = settings.clientId === undefined ? '' : `/${fingerprint(settings.clientId)}`
-    this.#batches = new BatchContext(settings.out, this.#mark, (batch, end) => {
+    this.#batches = new BatchContext(settings.out, this.#tag, (batch, end) => {
       const { done } = batch
       batch.done = (result) => {
         if (result.type === 'confirmed') {
@@ -101,9 +101,9 @@ export class Bridge implements Sink {
   open(done: (result: OpenResult) => void, lost: (why: string) => void): void {
     const { clock } = this.#host
     const outgoing = this.#outgoing
-    this.#retained ??= new RetainedCopy(this.#settings, this.#mark, this.#context)
+    this.#retained ??= new RetainedCopy(this.#settings, this.#tag, this.#context)
     this.#retained.step()
-    this.#exported ??= new ExportedTopics(this.#settings, this.#mark, this.#context)
+    this.#exported ??= new ExportedTopics(this.#settings, this.#tag, this.#context)
     this.#publishState('0')
     this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
     this.#connector.connect(
@@ -111,7 +111,7 @@ export class Bridge implements Sink {
         incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
         acknowledged: (first, packetId, reason) => outgoing.acknowledged(first, packetId, reason),
         pinged: (count) => {
-          this.#connection!.lull.pinged(count)
+          this.#connection!.idleCheck.pinged(count)
           outgoing.flight!.pinged(count)
         },
         subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
@@ -166,7 +166,7 @@ export class Bridge implements Sink {
     this.#hasCaughtUp = false
     this.#memory ??= new RetainedMemory(state)
     this.#echoes ??= new Echoes(state, progress.offset)
-    const shared = { mark: this.#mark, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
+    const shared = { tag: this.#tag, memory: this.#memory, echoes: this.#echoes, outgoing: this.#outgoing }
     const { copies } = this.#exported!
     this.#connection = new BridgeConnection(accepted, { settings, context: this.#context, copies, ...shared })
     this.#exported!.isCompared = () => this.#connection?.isCompared === true
@@ -202,7 +202,7 @@ export class Bridge implements Sink {
   #publishState(state: '0' | '1'): void {
     const topic = this.#settings.localStateTopic
     if (topic === undefined || state === this.#state) return
-    noteStateTopic(this.#context.buffer!.state, topic)
+    recordStateTopic(this.#context.buffer!.state, topic)
     const message = new Message(this.#broker.parts.topics.named(topic), 1, true, Buffer.from(state))
     // As in Mosquitto, `out` applies to it. A `0` would arrive when it is no longer true.
     const isSentDirectly = exportedTopic(this.#settings, topic) === this.#settings.remoteStateTopic?.(this.#clientId)

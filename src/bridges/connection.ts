@@ -6,8 +6,8 @@ import { FilterChanges } from './filter-changes.ts'
 import { ImportedMessages } from './imported.ts'
 import { BridgeIncoming } from './incoming.ts'
 import type { BridgeLink } from './link.ts'
-import type { LoopMark } from './loop-mark.ts'
-import { Lull } from './lull.ts'
+import type { LoopTag } from './loop-tag.ts'
+import { IdleCheck } from './idle-check.ts'
 import type { BridgeOutgoing } from './outgoing.ts'
 import type { RetainedMemory } from './retained-memory.ts'
 import { RetainedSync } from './retained-sync.ts'
@@ -20,7 +20,7 @@ import type { UrlCopies } from './url-copies.ts'
 export interface BridgeParts {
   readonly settings: BridgeSettings
   readonly context: SinkContext
-  readonly mark: LoopMark
+  readonly tag: LoopTag
   readonly memory: RetainedMemory
   readonly copies: UrlCopies
   readonly echoes: Echoes
@@ -35,7 +35,7 @@ const maxDelayMs = { outgoing: 10_000, incoming: 2000, interrupted: 60_000 }
 /** The incoming side of one connection: when to subscribe, and what it must know about the outgoing side. */
 export class BridgeConnection {
   readonly link: BridgeLink
-  readonly lull: Lull
+  readonly idleCheck: IdleCheck
   readonly incoming: BridgeIncoming
   readonly subscriptions: BridgeSubscriptions
   readonly #parts: BridgeParts
@@ -49,7 +49,7 @@ export class BridgeConnection {
   #maySubscribe = false
 
   constructor(accepted: AcceptedLink, parts: BridgeParts) {
-    const { settings, context, mark, echoes } = parts
+    const { settings, context, tag, echoes } = parts
     const { state } = context.buffer!
     this.link = accepted.link
     this.#parts = parts
@@ -61,15 +61,15 @@ export class BridgeConnection {
     this.#wasSubscribed =
       accepted.connack.sessionPresent && (state.get<string[]>(BridgeKey.subscribed)?.length ?? 0) > 0
     echoes.connected(this.#wasSubscribed && accepted.isPlain, this.#sinceMs)
-    const lull = (this.lull = new Lull(this.link))
-    const imported = new ImportedMessages(settings.name, mark, context.broker!)
+    const idleCheck = (this.idleCheck = new IdleCheck(this.link))
+    const imported = new ImportedMessages(settings.name, tag, context.broker!)
     const changes = new FilterChanges(state)
     const subscriptions = (this.subscriptions = new BridgeSubscriptions(accepted, parts, changes))
-    const sync = (this.#sync = new RetainedSync(accepted, { ...parts, lull, imported, subscriptions }))
+    const sync = (this.#sync = new RetainedSync(accepted, { ...parts, idleCheck, imported, subscriptions }))
     subscriptions.events = sync
     const mayBeGodwit = accepted.isGodwit || this.link.version === 4
     if (this.#overlaps && mayBeGodwit && !accepted.isPlain) subscriptions.askForOwnRetained()
-    this.incoming = new BridgeIncoming(accepted, { ...parts, lull, imported, sync, changes })
+    this.incoming = new BridgeIncoming(accepted, { ...parts, idleCheck, imported, sync, changes })
   }
 
   get isCompared(): boolean {
@@ -82,7 +82,7 @@ export class BridgeConnection {
     this.#maySubscribe ||= this.#beginSubscribing(nowMs)
     if (this.#maySubscribe) this.subscriptions.tick(nowMs, outgoing.timeoutMs)
     this.#sync.tick()
-    echoes.tick(nowMs, this.lull, !outgoing.isIdle)
+    echoes.tick(nowMs, this.idleCheck, !outgoing.isIdle)
   }
 
   /** A PUBLISH was given to the link. */
@@ -117,7 +117,7 @@ export class BridgeConnection {
     const waitedMs = nowMs - this.#sinceMs
     const isSent = !this.#overlaps || (waitedMs > startMs && this.#parts.outgoing.isIdle)
     if (!isSent && waitedMs <= maxDelayMs.outgoing) return false
-    const isDrained = !this.#wasSubscribed || this.lull.reached(this.#sinceMs + startMs / 2, nowMs)
+    const isDrained = !this.#wasSubscribed || this.idleCheck.reached(this.#sinceMs + startMs / 2, nowMs)
     // The rest of the retained messages of the last connection could not be told from those of this one.
     const awaitsRest = this.#parts.memory.openReplay !== undefined && this.subscriptions.areActive
     if (!isDrained && waitedMs <= (awaitsRest ? maxDelayMs.interrupted : maxDelayMs.incoming)) return false

@@ -57,7 +57,7 @@ export class BridgeConnector {
   readonly #dial: DialUrl
   readonly #clock: Clock
   /** Aedes, which has no MQTT 5, accepts the flag, but then repeats old messages at each reconnect. */
-  readonly #doubtsFlag: boolean
+  readonly #mayOmitFlag: boolean
   readonly #variants: readonly ProtocolVariant[]
   /** The variant that each address has last accepted. */
   readonly #accepted = new Map<string, ProtocolVariant>()
@@ -73,9 +73,9 @@ export class BridgeConnector {
     this.#dial = dial
     this.#clock = clock
     const { protocol, bridgeFlag } = settings
-    this.#doubtsFlag = bridgeFlag === undefined && protocol !== '5' && settings.in.length > 0
+    this.#mayOmitFlag = bridgeFlag === undefined && protocol !== '5' && settings.in.length > 0
     this.#variants = [
-      ...(protocol === '3.1.1' && this.#doubtsFlag ? [{ ...version5, isCheck: true }] : []),
+      ...(protocol === '3.1.1' && this.#mayOmitFlag ? [{ ...version5, isCheck: true }] : []),
       ...(protocol === '3.1.1' ? [] : [{ ...version5, asksForOffsets: true }, version5]),
       ...(protocol === '5' || bridgeFlag === false ? [] : [{ protocolVersion: 4, bridgeMode: true } as const]),
       ...(protocol === '5' ? [] : [{ protocolVersion: 4, bridgeMode: false } as const]),
@@ -167,7 +167,7 @@ export class BridgeConnector {
       connack: (connack) => {
         const reason = reasonOf(connack.reasonCode!)
         if (variant.isCheck) endCheck(link!, connack)
-        const next = this.#doubtsFlag && hasNext ? this.#variants.length - 1 : index + (variant.asksForOffsets ? 2 : 1)
+        const next = this.#mayOmitFlag && hasNext ? this.#variants.length - 1 : index + (variant.asksForOffsets ? 2 : 1)
         if (reason === Reason.unsupportedProtocolVersion && next < this.#variants.length) return again(next)
         if (variant.isCheck) return again(index + 1)
         if (variant.asksForOffsets && unexplained.has(reason) && this.#accepted.get(url) !== variant)

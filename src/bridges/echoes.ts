@@ -1,14 +1,14 @@
 import { checksum } from '../platform/files/checksum.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 import type { OutputState } from '../outputs/states.ts'
-import type { Lull } from './lull.ts'
+import type { IdleCheck } from './idle-check.ts'
 import { BridgeKey } from './state.ts'
 
 /** Least time for which an echo is expected after the last acknowledgement: of a broker whose echoes come with it, and of others. */
 const waitMs = { prompt: 100, other: 1000 }
 /** An echo within this time counts as prompt. */
 const promptMs = 50
-/** Without a lull, an echo is expected for one or two such periods of being connected. */
+/** While the remote broker is never idle, an echo is expected for one or two such periods of being connected. */
 const periodMs = 60_000
 const maxEchoes = 500_000
 const maxSilentTopics = 100_000
@@ -21,15 +21,15 @@ type ExpectedEchoes = Map<string, (number | undefined)[]>
 /**
  * The messages that the remote broker will send back, because MQTT 3.1.1 has no No Local. Each one that was sent removes one incoming
  * message with its topic and payload. If another client has published that one, the echo takes its place. If no echo follows, it is
- * lost, so an echo that is in doubt is not expected. That causes no loop: the bridge does not send what it has received.
+ * lost, so an uncertain echo is not expected. That causes no loop: the bridge does not send what it has received.
  */
 export class Echoes {
   readonly #state: OutputState
   #older: ExpectedEchoes = new Map()
   #newer: ExpectedEchoes = new Map()
-  /** Those with QoS 0, which end with their connection. */
+  /** The echoes with QoS 0, which end with their connection. */
   readonly #unqueued: ExpectedEchoes = new Map()
-  /** Of the unconfirmed messages that are counted. One that is sent again may or may not have arrived before. */
+  /** The offsets of the unconfirmed messages that are counted. One that is sent again may or may not have arrived before. */
   readonly #offsets = new Set<number>()
   /** Remote topics whose last echo has not come, as if an ACL denies them. */
   readonly #silent = new Set<string>()
@@ -93,12 +93,12 @@ export class Echoes {
   }
 
   /** Forgets the echoes that will not come, as those of denied messages. @param isSending messages are in flight */
-  tick(nowMs: number, lull: Lull, isSending: boolean): void {
+  tick(nowMs: number, idleCheck: IdleCheck, isSending: boolean): void {
     this.#tickMs = nowMs
     if (nowMs >= this.#periodEndMs) this.#nextPeriod(nowMs)
     if (this.#isEmpty) this.#spansOutage = false
     else if (isSending) this.#sentMs = nowMs
-    else if (lull.reached(this.#sentMs + (this.#isPrompt === true ? waitMs.prompt : waitMs.other), nowMs)) {
+    else if (idleCheck.reached(this.#sentMs + (this.#isPrompt === true ? waitMs.prompt : waitMs.other), nowMs)) {
       if (!this.#spansOutage) for (const counts of [this.#older, this.#newer, this.#unqueued]) this.#missed(counts)
       this.#clear()
     }

@@ -6,7 +6,7 @@ import type { BrokerServices } from '../broker-services.ts'
 import type { SinkContext } from '../outputs/definition.ts'
 import type { OutgoingMessage } from './batch.ts'
 import type { AcceptedLink } from './connector.ts'
-import type { LoopMark } from './loop-mark.ts'
+import type { LoopTag } from './loop-tag.ts'
 import { retainedCopyOf } from './retained-copy.ts'
 import { type BridgeSettings, exportedTopic, isTwoWay } from './settings.ts'
 import { BridgeKey } from './state.ts'
@@ -29,7 +29,7 @@ interface ExportedTopic {
 /**
  * The local topics of `out` for which the remote broker may have a retained message from this one. A topic that has no local message
  * when the buffer is sent gets a deletion: its last change has expired or was dropped, or MQTT 3.1.1 has not passed on the expiry.
- * That does not follow if there was no room for the message, or if another node may have it.
+ * That does not follow if a limit has kept the message out, or if another node may have it.
  *
  * A comparison with the remote broker cannot replace this. The bridge may not be allowed to read, and others may publish there too.
  */
@@ -38,7 +38,7 @@ export class ExportedTopics {
   /** Whether `RetainedSync` has finished on this connection. */
   isCompared = (): boolean => false
   readonly #settings: BridgeSettings
-  readonly #mark: LoopMark
+  readonly #tag: LoopTag
   readonly #parts: Pick<BrokerServices, 'retained' | 'topics' | 'now' | 'cluster'>
   readonly #startMs: number
   readonly #buffer: NonNullable<SinkContext['buffer']>
@@ -53,10 +53,10 @@ export class ExportedTopics {
   #review: Iterator<void, void> | undefined = undefined
   #remote = { retains: true, knowsExpiry: false }
 
-  constructor(settings: BridgeSettings, mark: LoopMark, context: SinkContext) {
+  constructor(settings: BridgeSettings, tag: LoopTag, context: SinkContext) {
     const { broker, buffer } = context
     this.#settings = settings
-    this.#mark = mark
+    this.#tag = tag
     this.#parts = broker!.parts
     this.#startMs = this.#parts.now()
     this.#buffer = buffer!
@@ -172,7 +172,7 @@ export class ExportedTopics {
 
   #addLocal(message: Message): void {
     const { name } = message.topic
-    if (!this.#mark.wasEverOn(message)) this.#add(name)
+    if (!this.#tag.wasEverOn(message)) this.#add(name)
     if (this.#topics.has(name) || isTwoWay(this.#settings, name)) this.copies.existing(name, message.payload())
   }
 
@@ -204,7 +204,7 @@ export class ExportedTopics {
     }
   }
 
-  /** False: the buffer has no room. */
+  /** False: the buffer is full. */
   #deleteThere(topic: string): boolean {
     const { topics, now } = this.#parts
     const known = this.#topics.get(topic)

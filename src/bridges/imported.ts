@@ -5,7 +5,7 @@ import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { PeerSession } from '../connections/peer.ts'
 import { bridgeClientId } from '../outputs/definition.ts'
-import type { LoopMark } from './loop-mark.ts'
+import type { LoopTag } from './loop-tag.ts'
 
 /**
  * What an incoming message is to this broker.
@@ -23,17 +23,17 @@ export class ImportedMessages {
   holds = 0
   onReleased = (): void => {}
   readonly #broker: Broker
-  readonly #mark: LoopMark
+  readonly #tag: LoopTag
   /** Stands for a session. */
   readonly #publisher: { readonly clientId: string; readonly connection: object }
   /** Keeps the messages out of the buffer of this bridge. */
   readonly #origin: Origin
 
-  constructor(name: string, mark: LoopMark, broker: Broker) {
+  constructor(name: string, tag: LoopTag, broker: Broker) {
     const clientId = bridgeClientId(name)
     const release = (): void => void (--this.holds === 0 && this.onReleased())
     this.#broker = broker
-    this.#mark = mark
+    this.#tag = tag
     this.#publisher = { clientId, connection: { hold: () => this.holds++, release } }
     this.#origin = { ...noOrigin, output: name, client: clientId }
     broker.parts.mesh.addPublisher(this.#publisher)
@@ -44,10 +44,10 @@ export class ImportedMessages {
     const retain = received.retain && kind !== 'outdated'
     // Other brokers of a mesh copy the same message. With its own id, this broker would drop one that it has sent.
     const id = kind === 'live' ? undefined : bridgeIdOf(received)
-    const keepsId = !retain || (id !== undefined && id !== retainOnlyId && !this.#mark.isOn(received))
+    const keepsId = !retain || (id !== undefined && id !== retainOnlyId && !this.#tag.isOn(received))
     const copyId = kind === 'repeated' ? retainOnlyId : keepsId ? id : retainedCopyId
     const own = kind === 'live' ? received.properties : withBridgeId(received, copyId)
-    const properties = this.#mark.addedTo({ topic, properties: own, source, payloadStart, payloadEnd })
+    const properties = this.#tag.addedTo({ topic, properties: own, source, payloadStart, payloadEnd })
     const publisher = retain && topic.hiddenBytes > 0 ? this.#publisherIn(topic.tenantPrefix) : this.#publisher
     const message = new Message(
       topic,
@@ -65,7 +65,7 @@ export class ImportedMessages {
   }
 
   /** Whether the result of `formOf` would be retained. */
-  hasRoomFor(message: Message): boolean {
+  hasCapacityFor(message: Message): boolean {
     const { tenant } = message.publisher as Pick<PeerSession, 'tenant'>
     return message.payloadLength === 0 || !this.#broker.parts.retained.refusal(message, tenant?.limits.retained)
   }

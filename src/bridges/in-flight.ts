@@ -61,7 +61,7 @@ export class InFlightMessages {
   }
 
   /** If the packet id of the message is not known to be free, this frees it for a later call. */
-  hasRoomFor(message: OutgoingMessage): boolean {
+  hasCapacityFor(message: OutgoingMessage): boolean {
     const qos = Math.min(message.qos, this.#maxQos)
     if (qos === 0) return this.count < defaultWindow
     const maximum = qos === 2 ? this.#qos2Maximum : this.#receiveMaximum
@@ -83,7 +83,7 @@ export class InFlightMessages {
     const packetId = qos === 0 ? 0 : this.#ids.idOf(message)
     if (message.qos === 2 && qos < 2) this.warning = noQos2
     const held = qos === 2 ? this.#ids.stepOf(message, packetId) : undefined
-    // A probe does not wait for room.
+    // A probe does not wait for a free packet id.
     if (qos > 0 && held === undefined && !this.#ids.isUsable(packetId, qos)) this.#ids.free(packetId)
     if (held === 'released') this.#ids.release(message, packetId)
     else {
@@ -116,7 +116,7 @@ export class InFlightMessages {
 
   acknowledged(first: number, packetId: number, reason: number): void {
     const message = this.#byId[packetId]
-    if (first !== First.puback) this.#ids.noteQos2(true)
+    if (first !== First.puback) this.#ids.recordQos2(true)
     if ((first === First.pubcomp && !this.#ids.completed(packetId)) || message === undefined) return
     if (first === First.pubrec) {
       if (this.#ids.stepOf(message, packetId) === undefined) return
@@ -125,7 +125,7 @@ export class InFlightMessages {
     } else if (first === First.puback && this.#ids.stepOf(message, packetId) !== undefined) {
       // RabbitMQ lowers the QoS.
       this.warning = noQos2
-      this.#ids.noteQos2(false)
+      this.#ids.recordQos2(false)
       this.#ids.refused(packetId)
     }
     this.#byId[packetId] = undefined

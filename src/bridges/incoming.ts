@@ -25,8 +25,8 @@ import type { AcceptedLink } from './connector.ts'
 import type { FilterChanges } from './filter-changes.ts'
 import type { ImportedMessages } from './imported.ts'
 import { type BridgeLink, First } from './link.ts'
-import { circling } from './loop-mark.ts'
-import type { Lull } from './lull.ts'
+import { circling } from './loop-tag.ts'
+import type { IdleCheck } from './idle-check.ts'
 import type { RetainedSync } from './retained-sync.ts'
 import type { BridgeRule } from '../outputs/bridge-topics.ts'
 import { type BridgeSettings, mappedTopic, ruleFor } from './settings.ts'
@@ -35,8 +35,8 @@ import type { AckSender, AckRecipient } from '../connections/ack-gate.ts'
 
 type IncomingFrame = readonly [chunk: Uint8Array, start: number, body: number, end: number]
 
-interface IncomingParts extends Pick<BridgeParts, 'settings' | 'context' | 'mark' | 'memory' | 'echoes'> {
-  readonly lull: Lull
+interface IncomingParts extends Pick<BridgeParts, 'settings' | 'context' | 'tag' | 'memory' | 'echoes'> {
+  readonly idleCheck: IdleCheck
   readonly imported: ImportedMessages
   readonly sync: RetainedSync
   readonly changes: FilterChanges
@@ -48,8 +48,8 @@ interface MappedTopic {
   /** For `changeBridgeId`. */
   readonly change: number
   /** Only an entry that `in` no longer has matches it. */
-  readonly isFormer: boolean
-  /** It stands for an invalid topic in a dead letter. */
+  readonly isOfPreviousRule: boolean
+  /** The topic stands for an invalid topic in a dead letter. */
   readonly isRepaired?: true
 }
 
@@ -62,7 +62,7 @@ const pubcomp: AckSender<RemoteBroker> = ({ link }, packetId) => link.acknowledg
 /** Above this, the connection is not read. Below it, acknowledgements of outgoing messages still arrive. */
 const maxWaitingBytes = 8 * 1024 * 1024
 const frameOverheadBytes = 100
-const maxFormerRules = 1000
+const maxPreviousRules = 1000
 const repairedLevels = 50
 const tooMany = 'it has too many user properties'
 const refusalShownMs = 60_000
@@ -82,7 +82,7 @@ export class BridgeIncoming {
   readonly #mayRun: () => boolean
   readonly #state: OutputState
   /** The remote session may still have messages for them. */
-  readonly #formerRules: readonly BridgeRule[]
+  readonly #previousRules: readonly BridgeRule[]
   readonly #reader = new ByteReader()
   readonly #properties = new CheckedProperties()
   #waiting: IncomingFrame[] = []
@@ -91,7 +91,7 @@ export class BridgeIncoming {
   #whyWaiting: string | undefined = undefined
   /** The message of the first waiting packet, if a recipient has refused it. */
   #refusedMessage: Message | undefined = undefined
-  /** Of the last QoS 2 message that was read. */
+  /** The checksum of the last QoS 2 message that was read. */
   #checksum = 0
   /** Repeats come before new messages. Aedes, which has no MQTT 5, sends them without DUP. */
   #hasNewQos2 = false
@@ -102,7 +102,7 @@ export class BridgeIncoming {
   #isClosed = false
 
   constructor({ link, isGodwit, connack }: AcceptedLink, parts: IncomingParts) {
-    const { settings, context, lull, imported } = parts
+    const { settings, context, idleCheck, imported } = parts
     const { host } = context
     const broker = context.broker!
     this.#link = link
@@ -116,8 +116,8 @@ export class BridgeIncoming {
     this.#state = context.buffer!.state
     const stored = this.#state.get<BridgeRule[]>(BridgeKey.inRules) ?? []
     const sources = new Set(settings.in.map(({ source }) => source))
-    this.#formerRules = stored.filter(({ source }) => !sources.has(source)).slice(0, maxFormerRules)
-    const rules = [...settings.in, ...this.#formerRules]
+    this.#previousRules = stored.filter(({ source }) => !sources.has(source)).slice(0, maxPreviousRules)
+    const rules = [...settings.in, ...this.#previousRules]
     if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
     broker.parts.births.bridgeConnected(
       bridgeClientId(settings.name),
@@ -126,8 +126,8 @@ export class BridgeIncoming {
     )
     this.#state.set(BridgeKey.births, undefined)
     imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
-    lull.isBlocked = () => this.#waiting.length > 0
-    lull.heldAcks = () => this.#remote.heldAcks
+    idleCheck.isBlocked = () => this.#waiting.length > 0
+    idleCheck.heldAcks = () => this.#remote.heldAcks
   }
 
   get warning(): string | undefined {
@@ -143,7 +143,7 @@ export class BridgeIncoming {
     const qos = (first >> 1) & 3
     const needed = first === First.pubrel ? 2 : 2 + ((chunk[body]! << 8) | chunk[body + 1]!) + (qos === 0 ? 0 : 2)
     if (qos === 3 || end - body < needed) throw malformed('MQTT-3.3.2-1', 'a PUBLISH or PUBREL is malformed')
-    this.#parts.lull.received(qos > 0, (first & 1) === 1, end - start)
+    this.#parts.idleCheck.received(qos > 0, (first & 1) === 1, end - start)
     if (this.#waiting.length === 0 && this.#take(chunk, start, body, end)) return
     const frame = [chunk, start, body, end] as const
     const packetId = qos1IdOf(frame)
@@ -215,7 +215,7 @@ export class BridgeIncoming {
     return this.#refusedMessage === undefined
   }
 
-  /** It also records a message that is dropped, because the repetition of an echo or a retained copy would pass as new. */
+  /** Also records a message that is dropped, because the repetition of an echo or a retained copy would pass as new. */
   #publishOnce(first: number, packetId: number, topic: MappedTopic, packetBytes: number): boolean {
     return this.#broker.parts.store.atomically(() => {
       if (!this.#publish(first, packetId, topic, packetBytes)) return false
@@ -240,7 +240,7 @@ export class BridgeIncoming {
     const { topics } = this.#broker.parts
     if (remote === this.#lastTopic?.remote) return this.#lastTopic
     const current = ruleFor(this.#settings.in, remote.name)
-    const rule = current ?? ruleFor(this.#formerRules, remote.name)
+    const rule = current ?? ruleFor(this.#previousRules, remote.name)
     const name = rule && mappedTopic(rule, remote.name)
     if (name === undefined) throw new MqttError(Reason.notAuthorized, 'godwit', 'no entry of `in` allows its topic')
     if (Buffer.byteLength(name) > maxTopicBytes) throw invalidTopic('with the local prefix, its topic is too long')
@@ -249,17 +249,17 @@ export class BridgeIncoming {
     const denial = address instanceof MqttError ? address : this.#broker.admission.eventDenial(address)
     if (denial !== undefined) throw denial
     const change = local === remote ? 0 : topicChange(remote.bytes, local.wire)
-    return (this.#lastTopic = { remote, local, change, isFormer: current === undefined })
+    return (this.#lastTopic = { remote, local, change, isOfPreviousRule: current === undefined })
   }
 
   /** Reads the rest of a PUBLISH. Undefined: this broker has the message already. */
   #message(
     first: number,
     packetId: number,
-    { remote, local, change, isFormer, isRepaired }: MappedTopic,
+    { remote, local, change, isOfPreviousRule, isRepaired }: MappedTopic,
     packetBytes: number,
   ): Message | undefined {
-    const { mark, echoes, sync, imported, changes } = this.#parts
+    const { tag, echoes, sync, imported, changes } = this.#parts
     const { limits } = this.#broker.parts
     const reader = this.#reader
     const source = reader.bytes
@@ -289,11 +289,11 @@ export class BridgeIncoming {
     if (local.name === this.#settings.localStateTopic) return undefined
     if (!retain && echoes.take(remote.name, payload)) return undefined
     // If the entry returns, its subscription brings the current retained message, which a replay must not replace.
-    if (isFormer)
+    if (isOfPreviousRule)
       throw this.#keepAsLetter('output-rejected', withoutRetain(message), false, 'its entry of `in` was removed')
     const kind = sync.judge(message, { remoteTopic: remote.name, packetId, isRepeated })
     if (kind === 'known' || (kind === 'live' && retain && echoes.take(remote.name, payload))) return undefined
-    if (mark.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
+    if (tag.isCircling(message)) throw new MqttError(Reason.implementationError, 'godwit', circling)
     const limit =
       packetBytes > limits.packetBytes ? 'packetBytes' : payload.length > limits.payloadBytes && 'payloadBytes'
     if (limit) throw this.#keepAsLetter('too-large', message, kind !== 'live', `it is larger than limits.${limit}`)
@@ -301,7 +301,7 @@ export class BridgeIncoming {
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
     const form = imported.formOf(message, kind)
     if (isRepeated) this.#broker.parts.births.markDuplicate(form)
-    return kind === 'repeated' && !imported.hasRoomFor(form) ? undefined : form
+    return kind === 'repeated' && !imported.hasCapacityFor(form) ? undefined : form
   }
 
   /** @returns why they are not accepted. Invalid ones are left out, so that the dead letter can be replayed */
@@ -354,7 +354,7 @@ export class BridgeIncoming {
     return this.#whyWaiting === undefined
   }
 
-  /** It waits for all records so far: the state of the bridge and its dead letters are not part of the record of the message. */
+  /** The acknowledgement waits for all records so far: the state of the bridge and its dead letters are not part of the record of the message. */
   #acknowledge(send: AckSender<RemoteBroker>, packetId: number, reason: number): true {
     const { gate, store } = this.#broker.parts
     gate.sendWhenDurable(this.#remote, store.sync(), send, packetId, reason, store.highestDurability)

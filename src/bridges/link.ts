@@ -15,7 +15,7 @@ export interface BridgeLinkEnd {
   readonly why: string
   /** The remote broker or the network has closed the connection; otherwise the bridge has. */
   readonly isByRemote: boolean
-  /** Of a DISCONNECT. */
+  /** The reason code of a DISCONNECT. */
   readonly reason?: number | undefined
 }
 
@@ -94,7 +94,7 @@ export class BridgeLink implements StreamEvents, FrameSink {
     this.send({ cmd: 'pingreq' })
   }
 
-  /** Room for a packet. @returns its position in `page`, which this call may replace */
+  /** Reserves space for a packet. @returns its position in `page`, which this call may replace */
   reserve(bytes: number): number {
     if (this.#used + bytes > this.page.length) {
       this.#flush()

@@ -134,7 +134,7 @@ export class BridgeOutgoing {
   /** PUBACK, PUBREC or PUBCOMP. It may also free the packet id of the next message. */
   acknowledged(first: number, packetId: number, reason: number): void {
     this.#flight!.acknowledged(first, packetId, reason)
-    // Its PUBREL waits behind the later messages.
+    // The PUBREL of this message waits behind the later messages.
     if (first === First.pubrec && reason < 0x80) this.#hasProgress = true
     this.#schedule()
   }
@@ -222,7 +222,7 @@ export class BridgeOutgoing {
         continue
       }
       if (message.outcome === undefined) {
-        if (!flight.hasRoomFor(message)) break
+        if (!flight.hasCapacityFor(message)) break
         const run = flight.hasOffsets ? this.#context.buffer?.runOf(message.offset) : undefined
         // The remote broker keeps the order after a refusal only within one producer.
         if (run !== this.#run && flight.count > 0) break

@@ -74,7 +74,7 @@ export class RemotePacketIds {
     this.#resumedIds = new Map([...this.#held].map(([packetId, [offset]]) => [offset, packetId]))
   }
 
-  /** The same in each attempt, so that the remote broker recognises a repeated QoS 2 message. */
+  /** The packet id is the same in each attempt, so that the remote broker recognises a repeated QoS 2 message. */
   idOf(message: OutgoingMessage): number {
     const resumed = this.#resumedIds.get(message.offset)
     if (resumed !== undefined && this.stepOf(message, resumed)) return resumed
@@ -85,7 +85,7 @@ export class RemotePacketIds {
   }
 
   /** A packet of QoS 2 was answered. */
-  noteQos2(hasQos2: boolean): void {
+  recordQos2(hasQos2: boolean): void {
     if (hasQos2) this.#memory.freeingConnections = 0
     if (hasQos2 !== this.#session.hasQos2)
       this.#state.set(BridgeKey.session, (this.#session = { ...this.#session, hasQos2 }))

@@ -5,7 +5,7 @@ import { BridgeKey } from './state.ts'
 /** A QoS 2 message that the remote session may hold. `isReleased`: its PUBREC has come, so it is never published again. */
 export type RemoteMessage = readonly [offset: number, atMs: number, isReleased: boolean]
 
-/** It is not in the buffer, and only needs its PUBREL. */
+/** A message that is not in the buffer, and only needs its PUBREL. */
 export const abandonedMessage: RemoteMessage = [-1, 0, true]
 
 export interface RemoteSession {

@@ -12,7 +12,7 @@ export class RetainedReplay {
   hasBegun = false
   /** A round trip after the last subscription has found nothing more to come. */
   isPastMarker = false
-  /** There was no room for a topic that has arrived. */
+  /** A topic has arrived that did not fit in the table. */
   isIncomplete = false
   /** How many messages have counted before that, and after it. */
   readonly results = { early: 0, late: 0 }

@@ -4,7 +4,7 @@ import type { TopicFilter } from '../message/topic.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { SinkContext } from '../outputs/definition.ts'
 import type { AcceptedLink } from './connector.ts'
-import { type LoopMark, withoutLoopMarks } from './loop-mark.ts'
+import { type LoopTag, withoutLoopTags } from './loop-tag.ts'
 import { type BridgeSettings, isTwoWay, ruleFor } from './settings.ts'
 import { BridgeKey, type CopiedFilters, type CopyBasis } from './state.ts'
 
@@ -13,20 +13,20 @@ const stepMessages = 1000
 /** Adds the retained messages that are older than an entry of `out` to the buffer, in steps. Later changes enter it when they are published. */
 export class RetainedCopy {
   readonly #settings: BridgeSettings
-  readonly #mark: LoopMark
+  readonly #tag: LoopTag
   readonly #parts: Pick<BrokerServices, 'retained' | 'now' | 'cluster' | 'clock'>
   readonly #buffer: NonNullable<SinkContext['buffer']>
   #searches: { readonly filter: string; readonly messages: Iterator<Message | undefined, void> }[] = []
-  /** The topic for which the buffer had no room. */
+  /** The topic for which the buffer was full. */
   #pending: string | undefined = undefined
   /** `RetainedSync` compares those with the remote broker. */
   #skipsTwoWay = false
   /** The searches have waited for the messages of other nodes. Those published in this time of `Clock.wall` are in the buffer. */
   #wait: { readonly fromMs: number; readonly toMs?: number } | undefined = undefined
 
-  constructor(settings: BridgeSettings, mark: LoopMark, { broker, buffer }: SinkContext) {
+  constructor(settings: BridgeSettings, tag: LoopTag, { broker, buffer }: SinkContext) {
     this.#settings = settings
-    this.#mark = mark
+    this.#tag = tag
     this.#parts = broker!.parts
     this.#buffer = buffer!
     this.#begin(this.#copied)
@@ -83,7 +83,7 @@ export class RetainedCopy {
     const setMs = message.stamp?.ms ?? 0
     if (this.#wait !== undefined && setMs > this.#wait.fromMs && setMs <= this.#wait.toMs!) return false
     if (ruleFor(settings.out, name)?.source !== filter || name === settings.localStateTopic) return false
-    return !this.#mark.wasEverOn(message) && !(this.#skipsTwoWay && isTwoWay(settings, name))
+    return !this.#tag.wasEverOn(message) && !(this.#skipsTwoWay && isTwoWay(settings, name))
   }
 
   /** A new buffer, as after an eviction, has none of the messages that waited in the old one. */
@@ -108,9 +108,9 @@ export class RetainedCopy {
   }
 }
 
-/** A remote godwit drops it if it has the same message. It begins a new way, so the marks of an earlier one must not stop it. */
+/** A remote godwit drops it if it has the same message. It begins a new way, so the loop tags of an earlier way must not stop it. */
 export function retainedCopyOf(message: Message): Message {
   const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
-  const properties = withoutLoopMarks(withBridgeId(message, retainedCopyId))
+  const properties = withoutLoopTags(withBridgeId(message, retainedCopyId))
   return new Message(topic, qos, true, source, payloadStart, payloadEnd, properties, expiresAtMs)
 }

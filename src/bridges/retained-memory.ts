@@ -16,7 +16,7 @@ export class RetainedMemory {
   readonly delivered: DeliveredPayloads
   /** The `incomingChecksum` of retained messages that have become dead letters. */
   readonly tooLarge = new BoundedMap<number>()
-  /** Its retained messages may not all have arrived. If the connection ends, the rest waits in the remote session. */
+  /** A replay whose retained messages may not all have arrived. If the connection ends, the rest waits in the remote session. */
   openReplay: RetainedReplay | undefined = undefined
   /** The retained messages of a subscription have all come before the answer to a later PINGREQ. MQTT does not promise that. */
   isPrompt = false
@@ -29,7 +29,7 @@ export class RetainedMemory {
 }
 
 /**
- * The checksum of the last message of each topic that was delivered here without being retained: there was no room, or plain MQTT 3.1.1
+ * The checksum of the last message of each topic that was delivered here without being retained: a limit was reached, or plain MQTT 3.1.1
  * has removed the retain flag.
  */
 class DeliveredPayloads {

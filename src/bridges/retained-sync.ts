@@ -4,7 +4,7 @@ import type { TopicFilter } from '../message/topic.ts'
 import type { BridgeParts } from './connection.ts'
 import type { AcceptedLink } from './connector.ts'
 import type { ImportedMessages, ImportKind } from './imported.ts'
-import type { Lull, RemoteQueue } from './lull.ts'
+import type { IdleCheck, RemoteQueue } from './idle-check.ts'
 import { RetainedReplay } from './replay.ts'
 import { retainedCopyOf } from './retained-copy.ts'
 import { payloadChecksum } from './retained-memory.ts'
@@ -18,8 +18,8 @@ import { MqttError } from '../message/reason.ts'
 /** `known`: this broker has the message already. */
 type RetainedVerdict = ImportKind | 'known'
 
-interface SyncParts extends Pick<BridgeParts, 'settings' | 'context' | 'mark' | 'memory' | 'copies'> {
-  readonly lull: Lull
+interface SyncParts extends Pick<BridgeParts, 'settings' | 'context' | 'tag' | 'memory' | 'copies'> {
+  readonly idleCheck: IdleCheck
   readonly imported: ImportedMessages
   readonly subscriptions: BridgeSubscriptions
 }
@@ -43,7 +43,7 @@ type CheckResult = readonly [local: Message, isThere: boolean]
 
 /** Brokers that look for retained messages in the background get this time for the next one. */
 const waitMs = { replay: 1000, check: 200, marker: 50 }
-/** Longest wait for the next one on a connection that has no lull: after the backlog has passed, and before. */
+/** Longest wait for the next one on a connection that is never idle: after the backlog has passed, and before. */
 const busyWaitMs = { begun: 5000, notBegun: 60_000 }
 const stepTopics = 1000
 const maxUnansweredChecks = 3
@@ -61,11 +61,11 @@ const nothing = new Uint8Array(0)
 export class RetainedSync implements SubscriptionEvents {
   readonly #parts: SyncParts
   readonly #accepted: AcceptedLink
-  /** The remote broker marks the retained messages that a subscription causes, so they need not be counted. */
-  readonly #marksCopies: boolean
-  /** Of the connection before, while its rest can arrive. */
+  /** The remote broker flags the retained messages that a subscription causes, so they need not be counted. */
+  readonly #flagsCopies: boolean
+  /** The replay of the previous connection, while its rest can arrive. */
   #interrupted: RetainedReplay | undefined
-  /** The same with plain MQTT 3.1.1, where they need not be counted. This also survives a restart. */
+  /** A replay was interrupted with plain MQTT 3.1.1, where its messages need not be counted. This also survives a restart. */
   readonly #wasReplaying: boolean
   /** Undefined: no retained messages are expected. */
   #replay: RetainedReplay | undefined = undefined
@@ -97,7 +97,7 @@ export class RetainedSync implements SubscriptionEvents {
     }
     const retain = parts.settings.retain && accepted.connack.properties?.retainAvailable !== false
     this.#parts = { ...parts, settings: { ...parts.settings, retain } }
-    this.#marksCopies = accepted.connack.properties?.userProperties?.[retainedCopiesProperty] !== undefined
+    this.#flagsCopies = accepted.connack.properties?.userProperties?.[retainedCopiesProperty] !== undefined
     this.#interrupted = accepted.connack.sessionPresent ? parts.memory.openReplay : undefined
     this.#wasReplaying = accepted.isPlain && parts.context.buffer!.state.get(BridgeKey.replaying) === true
   }
@@ -179,11 +179,11 @@ export class RetainedSync implements SubscriptionEvents {
 
   judge(message: Message, packet: IncomingPacket): RetainedVerdict {
     const verdict = this.#verdictOn(message, packet)
-    if (message.retain && verdict !== 'known') this.#noteRemote(message)
+    if (message.retain && verdict !== 'known') this.#recordRemote(message)
     return verdict
   }
 
-  #noteRemote(message: Message): void {
+  #recordRemote(message: Message): void {
     const { settings, copies } = this.#parts
     const { name } = message.topic
     this.#missed.delete(name)
@@ -201,14 +201,14 @@ export class RetainedSync implements SubscriptionEvents {
   }
 
   #verdictOn(message: Message, packet: IncomingPacket): RetainedVerdict {
-    const isMarked = this.#parts.mark.isOn(message)
+    const isTagged = this.#parts.tag.isOn(message)
     const { delivered } = this.#parts.memory
     const { name } = message.topic
     if (!message.retain && this.#accepted.isPlain) delivered.set(name, message.payload())
-    if (!message.retain) return isMarked ? 'known' : 'live'
+    if (!message.retain) return isTagged ? 'known' : 'live'
     const replay = this.#replay
-    if (replay === undefined && (isMarked || this.#isLeftOver(message, packet))) return 'known'
-    const verdict = replay === undefined ? 'live' : this.#compare(message, packet, isMarked, replay)
+    if (replay === undefined && (isTagged || this.#isLeftOver(message, packet))) return 'known'
+    const verdict = replay === undefined ? 'live' : this.#compare(message, packet, isTagged, replay)
     const mayBeLeft = this.#wasReplaying && this.#phase !== 'done'
     if (verdict === 'known' || (mayBeLeft && this.#isCurrent(message))) return 'known'
     if (replay?.has(packet.remoteTopic) === true) this.#received.set(name, verdict)
@@ -221,10 +221,10 @@ export class RetainedSync implements SubscriptionEvents {
   /** Whether a subscription of the connection before has caused the message, and it changes nothing. */
   #isLeftOver(message: Message, { remoteTopic, packetId, isRepeated }: IncomingPacket): boolean {
     const replay = this.#interrupted
-    if (this.#marksCopies ? !hasCopyMark(message) : replay === undefined || packetId === 0) return false
+    if (this.#flagsCopies ? !hasCopyMark(message) : replay === undefined || packetId === 0) return false
     const local = this.#retained(message.topic.name)
     const isEqual = (local !== undefined && isCopyOf(local, message)) || this.#isUnretained(message)
-    if (this.#marksCopies || (isRepeated && replay!.packetIds.get(remoteTopic) === packetId)) return isEqual
+    if (this.#flagsCopies || (isRepeated && replay!.packetIds.get(remoteTopic) === packetId)) return isEqual
     return replay!.take(remoteTopic, isEqual, true, this.#nowMs) && isEqual
   }
 
@@ -236,24 +236,24 @@ export class RetainedSync implements SubscriptionEvents {
   #compare(
     message: Message,
     { remoteTopic, packetId }: IncomingPacket,
-    isMarked: boolean,
+    isTagged: boolean,
     replay: RetainedReplay,
   ): RetainedVerdict {
     const { name } = message.topic
     const local = this.#retained(name)
-    const isOwn = local !== undefined && !this.#parts.mark.wasEverOn(local) && isTwoWay(this.#parts.settings, name)
+    const isOwn = local !== undefined && !this.#parts.tag.wasEverOn(local) && isTwoWay(this.#parts.settings, name)
     const isEqual = local !== undefined && isCopyOf(local, message)
     const isEarlierOwn = isOwn && this.#sentBefore.get(name) === payloadChecksum(message.payload())
     // Without the bridge flag, only the result of a subscription has the retain flag.
     const isTooLate =
-      isEqual && !isMarked && !this.#accepted.isPlain && replay.isPastMarker && this.#parts.memory.isPrompt
+      isEqual && !isTagged && !this.#accepted.isPlain && replay.isPastMarker && this.#parts.memory.isPrompt
     const isUnretained = this.#isUnretained(message)
     const isCounted =
-      replay.take(remoteTopic, isEqual || isMarked || isUnretained, message.qos > 0, this.#nowMs) && !isTooLate
-    if (!(this.#marksCopies ? hasCopyMark(message) : isCounted)) return isMarked ? 'known' : 'live'
+      replay.take(remoteTopic, isEqual || isTagged || isUnretained, message.qos > 0, this.#nowMs) && !isTooLate
+    if (!(this.#flagsCopies ? hasCopyMark(message) : isCounted)) return isTagged ? 'known' : 'live'
     if (replay.has(remoteTopic)) replay.packetIds.set(remoteTopic, packetId)
-    if (isOwn && (isEqual || isMarked)) this.#hasShownOwn(name)
-    if (isEqual) this.#noteRemote(message)
+    if (isOwn && (isEqual || isTagged)) this.#hasShownOwn(name)
+    if (isEqual) this.#recordRemote(message)
     if (isEqual || (this.#hasEarlyCopies && this.#sentBefore.has(name))) return 'known'
     const missed = this.#parts.copies.missed(name, message.payload())
     if (missed === 'deletion' || (missed === 'update' && local !== undefined)) {
@@ -262,7 +262,7 @@ export class RetainedSync implements SubscriptionEvents {
     }
     const isWaiting = this.#parts.context.buffer!.progress.offset < this.#backlogEnd
     if (isUnretained) return isWaiting ? 'known' : 'copy'
-    if (!isMarked && !isEarlierOwn) return isOwn && isWaiting ? 'outdated' : 'copy'
+    if (!isTagged && !isEarlierOwn) return isOwn && isWaiting ? 'outdated' : 'copy'
     if (!isOwn && !isWaiting && !this.#sentSince.has(name)) return 'copy'
     if (!replay.isIncomplete || replay.has(remoteTopic)) this.#received.set(name, 'outdated')
     return 'known'
@@ -290,25 +290,25 @@ export class RetainedSync implements SubscriptionEvents {
     const restores = state.get<boolean>(BridgeKey.restores) === true
     const checked: CheckedTopic[] = []
     const replaced: [CheckedTopic, Message][] = []
-    const doubtful = new Set<string>()
+    const ambiguous = new Set<string>()
     for (const [topic, verdict] of this.#received)
-      if (verdict === 'outdated' || this.#sentSince.has(topic)) doubtful.add(topic)
-    for (const local of doubtful) checked.push(...this.#checkedTopic(local))
+      if (verdict === 'outdated' || this.#sentSince.has(topic)) ambiguous.add(topic)
+    for (const local of ambiguous) checked.push(...this.#checkedTopic(local))
     yield* this.#repeatDeletions(replay)
     let count = 0
     for (const [rule, messages] of searches)
       for (const message of messages) {
         if (++count % stepTopics === 0 || message === undefined) yield
         const [topic] = message === undefined ? [] : this.#checkedTopic(message.topic.name)
-        if (topic?.rule !== rule || replay?.has(topic.remote) === true || doubtful.has(topic.local)) continue
+        if (topic?.rule !== rule || replay?.has(topic.remote) === true || ambiguous.has(topic.local)) continue
         if (!this.#isExpectedThere(topic.local, restores)) continue
         if (!restores || !isTwoWay(settings, topic.local)) {
-          if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), doubtful)
+          if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), ambiguous)
         } else if (!this.#mayBeReplaced(message!)) yield* this.#sendAgain(topic.local)
         else if (replaced.push([topic, message!]) >= subscriptions.maxChecks) yield* this.#restore(replaced.splice(0))
       }
     yield* this.#restore(replaced)
-    while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), doubtful)
+    while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), ambiguous)
     state.set(BridgeKey.restores, undefined)
     yield* this.#checkRepaired()
     this.#phase = 'done'
@@ -350,16 +350,16 @@ export class RetainedSync implements SubscriptionEvents {
   *#endOfReplay(leastMs: number): Generator<void, RetainedReplay | undefined> {
     const replay = this.#replay
     if (replay === undefined) return undefined
-    const { lull, memory } = this.#parts
+    const { idleCheck, memory } = this.#parts
     for (let isOver = false; !isOver;) {
       yield
       const busyMs = replay.hasBegun ? busyWaitMs.begun : busyWaitMs.notBegun
       // Messages that wait for a full recipient have not been seen yet.
-      if (lull.isBlocked()) replay.changedMs = this.#nowMs
-      const isQuiet = lull.reached(replay.changedMs + (replay.isPastMarker ? leastMs : waitMs.marker), this.#nowMs)
+      if (idleCheck.isBlocked()) replay.changedMs = this.#nowMs
+      const isQuiet = idleCheck.reached(replay.changedMs + (replay.isPastMarker ? leastMs : waitMs.marker), this.#nowMs)
       // A late message is only doubled. A deletion must not rely on the marker, so the wait goes on.
-      const hadRoom = lull.hadRoomMs > replay.changedMs + waitMs.replay
-      isOver = (isQuiet && replay.isPastMarker) || hadRoom || this.#nowMs > replay.changedMs + busyMs
+      const wasBelowWindow = idleCheck.belowWindowMs > replay.changedMs + waitMs.replay
+      isOver = (isQuiet && replay.isPastMarker) || wasBelowWindow || this.#nowMs > replay.changedMs + busyMs
       replay.isPastMarker ||= isQuiet
       if (replay.isPastMarker && memory.isPrompt) memory.openReplay = undefined
     }
@@ -379,10 +379,10 @@ export class RetainedSync implements SubscriptionEvents {
 
   /** Whether it matters that the remote broker has not sent the retained message of a topic. */
   #isExpectedThere(topic: string, restores: boolean): boolean {
-    const { settings, mark, context, memory } = this.#parts
+    const { settings, tag, context, memory } = this.#parts
     const local = this.#retained(topic)
     if (local === undefined || this.#sentSince.has(topic)) return false
-    if (mark.wasEverOn(local)) return true
+    if (tag.wasEverOn(local)) return true
     if (!isTwoWay(settings, topic) || this.#isUncertain(topic)) return false
     if (restores || memory.readable.has(topic) || this.#wasEmptied(topic)) return true
     return !memory.hidden.has(topic) && !(this.#hidesOwn && context.buffer!.state.get(BridgeKey.showsOwn) === false)
@@ -393,22 +393,22 @@ export class RetainedSync implements SubscriptionEvents {
    * it drops a repeated message, although the first one may have been deleted.
    */
   #isUncertain(topic: string): boolean {
-    return this.#sentBefore.has(topic) && !(this.#marksCopies && this.#parts.memory.readable.has(topic))
+    return this.#sentBefore.has(topic) && !(this.#flagsCopies && this.#parts.memory.readable.has(topic))
   }
 
   /**
    * A full remote queue drops retained messages without notice. So one is missing only if none of its series has come while the
-   * queue had room: once if nothing was in flight, and otherwise twice.
+   * queue was below its window: once if nothing was in flight, and otherwise twice.
    */
   *#ask(topics: readonly CheckedTopic[]): Generator<void, CheckResult[]> {
-    const { lull } = this.#parts
+    const { idleCheck } = this.#parts
     const found: CheckResult[] = []
     for (let emptySeries = 0; topics.length > 0;) {
-      for (const sinceMs = this.#nowMs; lull.hadRoomMs < sinceMs || lull.isBlocked(); yield)
-        lull.reached(this.#nowMs, this.#nowMs)
+      for (const sinceMs = this.#nowMs; idleCheck.belowWindowMs < sinceMs || idleCheck.isBlocked(); yield)
+        idleCheck.reached(this.#nowMs, this.#nowMs)
       const { results, queue } = yield* this.#askOnce(topics)
       const present = results.filter(([, isThere]) => isThere)
-      if (present.length === 0 && (queue === 'idle' || (queue === 'room' && ++emptySeries === 2)))
+      if (present.length === 0 && (queue === 'idle' || (queue === 'belowWindow' && ++emptySeries === 2)))
         return [...found, ...results]
       found.push(...present)
       topics = results.flatMap(([local, isThere]) =>
@@ -421,7 +421,7 @@ export class RetainedSync implements SubscriptionEvents {
   *#askOnce(
     topics: readonly CheckedTopic[],
   ): Generator<void, { results: CheckResult[]; queue?: RemoteQueue | undefined }> {
-    const { settings, subscriptions, memory, lull } = this.#parts
+    const { settings, subscriptions, memory, idleCheck } = this.#parts
     const readable = topics.filter(({ remote }) => subscriptions.includes(remote))
     if (this.#isIncomplete || readable.length === 0 || memory.unansweredChecks >= maxUnansweredChecks)
       return { results: [] }
@@ -431,7 +431,7 @@ export class RetainedSync implements SubscriptionEvents {
     subscriptions.check(
       readable.map(({ local, remote, rule }) => ({ topic: remote, qos: rule.qos, nl: !isTwoWay(settings, local) })),
     )
-    const trip = lull.measure(this.#nowMs)
+    const trip = idleCheck.measure(this.#nowMs)
     while (subscriptions.isWaiting) yield
     memory.unansweredChecks = 0
     const replay = yield* this.#endOfReplay(waitMs.check)
@@ -448,8 +448,8 @@ export class RetainedSync implements SubscriptionEvents {
     return local !== undefined && isCopyOf(message, local)
   }
 
-  *#check(topics: readonly CheckedTopic[], doubtful: ReadonlySet<string>): Generator<void, void> {
-    const { memory, mark } = this.#parts
+  *#check(topics: readonly CheckedTopic[], ambiguous: ReadonlySet<string>): Generator<void, void> {
+    const { memory, tag } = this.#parts
     for (const [before, isThere] of yield* this.#ask(topics)) {
       if (this.#isIncomplete || !this.#isCurrent(before)) continue
       const topic = before.topic.name
@@ -458,8 +458,8 @@ export class RetainedSync implements SubscriptionEvents {
       if (isThere) {
         // The remote broker still has an earlier message of the bridge, so the last one has not arrived.
         if (this.#received.get(topic) === 'outdated' && !isSent) yield* this.#sendAgain(topic)
-      } else if (mark.wasEverOn(local)) yield* isSent ? this.#sendAgain(topic) : this.#delete(local)
-      else if (doubtful.has(topic) || this.#sentSince.has(topic) || this.#isUncertain(topic)) continue
+      } else if (tag.wasEverOn(local)) yield* isSent ? this.#sendAgain(topic) : this.#delete(local)
+      else if (ambiguous.has(topic) || this.#sentSince.has(topic) || this.#isUncertain(topic)) continue
       else if (memory.readable.has(topic) || this.#wasEmptied(topic)) yield* this.#delete(local)
       else {
         this.#repaired.add(topic)
@@ -514,7 +514,7 @@ export class RetainedSync implements SubscriptionEvents {
       if (!this.#isCurrent(local)) return
     }
     memory.delivered.delete(topic.name)
-    this.#noteRemote(deletion)
+    this.#recordRemote(deletion)
   }
 
   /** An empty message has come without its retain flag. */

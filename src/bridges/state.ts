@@ -3,11 +3,11 @@ import { checksum } from '../platform/files/checksum.ts'
 
 /** The keys in the `OutputState` of a bridge. */
 export const BridgeKey = {
-  /** The end of its default client id, and its mark against loops. */
+  /** The end of its default client id, and its `LoopTag`. */
   id: 'id',
   /** The filters that the remote session may have. */
   subscribed: 'subscribed',
-  /** Those of them that a SUBACK has granted. Earlier releases have not stored them. */
+  /** The filters that a SUBACK has granted. Earlier releases have not stored them. */
   granted: 'granted',
   /** The latest changes of `in` to overlapping filters, see `FilterChanges`. */
   filterChanges: 'filter-changes',
@@ -25,7 +25,7 @@ export const BridgeKey = {
   exported: 'exported/',
   /** With a number: some topics of `UrlCopies`. */
   copies: 'copies/',
-  /** The current and former entries of `in`, the latest first. */
+  /** The current and previous entries of `in`, the latest first. */
   inRules: 'in-rules',
   /** `Rewind` */
   rewind: 'rewind',

@@ -68,9 +68,9 @@ export class BridgeSubscriptions {
   readonly #state: OutputState
   readonly #store: Store
   readonly #changes: FilterChanges
-  /** Its two SUBSCRIBE packets come before `#todo`. */
+  /** The two SUBSCRIBE packets of a replacement come before `#todo`. */
   #replacement: Replacement | undefined = undefined
-  /** Its filters count as granted until their own step, so that the next connection can repeat it or begin another. */
+  /** The replaced filters count as granted until their own step, so that the next connection can repeat it or begin another. */
   readonly #replaced = new Set<string>()
   readonly #wanted = new Map<string, QoS>()
   /** Filters to subscribe to or, if they are not wanted, to remove. One at a time, which is within the limits of every broker. */

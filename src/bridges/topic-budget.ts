@@ -7,7 +7,7 @@ const longTopicBytes = 256
 /** A bridge has several tables. */
 const tableShare = 1 / 4
 
-/** Limits a table of topics. It has room for those of the retained messages, and for some deleted and expired ones. */
+/** Limits a table of topics. It holds the topics of the retained messages, and for some deleted and expired ones. */
 export class TopicBudget {
   #bytes = 0
   #hasWarned = false
@@ -19,19 +19,19 @@ export class TopicBudget {
     this.#consequence = consequence
   }
 
-  /** Counts a new topic. False: there is no room for it. */
+  /** Counts a new topic. False: it does not fit. */
   admit(topic: string): boolean {
     const { retained, memory } = this.#context.broker!.parts
     const retainedBytes = Math.min(retained.bytes, retained.size * longTopicBytes) + retained.size * entryBytes
-    const hasRoom = this.#bytes < retainedBytes + memory.tableBytes * tableShare
-    if (hasRoom) this.take(topic)
+    const fits = this.#bytes < retainedBytes + memory.tableBytes * tableShare
+    if (fits) this.take(topic)
     else if (!this.#hasWarned)
       this.#context.host.log.warn(
         { limit: 'memory.limitBytes' },
         `the bridge has no room for more topics; ${this.#consequence}`,
       )
-    this.#hasWarned ||= !hasRoom
-    return hasRoom
+    this.#hasWarned ||= !fits
+    return fits
   }
 
   /** Counts a stored topic, also above the limit. */

@@ -163,14 +163,14 @@ function outputOf(
     for (const key of ['maxBytes', 'overflow', 'keep', 'node'])
       if (key in written) entry.wrong(key, 'is not possible together with stream, whose own settings apply')
   }
-  const destination = kind.destination(own, entry)
+  const target = kind.target(own, entry)
   return (
-    destination && {
+    target && {
       ...entry.buffer('filter', filter, stream),
-      ...destination,
+      ...target,
       kind: kind.name,
       when: values.when === undefined ? undefined : entry.expression('when', values.when),
-      batch: (values.batch ?? destination.batch) * (destination.requests ?? 1),
+      batch: (values.batch ?? target.batch) * (target.requests ?? 1),
       fingerprint: entry.fingerprint,
     }
   )

@@ -74,7 +74,7 @@ export class JsonReader {
   #sequences = 0
   readonly #open: OpenContainer[] = []
   /**
-   * The elements of all open lists, and the keys of small maps. So each list is allocated once and has no spare room. After the `null`, V8 stores no list as plain
+   * The elements of all open lists, and the keys of small maps. So each list is allocated once and has no spare capacity. After the `null`, V8 stores no list as plain
    * doubles, all of which it would convert in one turn when other code reads them.
    */
   readonly #members: Value[] = [null]

@@ -27,23 +27,23 @@ export function memberOf<T>(map: Readonly<Record<string, T>>, key: string): T | 
 /** It is a list or map that `atOnce` should handle: a step for each of its levels would cause most of the garbage. */
 export function isSmallPart(value: object): boolean {
   if (!canPause()) return false
-  const room = roomAfter(value, smallMembers)
-  addWork(2 * (smallMembers - Math.max(room, 0)))
-  return room >= 0
+  const left = leftAfter(value, smallMembers)
+  addWork(2 * (smallMembers - Math.max(left, 0)))
+  return left >= 0
 }
 
-function roomAfter(value: unknown, room: number): number {
+function leftAfter(value: unknown, left: number): number {
   if (typeof value === 'string' || value instanceof Uint8Array)
-    return room - 1 - Math.floor(value.length / charactersPerMember)
-  if (--room < 0 || typeof value !== 'object' || value === null) return room
-  if (Array.isArray(value)) for (let at = 0; at < value.length && room >= 0; at++) room = roomAfter(value[at], room)
+    return left - 1 - Math.floor(value.length / charactersPerMember)
+  if (--left < 0 || typeof value !== 'object' || value === null) return left
+  if (Array.isArray(value)) for (let at = 0; at < value.length && left >= 0; at++) left = leftAfter(value[at], left)
   else if (largeObjects.has(value)) return -1
   else if (Object.getPrototypeOf(value) === Object.prototype || Object.getPrototypeOf(value) === null)
     for (const key in value) {
-      room = roomAfter((value as Record<string, unknown>)[key], room - Math.floor(key.length / charactersPerMember))
-      if (room < 0) break
+      left = leftAfter((value as Record<string, unknown>)[key], left - Math.floor(key.length / charactersPerMember))
+      if (left < 0) break
     }
-  return room
+  return left
 }
 
 /** The members of an object with many keys. They are in several maps, because a `Map` moves all its entries when it grows. */

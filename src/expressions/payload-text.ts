@@ -28,20 +28,22 @@ export function decodeAtOnce(bytes: Buffer): PayloadText | undefined {
 }
 
 export function* decodeInSteps(bytes: Buffer): Generator<void, PayloadText> {
-  const unmarked = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes
+  const withoutBom = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes
   if (!isUtf8(bytes)) {
-    const legacy = yield* decodeLegacy(bytes, unmarked)
+    const legacy = yield* decodeLegacy(bytes, withoutBom)
     const content = legacy && (yield* withoutFinalZeros(legacy))
     return { text: undefined, plainText: undefined, content, isAsPublished: false }
   }
-  const text = isAscii(unmarked) ? unmarked.toString('latin1') : yield* inPieces(unmarked, (piece) => piece.toString())
+  const text = isAscii(withoutBom)
+    ? withoutBom.toString('latin1')
+    : yield* inPieces(withoutBom, (piece) => piece.toString())
   addWork(bytes.length / 64)
   yield
   const content = yield* withoutFinalZeros(text)
   const hasZeros = content.length < text.length
   // After other control characters, the zero bytes are probably data.
   const isString = hasZeros && content !== '' && !/[\0-\x08\x0e-\x1f]/.test(content)
-  return { text, plainText: isString ? content : text, content, isAsPublished: !hasZeros && unmarked === bytes }
+  return { text, plainText: isString ? content : text, content, isAsPublished: !hasZeros && withoutBom === bytes }
 }
 
 /** Firmware may send the whole buffer of a string. */
@@ -56,14 +58,14 @@ function* withoutFinalZeros(text: string): Generator<void, string> {
 }
 
 /** UTF-16 with a byte order mark, or Latin-1. Undefined: it does not begin like an object or array. */
-function* decodeLegacy(bytes: Buffer, unmarked: Buffer): Generator<void, string | undefined> {
-  const mark = bytes.length % 2 === 0 ? bytes.readUInt16BE(0) : 0
-  if (mark === 0xfffe || mark === 0xfeff) {
-    const text = (mark === 0xfffe ? bytes : Buffer.from(bytes).swap16()).toString('utf16le', 2)
+function* decodeLegacy(bytes: Buffer, withoutBom: Buffer): Generator<void, string | undefined> {
+  const bom = bytes.length % 2 === 0 ? bytes.readUInt16BE(0) : 0
+  if (bom === 0xfffe || bom === 0xfeff) {
+    const text = (bom === 0xfffe ? bytes : Buffer.from(bytes).swap16()).toString('utf16le', 2)
     addWork(bytes.length / 8)
     return /^\s*[[{]/.test(text) ? text : undefined
   }
-  return /^\s*[[{]/.test(unmarked.toString('latin1', 0, 1024)) ? yield* inPieces(unmarked, fromLatin1) : undefined
+  return /^\s*[[{]/.test(withoutBom.toString('latin1', 0, 1024)) ? yield* inPieces(withoutBom, fromLatin1) : undefined
 }
 
 /** The pieces divide no sequence of UTF-8. */

@@ -7,7 +7,7 @@ import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchang
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import type { Listener } from '../config/listener.ts'
-import { comparableDestination } from '../outputs/definition.ts'
+import { comparableTarget } from '../outputs/definition.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 
 const { other, access, accessIfBoth, opens } = SettingEffect
@@ -30,7 +30,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
   }))
   const connectors = Array.from(
     config.connectors ?? [],
-    ([name, { to }]) => [`connectors.${name}`, comparableDestination(to)] as const,
+    ([name, { to }]) => [`connectors.${name}`, comparableTarget(to)] as const,
   )
   const kafka = listeners.filter(({ isKafka }) => isKafka).map(({ transport }) => transport)
   const sections: Record<string, readonly SettingRow[]> = {
@@ -49,7 +49,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       'outputs and bridges',
       outputs.map(({ name, kind, to, settings }) => [
         `${kind === 'bridge' ? 'bridges' : 'outputs'}.${name}`,
-        [comparableDestination(to), settings],
+        [comparableTarget(to), settings],
       ]),
     ).concat(named('connectors', connectors)),
   }

@@ -19,7 +19,7 @@ export interface OutputStats {
   readonly name: string
   /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. Empty for a removed one, like `to`. */
   readonly kind: string
-  /** The destination, without secrets. */
+  /** The target, without secrets. */
   readonly to: string
   readonly isStored?: boolean | undefined
   /** With the prefix of the tenant. Empty with `stream`. */
@@ -29,7 +29,7 @@ export interface OutputStats {
   readonly state: (typeof outputStates)[number]
   /** Why the last attempt has failed, until one succeeds; otherwise why it is degraded. It contains no text of a payload. */
   readonly problem: string | undefined
-  /** `problem` with the words of the destination, which may quote a payload. */
+  /** `problem` with the words of the target, which may quote a payload. */
   readonly fullProblem?: string | undefined
   /** A fault that does not stop the sending, such as a subscription of a bridge that was refused. */
   readonly warning?: string | undefined
@@ -39,11 +39,11 @@ export interface OutputStats {
   readonly missingFields?: readonly MissingField[] | undefined
   /** Time since the first of the attempts that have failed in a row; 0 without one. */
   readonly failingMs: number
-  /** Of the oldest message that is not confirmed. */
+  /** The offset of the oldest message that is not confirmed. */
   readonly offset: number
   /** Only if its stream has several. `offset` is then their sum. */
   readonly partitions?: PartitionStats[] | undefined
-  /** Of the messages that are not confirmed. */
+  /** The number, size and age of the messages that are not confirmed. */
   readonly lagMessages: number
   readonly lagBytes: number
   /** Age of the oldest message that is not confirmed; 0 without one. */
@@ -55,9 +55,9 @@ export interface OutputStats {
 
   // Messages or attempts since the output has started on this node.
   readonly sent: number
-  /** They did not meet `when`. */
+  /** Messages that did not meet `when`. */
   readonly skipped: number
-  /** Those of `skipped` for which `when` has failed, for example because the payload is not JSON. */
+  /** The skipped messages for which `when` has failed, for example because the payload is not JSON. */
   readonly undecided: number
   readonly retries: number
   readonly deadLetters: number
@@ -79,7 +79,7 @@ export interface HostedOutput {
   rewind(to: StreamStart): number
   /** Calls `each` for stored messages, until it returns false. @param from undefined: the oldest one that is not confirmed */
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void
-  /** Adds a message to its own buffer. False: there is no room. */
+  /** Adds a message to its own buffer. False: the buffer is full. */
   add(message: Message): boolean
   /** Deletes the buffer. Only in the state `removed`. */
   delete(): void

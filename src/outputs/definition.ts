@@ -20,7 +20,7 @@ export interface BufferDefinition {
   /** How long confirmed messages stay, for a rewind. */
   readonly keepSeconds: number
   readonly node: string | undefined
-  /** Of a stored output. It sorts after that of each removed output of this name, unless it has taken over the buffer of that one. */
+  /** Only a stored output has a lineage. It sorts after the lineage of each removed output of this name, unless the output has taken over that buffer. */
   readonly lineage?: string | undefined
 }
 
@@ -39,7 +39,7 @@ type SinkSourceMembers =
   | 'isOnlyOfThisRelease'
 
 export interface SinkContext {
-  /** Its log adds the name of the output to each line. */
+  /** The log of this host adds the name of the output to each line. */
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
   readonly broker: Broker | undefined
@@ -53,10 +53,10 @@ export type CreateSink = (context: SinkContext) => Sink
 export interface OutputDefinition extends BufferDefinition {
   /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. */
   readonly kind: string
-  /** The destination, without secrets. */
+  /** The target, without secrets. */
   readonly to: string
   readonly when: Expression | undefined
-  /** Of a bridge: its local filters in both directions, with the prefix of the tenant. */
+  /** The local filters of a bridge in both directions, with the prefix of the tenant. */
   readonly bridged?: readonly string[]
   readonly bridge?: BridgeTopics
   /** As in `Sink`. */
@@ -69,7 +69,7 @@ export interface OutputDefinition extends BufferDefinition {
   readonly settings?: object
   /** Only for a database. */
   readonly setUpTable?: SetUpTable
-  /** Removes what the destination keeps for an output that is removed for good. @returns a warning if something stays */
+  /** Removes what the target keeps for an output that is removed for good. @returns a warning if something stays */
   readonly release?: (state: Pick<OutputState, 'get'>, clock: Clock) => Promise<string | undefined>
   /** Imports the code of the kind. */
   readonly loadSink: () => Promise<CreateSink>
@@ -77,7 +77,7 @@ export interface OutputDefinition extends BufferDefinition {
 
 export interface LoadedOutput extends Omit<OutputDefinition, 'loadSink'> {
   readonly createSink: CreateSink
-  /** It is from the store, not from the configuration. */
+  /** The output is from the store, not from the configuration. */
   readonly isStored?: boolean
 }
 
@@ -86,7 +86,7 @@ export function loadOutputs(definitions: readonly OutputDefinition[] = []): Prom
 }
 
 /** `to` without the names of files, which may differ between nodes. */
-export function comparableDestination(to: string): string {
+export function comparableTarget(to: string): string {
   return to.replace(/[?&](ssl(rootcert|cert|key|crl)|passfile)=[^&]*/g, '')
 }
 

@@ -10,11 +10,11 @@ import type { LoadedOutput } from './definition.ts'
 import { OutputReader, type Target } from './reader/reader.ts'
 import type { OutputRecord } from '../expressions/record.ts'
 import { rewound } from './reader/resume.ts'
-import type { SharedDestination } from './shared-destination.ts'
+import type { SharedTarget } from './shared-target.ts'
 import { isSuperseded } from './superseded.ts'
 
 export interface SharedOutput extends LoadedOutput {
-  readonly shared: SharedDestination
+  readonly shared: SharedTarget
 }
 
 /** An output whose stream is on this node. It has no reader while it waits for its start or a move, or is no longer configured. */
@@ -200,7 +200,7 @@ function shareWarning([first, ...others]: readonly string[]): string | undefined
   return `the share of ${ownerText(first)}${more} in its buffer is used up, so their messages are refused`
 }
 
-/** Its log lines have the name of the output. */
+/** A host whose log lines have the name of the output. */
 function hostOf(host: Host, output: string): Host {
   const at = (level: keyof Log) => (fields: object, message: string) => host.log[level]({ output, ...fields }, message)
   return { ...host, log: { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') } }

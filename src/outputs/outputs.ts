@@ -7,7 +7,7 @@ import type { LoadedOutput } from './definition.ts'
 import { outputOfInstance } from './instances.ts'
 import { LocalOutput, type SharedOutput } from './output.ts'
 import { PartitionedOutput } from './partitioned.ts'
-import { SharedDestination } from './shared-destination.ts'
+import { SharedTarget } from './shared-target.ts'
 import type { Sink } from './sink.ts'
 import type { OutputState } from './states.ts'
 
@@ -94,7 +94,7 @@ export class Outputs implements OutputControl {
   #withShared(definition: LoadedOutput): SharedOutput {
     const before = this.configured.get(definition.name)
     const kept = before?.fingerprint === definition.fingerprint ? before : undefined
-    return { ...definition, shared: kept?.shared ?? new SharedDestination(this.#broker.parts.host.clock) }
+    return { ...definition, shared: kept?.shared ?? new SharedTarget(this.#broker.parts.host.clock) }
   }
 
   #outputOf(source: StoredSource): LocalOutput {

@@ -76,7 +76,7 @@ export class PartitionedOutput implements HostedOutput {
     for (const instance of this.instances) if (wantsMore) instance.read(from, (record) => (wantsMore = each(record)))
   }
 
-  /** It has no buffer of its own. */
+  /** An output with partitions has no buffer of its own. */
   add(): boolean {
     return false
   }

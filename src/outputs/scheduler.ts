@@ -11,7 +11,7 @@ import { type OtherSources, StoredSource } from './source/stored-source.ts'
 import { ConversionMemory } from './reader/conversion-memory.ts'
 import type { BufferDefinition } from './definition.ts'
 import { instanceName, instancesOf, streamOfAddress } from './instances.ts'
-import { intakesKey, isGivenByOther } from './source/intervals.ts'
+import { intervalsKey, isGivenByOther } from './source/intervals.ts'
 import { lettersKey } from './source/letter-offsets.ts'
 import { gapsKey, SourceLosses } from './source/losses.ts'
 import { SourceChanges } from './source/source-changes.ts'
@@ -29,12 +29,12 @@ const partKey = 'part'
  * The rows that only describe the sources of an output; `published` is that of `TopicSink`. The rows of a bridge describe its session at
  * the remote broker, which outlives the bridge. Without them, its return would lose or double messages, so they stay.
  */
-const disposableKeys = [intakesKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
+const disposableKeys = [intervalsKey, lettersKey, gapsKey, pausedKey, partKey, 'published', 'kafka-producers']
 
 export interface SchedulerListener {
   /** The output must run on this node now. */
   start(source: StoredSource): void
-  /** It must stop at once, and must not use the buffer any more. */
+  /** The output must stop at once, and must not use the source any more. */
   stop(source: StoredSource): void
 }
 
@@ -44,7 +44,7 @@ export interface SchedulerListener {
  * None runs while this node may have been replaced. That is checked before each step, because a process can be paused between two ticks.
  *
  * After a partition, two nodes may have a part. The output then sends the rest of the retired part first, and continues with the other.
- * The same holds for a former source after a reload.
+ * The same holds for a previous source after a reload.
  */
 export class OutputScheduler {
   readonly conversionMemory = new ConversionMemory()
@@ -56,23 +56,23 @@ export class OutputScheduler {
   readonly #listener: SchedulerListener
   readonly #states: OutputStates
   readonly #changes: SourceChanges
-  /** By name. */
+  /** The sources of the running instances, by name. */
   readonly #running = new Map<string, StoredSource>()
   /** The instances that were paused or resumed while they did not run, so that their state is outdated. */
   readonly #unsharedPauses = new Set<string>()
   #configured: readonly BufferDefinition[] = []
   /** Describes the sources and partitions from which `#definitions` were made. */
   #layout = ''
-  /** By output: why it keeps its former source. */
+  /** By output: why it keeps its previous source. */
   #refusals = new Map<string, string>()
-  /** Of all instances. */
+  /** The definitions of all instances. */
   #definitions: ReadonlyMap<string, BufferDefinition> = new Map()
   /** The first tick of the current risk of a replacement. */
   #riskSinceMs: number | undefined = undefined
   /** An output has left out a step because of a risk, and must be woken. */
   #isAwaited = false
   #isConverted = false
-  /** Describes the outputs whose buffers differ from their configuration, because of a former stream. */
+  /** Describes the outputs whose buffers differ from their configuration, because of a previous stream. */
   #waitingBuffers = ''
   #isFollowing = false
   /** The outputs of which no node had a trace at the last look. */
@@ -119,7 +119,7 @@ export class OutputScheduler {
     return this.#running.get(name) ?? (hosted && this.#storedSource(name, hosted))
   }
 
-  /** The copy of this node. */
+  /** This node's copy of the state of an output. */
   stateOf(name: string): Pick<OutputState, 'get'> {
     return { get: <T>(key: string) => this.#states.get<T>(name, key) }
   }
@@ -146,7 +146,7 @@ export class OutputScheduler {
     for (const source of this.#running.values()) this.#stop(source)
   }
 
-  /** True: they have changed. */
+  /** True: the instances have changed. */
   #updateInstances(isReload: boolean): boolean {
     const { outputNodes, partitions } = this.#destinations
     const outputs = this.#configured.map((one) => this.#withAllowedSource(one))
@@ -168,7 +168,7 @@ export class OutputScheduler {
     const { name } = output
     const wasRefused = this.#refusals.delete(name)
     if (!this.#changes.isBoundElsewhere(name, sourceAddress(output))) return output
-    const { address, filters } = this.#changes.intakesOf(name).at(-1)!
+    const { address, filters } = this.#changes.intervalsOf(name).at(-1)!
     const exists = directory.nodesOf(address).length > 0
     const hasPartitions = (source: string): boolean => configured.get(source)?.partitions !== undefined
     if (!hasPartitions(address) && !(exists && hasPartitions(sourceAddress(output)))) return output
@@ -219,7 +219,7 @@ export class OutputScheduler {
     if (this.#destinations.clock.now() >= this.#gone.atMs + forgetMs) this.#forgetDeleted()
   }
 
-  /** Also the former buffers of outputs that read a stream now. */
+  /** Also the previous buffers of outputs that read a stream now. */
   #unconfigured(): StoredSource[] {
     const { buffers, configured } = this.#destinations
     return buffers
@@ -270,7 +270,7 @@ export class OutputScheduler {
       this.#isFollowing = false
     }
     for (const name of this.#definitions.keys()) {
-      this.#changes.noteSent(name)
+      this.#changes.recordSent(name)
       this.#claim(name, this.#hostedOf(name))
       this.#changes.enter(name, this.addressOf(name))
     }
@@ -285,10 +285,10 @@ export class OutputScheduler {
     let isDeleted = false
     for (const { name, lineage } of this.#configured) {
       const hosted = this.#destinations.hosted.get(bufferAddress(name))
-      const former = hosted?.state.lineage
-      if (hosted === undefined || former === lineage) continue
-      if (former === undefined || lineage === undefined) hosted.update({ lineage })
-      else if (former < lineage) {
+      const previous = hosted?.state.lineage
+      if (hosted === undefined || previous === lineage) continue
+      if (previous === undefined || lineage === undefined) hosted.update({ lineage })
+      else if (previous < lineage) {
         const running = this.#running.get(name)
         if (running) this.#stop(running)
         const { lagMessages: messages } = new StoredSource(name, hosted).figures()
@@ -325,7 +325,7 @@ export class OutputScheduler {
     source.following = () => {
       const next = this.#destinations.hosted.get(this.addressOf(name))
       if (next === undefined || next.isLeaving || next.isMoving) return undefined
-      if (changes.intakesOf(name).at(-1)?.stream !== next.state.id) return undefined
+      if (changes.intervalsOf(name).at(-1)?.stream !== next.state.id) return undefined
       const following = new StoredSource(name, next, this.#othersOf(name, next))
       return { source: following, from: next === hosted ? source.limit : following.progress.offset }
     }
@@ -335,7 +335,7 @@ export class OutputScheduler {
   #othersOf(name: string, hosted: HostedDestination): OtherSources {
     const changes = this.#changes
     return {
-      give: (record) => isGivenByOther(changes.intakesOf(name), hosted.state.id!, this.#destinations.self, record),
+      give: (record) => isGivenByOther(changes.intervalsOf(name), hosted.state.id!, this.#destinations.self, record),
       gaps: () => this.#states.get<number>(name, gapsKey) ?? 0,
       obstacle: () => this.#refusals.get(name) ?? changes.obstacleOf(name, this.addressOf(name)),
     }
@@ -361,7 +361,7 @@ export class OutputScheduler {
     return cluster.leases.risk() ?? store.replica?.replacementRisk
   }
 
-  /** True: there is none. */
+  /** True: this node is not at risk of being replaced. */
   #checkRisk(): boolean {
     const { clock, log } = this.#broker.parts.host
     const hasOutputs = [...this.#definitions.keys()].some((name) => this.#hostedOf(name) !== undefined)
@@ -459,7 +459,7 @@ export class OutputScheduler {
 
   #sourceInUse(name: string | undefined): HostedDestination | undefined {
     if (name === undefined) return undefined
-    const last = this.#changes.intakesOf(name).at(-1)
+    const last = this.#changes.intervalsOf(name).at(-1)
     return this.#destinations.hosted.get(last && last.toMs === undefined ? last.address : this.addressOf(name))
   }
 

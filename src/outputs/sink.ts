@@ -1,16 +1,16 @@
 import type { OutputRecord } from '../expressions/record.ts'
 
-// An output reads a stream in order, and gives the messages in batches to a sink. The sink knows one kind of destination. Retries,
+// An output reads a stream in order, and gives the messages in batches to a sink. The sink knows one kind of target. Retries,
 // offsets, dead letters and statistics belong to the output.
 //
-//   stream ─▶ `when` ─▶ Batch.add ─▶ Batch.send ─▶ destination
+//   stream ─▶ `when` ─▶ Batch.add ─▶ Batch.send ─▶ target
 //   offset ◀───────────── SendResult ◀───────────────┘
 
 /** A place in a stream: all messages before `offset` are done. */
 export interface Position {
   /** The identity of the stream. */
   readonly stream: string
-  /** Changes with each rewind, which makes the position in the destination invalid. */
+  /** Changes with each rewind, which makes the position in the target invalid. */
   readonly generation: number
   readonly offset: number
   /** Arrival time of the last message. A store that was restored from a backup has other messages at the same offsets. */
@@ -19,13 +19,13 @@ export interface Position {
 
 export interface FailureReason {
   readonly why: string
-  /** Required if `why` may quote a payload, as any text of the destination may: the reason without that, for the scope `read`. */
+  /** Required if `why` may quote a payload, as any text of the target may: the reason without that, for the scope `read`. */
   readonly summary?: string | undefined
 }
 
 interface Failed extends FailureReason {
   /**
-   * Present if a message can be the cause as well as the destination. The output then finds out which it is, and may send later messages
+   * Present if a message can be the cause as well as the target. The output then finds out which it is, and may send later messages
    * first, unless the batch has `test`. `refused`: the answer is an error. `unanswered`: there is none. `late`: there is none in time.
    */
   readonly symptom?: 'refused' | 'unanswered' | 'late' | undefined
@@ -43,7 +43,7 @@ export interface Retry extends Failed {
   readonly type: 'retry'
   readonly afterMs?: number | undefined
   readonly isBroken?: boolean | undefined
-  /** The destination has just accepted other messages, so the back-off begins anew. */
+  /** The target has just accepted other messages, so the back-off begins anew. */
   readonly isWorking?: boolean | undefined
 }
 
@@ -52,13 +52,13 @@ export interface Blocked extends Failed {
   readonly type: 'blocked'
 }
 
-/** What a destination that stores the position has told. */
+/** What a target that stores the position has told. */
 export interface FoundPosition {
-  /** Names where it stores it. */
+  /** Names where the target stores the position. */
   readonly place?: string | undefined
-  /** The one that it has stored with the last batch. */
+  /** The position that the target has stored with the last batch. */
   readonly position?: Position | undefined
-  /** Those of the former sources of the output. */
+  /** The positions of the previous sources of the output. */
   readonly formerPositions?: readonly Position[] | undefined
   /** This is the `unsettledPlace`, not the configured one. The connection is only for `fence`. */
   readonly isUnsettled?: boolean | undefined
@@ -75,7 +75,7 @@ export type OpenResult = ({ readonly type: 'open' } & FoundPosition) | Retry | B
 
 export type SendResult =
   /**
-   * The destination has the messages, except those in `rejected`, which become dead letters.
+   * The target has the messages, except those in `rejected`, which become dead letters.
    * `isRemembered`: it has confirmed them all in earlier attempts, so this does not show that it works now.
    */
   | { readonly type: 'confirmed'; readonly rejected?: readonly Rejection[]; readonly isRemembered?: boolean }
@@ -85,7 +85,7 @@ export type SendResult =
   | Blocked
 
 export interface Batch {
-  /** It takes no more messages. */
+  /** The batch takes no more messages. */
   readonly isFull: boolean
   /**
    * @returns the rest of the work for this message, in short steps; nothing is added before they are done
@@ -99,7 +99,7 @@ export interface Batch {
    * @param end the position after this batch
    */
   send(end: Position, done: (result: SendResult) => void): void
-  /** In place of `send`: answers `confirmed` if the destination would take one of the messages, but stores none. */
+  /** In place of `send`: answers `confirmed` if the target would take one of the messages, but stores none. */
   test?(done: (result: SendResult) => void): void
   /** The rows or requests as text, without secrets. */
   preview(): string[]

@@ -9,7 +9,7 @@ import type { OutputState, OutputStates } from './states.ts'
 const stateTopicsKey = 'state-topics'
 
 /** Call it before a bridge retains its state at a topic. */
-export function noteStateTopic(state: OutputState, topic: string): void {
+export function recordStateTopic(state: OutputState, topic: string): void {
   const topics = state.get<string[]>(stateTopicsKey) ?? []
   if (!topics.includes(topic)) state.set(stateTopicsKey, [...topics, topic])
 }
@@ -58,7 +58,7 @@ export class StateTopics {
     }
   }
 
-  /** False: a recipient has no room, so it must be tried again. */
+  /** False: a recipient is full, so the deletion must be tried again. */
   #delete(name: string, topic: string): boolean {
     const { parts, publishing } = this.#broker
     const payload = parts.retained.get(topic)?.payload()

@@ -14,7 +14,7 @@ export interface RetainedOrigin {
   readonly atMs: number
   readonly offset: number
   readonly isReplay: boolean
-  /** It is the replay of a retained message that its own topic no longer has. */
+  /** The message is the replay of a retained message that its own topic no longer has. */
   readonly isOutdated: boolean
 }
 

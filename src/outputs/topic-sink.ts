@@ -37,7 +37,7 @@ export interface TopicSettings {
 interface Republished extends Pick<OutputRecord, 'offset' | 'atMs'> {
   /** Elements of the message up to this one, if more follow. Otherwise 0. */
   elements: number
-  /** Undefined: it is in a loop. */
+  /** Undefined: the message is in a loop. */
   readonly message: Message | undefined
   /** Only if it is to be retained. */
   readonly origin: RetainedOrigin | undefined
@@ -93,7 +93,7 @@ export class TopicSink implements Sink {
   readonly #topics: TopicTable
   /** Changes with `close`. */
   #epoch = 0
-  /** Of the last batch. The next one waits for it, so that the disk sets the pace. */
+  /** The log position of the last batch. The next batch waits for it, so that the disk sets the pace. */
   #lsn = 0
   #loops = 0
 
@@ -278,8 +278,8 @@ export class TopicSink implements Sink {
    */
   #submit({ publishing, parts: { fullQueues } }: Broker, message: Message): Lsn | MqttError {
     const result = publishing.submit('output', message)
-    const hasNoRoom = result instanceof MqttError && result.reason === Reason.quotaExceeded
-    if (!hasNoRoom || !fullQueues.exceedsShare(message)) return result
+    const isFull = result instanceof MqttError && result.reason === Reason.quotaExceeded
+    if (!isFull || !fullQueues.exceedsShare(message)) return result
     const source = this.#context.buffer?.hosted.destination
     if (!(source instanceof OutputBuffer) || source.definition.overflow !== 'reject') return result
     const { clock } = this.#context.host

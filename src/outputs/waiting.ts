@@ -1,7 +1,7 @@
 import type { BufferDefinition, LoadedOutput } from './definition.ts'
 import type { Sink } from './sink.ts'
 
-/** An output that has no destination, and only fills its buffer. @param why it is blocked; undefined: it is about to get one */
+/** An output that has no target, and only fills its buffer. @param why it is blocked; undefined: it is about to get one */
 export function waitingOutput(buffer: BufferDefinition, kind: string, why?: string): LoadedOutput {
   const sink: Sink = {
     window: 1,

@@ -8,7 +8,7 @@ import type { Table } from '../store/tables/table.ts'
 /** Who has sent a birth. */
 export interface BirthSender {
   readonly client?: string | undefined
-  /** Its number in the store. 0: it has none. Undefined: the sender is a bridge, an output or the operator. */
+  /** The number of the sender's session in the store. 0: it has none. Undefined: the sender is a bridge, an output or the operator. */
   readonly session?: number | undefined
 }
 
@@ -21,18 +21,18 @@ interface BirthRow extends BirthSender {
 }
 
 /** In place of a position, while a message is missing. */
-const inDoubt = -1
-/** Edge nodes that one birth examines to make room. */
+const unknownPosition = -1
+/** Edge nodes that one birth examines to free memory. */
 const maxExamined = 32
 
 /** Keeps the births within the shares of their owners, and some of them on disk. */
 export class BirthStore implements EdgeKeeper {
   readonly edges = new EdgeNodes(this)
-  /** Of the last change of a birth, and of a position. The reader resets them. */
+  /** The log positions of the last change of a birth, and of a position. The reader resets them. */
   readonly changed = { birth: 0 as Lsn, position: 0 as Lsn }
   readonly #store: Store
   readonly #quota: Quota
-  /** The one that has been silent for longest comes first. */
+  /** The edge node that has been silent for longest comes first. */
   readonly #byOwner = new Map<string, Set<EdgeNode>>()
   /** By `rowKey`. */
   readonly #rows: Table<BirthRow>
@@ -56,9 +56,9 @@ export class BirthStore implements EdgeKeeper {
     for (const [key, row] of [...this.#rows]) {
       const [name, device] = key.split('\0') as [string, string]
       const { owner, payload } = row
-      const position = this.#positions.get(name) ?? inDoubt
+      const position = this.#positions.get(name) ?? unknownPosition
       // A backup lacks the births that have followed it, and the sequence alone does not always show that.
-      if (position !== inDoubt && store.continues?.(row.files) !== false)
+      if (position !== unknownPosition && store.continues?.(row.files) !== false)
         this.edges.restore({ edge: name, device, kind: 'BIRTH' }, Buffer.from(payload, 'base64'), owner, position)
       const edge = this.edges.all.get(name)
       if (edge) onEdge(edge, row)
@@ -77,14 +77,14 @@ export class BirthStore implements EdgeKeeper {
     const payload = Buffer.from(bytes).toString('base64')
     if (this.#quota.refusal(edge.owner, payload.length) !== undefined) return
     this.#quota.take(edge.owner, payload.length)
-    this.#positions.set(edge.name, edge.sequence.position ?? inDoubt)
+    this.#positions.set(edge.name, edge.sequence.position ?? unknownPosition)
     this.changed.birth = this.#rows.set(key, { owner: edge.owner, payload, ...sender, files: this.#store.filesId })
   }
 
   /** After each message of an edge node. */
   advanced(edge: EdgeNode): void {
     if (this.#positions.has(edge.name))
-      this.changed.position = this.#positions.set(edge.name, edge.sequence.position ?? inDoubt)
+      this.changed.position = this.#positions.set(edge.name, edge.sequence.position ?? unknownPosition)
     this.#moveToEnd(edge)
   }
 
@@ -94,7 +94,7 @@ export class BirthStore implements EdgeKeeper {
 
   resize(edge: EdgeNode, bytes: number): boolean {
     const { owner } = edge
-    if (bytes > 0 && !this.#makeRoom(edge, bytes)) return false
+    if (bytes > 0 && !this.#evictFor(edge, bytes)) return false
     this.#quota.take(owner, edge.bytes + bytes)
     if (edge.bytes > 0) this.#quota.release(owner, edge.bytes)
     else this.#byOwner.set(owner, (this.#byOwner.get(owner) ?? new Set<EdgeNode>()).add(edge))
@@ -118,7 +118,7 @@ export class BirthStore implements EdgeKeeper {
   }
 
   /** An edge node that has left without an NDEATH gives way to others of its owner. */
-  #makeRoom(edge: EdgeNode, bytes: number): boolean {
+  #evictFor(edge: EdgeNode, bytes: number): boolean {
     const fits = (): boolean => this.#quota.refusal(edge.owner, bytes) === undefined
     let left = bytes > this.#quota.of(edge.owner) ? 0 : maxExamined
     for (const other of this.of(edge.owner)) {

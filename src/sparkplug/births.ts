@@ -31,15 +31,15 @@ interface BirthSource {
   /** `BirthSender.session`, for a birth from before the start. */
   readonly storedSession: number | undefined
   readonly client: string | undefined
-  /** That of the certificate of its NBIRTH. It changes when any node gets another one. */
+  /** The stamp of the certificate of the NBIRTH. It changes when any node gets another NBIRTH. */
   readonly stamp: string | undefined
 }
 
 const moved = 'the edge node has used another connection since its birth, and must send it again'
 const outOfOrder = 'was retained, delayed or replayed'
-const outOfOrderNote = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
+const outOfOrderJson = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
 
-// These only delay the later acknowledgements of a client. On a full disk, that of a birth goes on waiting.
+// These senders only delay the later acknowledgements of a client. On a full disk, the acknowledgement of a birth goes on waiting.
 const afterBirth: AckSender<Peer> = () => {}
 const afterPosition: AckSender<Peer> = Object.assign(() => {}, { refuse: () => {} })
 
@@ -85,7 +85,7 @@ export class SparkplugBirths {
     // The connection of a bridge is no peer.
     const connection = source?.state === undefined ? undefined : source
     const isLate = this.#late.has(message) || (retain && source === undefined)
-    let birth: string | undefined = outOfOrderNote
+    let birth: string | undefined = outOfOrderJson
     if (!isLate || topic.kind === 'DEATH') birth = this.#follow(message, topic, connection)
     else if (retain || topic.kind === 'BIRTH') this.#store.edges.miss(topic, outOfOrder)
     this.#awaitStore(message.qos > 0 ? connection : undefined)
@@ -119,7 +119,7 @@ export class SparkplugBirths {
       if (left && this.isOn) this.#bridged.resume(client, left, continues)
     } else
       for (const edge of own) {
-        this.#store.edges.doubt(
+        this.#store.edges.endBirths(
           edge,
           'its bridge may have missed a newer birth',
           ({ qos }, device) => qos === 0 || !continues(edge.name, device),
@@ -151,7 +151,10 @@ export class SparkplugBirths {
     if (!this.isOn || from.session === undefined) return
     for (const edge of this.#store.of(from.session.owner))
       if (this.#sources.get(edge)?.client === from.clientId)
-        this.#store.edges.doubt(edge, 'its client has sent a packet that was too large, which may have been a birth')
+        this.#store.edges.endBirths(
+          edge,
+          'its client has sent a packet that was too large, which may have been a birth',
+        )
   }
 
   #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined): string | undefined {
@@ -166,9 +169,9 @@ export class SparkplugBirths {
       this.#reconnected(before, connection)
     }
     if (topic.kind !== 'BIRTH') {
-      const note = edges.follow(topic, message.payload(), '', transport)
+      const definition = edges.follow(topic, message.payload(), '', transport)
       if (before && before.bytes > 0) this.#store.advanced(before)
-      return note
+      return definition
     }
     const owner =
       publishingOwner(message) ??
@@ -233,18 +236,18 @@ export class SparkplugBirths {
     const { edges } = this.#store
     const source = this.#sources.get(edge)!
     const session = connection?.session
-    if (connection === undefined || session === undefined) return edges.doubt(edge, moved)
+    if (connection === undefined || session === undefined) return edges.endBirths(edge, moved)
     const hasStayed = source.storedSession
       ? source.storedSession === session.number
       : source.session?.deref() === session
-    if (!hasStayed || !(cluster.alone || cluster.retained.hasAllOf(0))) return edges.doubt(edge, moved)
+    if (!hasStayed || !(cluster.alone || cluster.retained.hasAllOf(0))) return edges.endBirths(edge, moved)
     const kept = new Set<object>()
     for (const [device, birth] of edge.births) {
       const isLatest = cluster.alone || certifiedBirth(retained, edge.name, device, birth.hash) !== undefined
-      if (!isLatest && device === '') return edges.doubt(edge, moved)
+      if (!isLatest && device === '') return edges.endBirths(edge, moved)
       if (isLatest && birth.qos > 0) kept.add(birth)
     }
-    edges.doubt(edge, moved, (birth) => !kept.has(birth))
+    edges.endBirths(edge, moved, (birth) => !kept.has(birth))
     edge.interrupt(this.#parts.clock.wall(), connection.bridge === true)
     this.#setSource(edge, connection, connection.clientId)
   }
@@ -275,7 +278,7 @@ export class SparkplugBirths {
       publish(certificate.keep())
     }
     retain(birth.payload())
-    // Without room for it, the earlier one must not stay.
+    // If a limit keeps the new certificate out, the earlier one must not stay.
     const kept = retained.get(name)
     if (kept && Buffer.compare(kept.payload(), birth.payload()) !== 0) retain(new Uint8Array())
   }

@@ -28,9 +28,7 @@ function load(values: object, list?: string): Promise<CreateSink> {
   const expression: EntryContext['expression'] = (_, source) => compileExpression(source)
   const checked = { ...z.object(topicKind.shape).parse(values), to: 'topic' }
   const each = list && elementsOf(compileExpression(list))
-  return topicKind
-    .destination(checked, { name: 'copy', each, wrong, expression } as unknown as EntryContext)!
-    .loadSink()
+  return topicKind.target(checked, { name: 'copy', each, wrong, expression } as unknown as EntryContext)!.loadSink()
 }
 
 async function preview(values: object, sample: OutputRecord): Promise<string[]> {

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts'
 import { bufferAddress } from '../../destinations/address.ts'
 import type { OutputBufferDefinition } from '../../destinations/definition.ts'
 import type { OutputControl } from '../../outputs/control.ts'
-import { comparableDestination, type OutputDefinition } from '../../outputs/definition.ts'
+import { comparableTarget, type OutputDefinition } from '../../outputs/definition.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import { serial } from '../../util/steps.ts'
@@ -152,7 +152,7 @@ export class StoredOutputChanges {
       isInFile: store.isInFile(name),
       unsent: this.#outputs.hosted.get(name)?.stats().lagMessages,
       lineage: this.#broker.destinations.hosted.get(bufferAddress(name))?.state.lineage,
-      connector: to && fingerprint(comparableDestination(to)),
+      connector: to && fingerprint(comparableTarget(to)),
     }
   }
 

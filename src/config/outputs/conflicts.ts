@@ -10,8 +10,8 @@ interface Hop extends BridgeRule {
   readonly bridge: string
   readonly isOut: boolean
   readonly remotes: readonly string[]
-  /** It may use MQTT 3.1.1, which has no room for a `LoopMark`. */
-  readonly losesMarks: boolean
+  /** It may use MQTT 3.1.1, which cannot carry a `LoopTag`. */
+  readonly losesTags: boolean
 }
 
 type NamedBridge = Pick<OutputDefinition, 'name' | 'bridge'>
@@ -47,21 +47,21 @@ export function loopProblem(
   const own = hopsOf(output, unsafe)
   if (own.length === 0) return undefined
   const all = [...own, ...others.flatMap((other) => hopsOf(other, unsafe))]
-  if (!all.some(({ losesMarks }) => losesMarks)) return undefined
+  if (!all.some(({ losesTags }) => losesTags)) return undefined
   const successors = new Map<Hop, Hop[]>()
   for (const start of own) {
-    // The hops that a message reaches with its marks, and without them.
+    // The hops that a message reaches with its loop tags, and without them.
     const reached = [new Set<Hop>(), new Set<Hop>()] as const
-    const paths: [Hop, boolean][] = [[start, start.losesMarks]]
-    for (const [hop, isUnmarked] of paths) {
+    const paths: [Hop, boolean][] = [[start, start.losesTags]]
+    for (const [hop, isUntagged] of paths) {
       const following = successors.get(hop) ?? all.filter((next) => leadsTo(hop, next))
       successors.set(hop, following)
-      if (isUnmarked && following.includes(start))
+      if (isUntagged && following.includes(start))
         return `with MQTT 3.1.1, it and the bridge ${hop.bridge} can return each other's messages without end: use one bridge, other topics, or protocol: 5 for all bridges of the loop`
       for (const next of following) {
-        const losesMarks = isUnmarked || next.losesMarks
-        const known = reached[losesMarks ? 1 : 0]
-        if (!known.has(next)) paths.push([next, losesMarks])
+        const losesTags = isUntagged || next.losesTags
+        const known = reached[losesTags ? 1 : 0]
+        if (!known.has(next)) paths.push([next, losesTags])
         known.add(next)
       }
     }
@@ -71,7 +71,7 @@ export function loopProblem(
 
 function hopsOf({ name, bridge }: NamedBridge, unsafe: readonly string[]): Hop[] {
   if (bridge === undefined) return []
-  const common = { bridge: name, remotes: bridge.urls.map(remoteOf), losesMarks: unsafe.includes(bridge.protocol) }
+  const common = { bridge: name, remotes: bridge.urls.map(remoteOf), losesTags: unsafe.includes(bridge.protocol) }
   return [
     ...bridge.out.map((rule) => ({ ...rule, ...common, isOut: true })),
     ...bridge.in.map((rule) => ({ ...rule, ...common, isOut: false })),

@@ -52,7 +52,7 @@ export const influxdbKind = outputKind({
     ...httpShape,
   },
   accepts: (to) => /^influxdbs?:/i.test(to),
-  destination(values, entry) {
+  target(values, entry) {
     const given = urlOf(values.to, example, entry)
     const url = given && writeUrl(given, values, entry)
     if (!url) return undefined

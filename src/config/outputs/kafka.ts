@@ -30,7 +30,7 @@ export const kafkaKind = outputKind({
     timeoutMs: httpShape.timeoutMs,
   },
   accepts: (to) => /^kafkas?:/.test(to),
-  destination({ to, key, value, compression, sasl, username, passwordFile, ca, timeoutMs }, entry) {
+  target({ to, key, value, compression, sasl, username, passwordFile, ca, timeoutMs }, entry) {
     const [, scheme, hosts, topic] = /^(kafkas?):\/\/([^/?#]+)\/([\w.-]{1,249})$/.exec(to) ?? []
     if (hosts === undefined || topic === undefined) return void entry.wrong('to', `must be a URL like ${example}`)
     const brokers = []

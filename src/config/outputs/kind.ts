@@ -21,14 +21,14 @@ export interface EntryContext {
   expression(key: string | readonly PropertyKey[], source: string): Expression
 }
 
-export interface OutputDestination extends Pick<OutputDefinition, 'to' | 'loadSink' | 'setUpTable'> {
+export interface OutputTarget extends Pick<OutputDefinition, 'to' | 'loadSink' | 'setUpTable'> {
   /** The default of the key `batch`. */
   readonly batch: number
   /** The sink gets messages for so many requests at a time, each with up to `batch`. Default: 1. */
   readonly requests?: number
 }
 
-/** A kind of destination in the section `outputs`. */
+/** A kind of target in the section `outputs`. */
 export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
   readonly name: string
   /** The form of `to` for messages, such as `postgres://…`. */
@@ -38,10 +38,10 @@ export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
   /** The first kind that accepts `to` is used. */
   accepts(to: string): boolean
   /** Undefined: a mistake is reported. */
-  destination(
+  target(
     values: z.output<z.ZodObject<Shape>> & { readonly to: string; readonly batch?: number | undefined },
     entry: EntryContext,
-  ): OutputDestination | undefined
+  ): OutputTarget | undefined
 }
 
 /** Infers the type of the values. */

@@ -47,7 +47,7 @@ export const postgresKind = outputKind({
     passwordFile: fileName.optional().describe('File with the password. It overrides one in the URL.'),
   },
   accepts: (to) => /^postgres(ql)?:/i.test(to.trim()),
-  destination({ to, table, columns, onConflict, passwordFile }, entry) {
+  target({ to, table, columns, onConflict, passwordFile }, entry) {
     const access = splitPassword(to)
     if (typeof access === 'string') return void entry.wrong('to', access)
     const { name } = entry

@@ -26,7 +26,7 @@ export const topicKind = outputKind({
     retain: flag.optional().describe('Whether the new message is retained. Default: as published.'),
   },
   accepts: (to) => to === 'topic',
-  destination({ topic, payload, qos, retain }, entry) {
+  target({ topic, payload, qos, retain }, entry) {
     const [, , start = '', rest] = leadingText.exec(topic) ?? []
     const isForDestination = rest === undefined && destinationTopic.test(start)
     const fault = start === '' || isForDestination ? undefined : faultOf(start)

@@ -36,7 +36,7 @@ export const webhookKind = outputKind({
     ...httpShape,
   },
   accepts: (to) => /^https?:/i.test(to),
-  destination(values, entry) {
+  target(values, entry) {
     const server = urlOf(values.to, example, entry)
     const url = server && (values.urlFile === undefined ? server : secretUrl(values.urlFile, server, entry))
     if (!url) return undefined

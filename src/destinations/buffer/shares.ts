@@ -17,7 +17,7 @@ interface SpanPart {
 interface MessageSpan {
   end: number
   bytes: number
-  /** By user. */
+  /** The part of each user. */
   readonly parts: Map<string, SpanPart>
 }
 

@@ -7,7 +7,7 @@ import type { Destination } from '../destination.ts'
 export const OutputClaim = {
   none: 0,
   configured: 1,
-  /** It also has a retired part of the buffer with messages that are not sent. Those are sent first. */
+  /** The node also has a retired part of the buffer with messages that are not sent. Those are sent first. */
   finishing: 2,
 } as const
 
@@ -55,7 +55,7 @@ export class OutputNodes {
     return this.reachable(this.nodesOf(name).filter((node) => claims!.get(node) === OutputClaim.finishing)).sort()[0]
   }
 
-  /** Those of the nodes that are reachable. */
+  /** The reachable nodes among these. */
   reachable(nodes: readonly string[]): string[] {
     const { self } = this.#channel
     return nodes.filter((node) => node === self || this.#channel.nodes().includes(node))

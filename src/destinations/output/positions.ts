@@ -5,7 +5,7 @@ const unread: OutputRow = { offset: 0, atMs: 0, sent: 0, generation: 0, isPaused
 
 /** An output or a Kafka fetch that reads a destination on this node now. */
 export interface PositionHolder {
-  /** It waits for an answer of its destination. A move gives it some seconds. */
+  /** The output waits for an answer of its target. A move gives it some seconds. */
   isBusy(): boolean
   onReadable(): void
   /** The destination moves or is deleted. */

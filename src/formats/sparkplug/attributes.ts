@@ -34,5 +34,5 @@ export function attributesOf({ properties, template }: SentMetric): Attribute[] 
 export const lacksType = ([, { type, int, long }]: Attribute): boolean => !type && (int ?? long) !== undefined
 
 /** 0: it is unknown. */
-export const notedType = (types: AttributeTypes | undefined, path: string): number =>
+export const definedType = (types: AttributeTypes | undefined, path: string): number =>
   path.length > maxPathLength ? 0 : (types?.[path] ?? 0)

@@ -4,9 +4,9 @@ import { FormatError, ValueBudget } from '../decoded.ts'
 import { maxValueBytes } from '../heap-cost.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
-import { type Attribute, attributesOf, type AttributeTypes, lacksType, notedType } from './attributes.ts'
+import { type Attribute, attributesOf, type AttributeTypes, lacksType, definedType } from './attributes.ts'
 import { mayBeCompressed, uncompressed } from './compression.ts'
-import type { MetricNotes } from './decode.ts'
+import type { MetricDefinitions } from './decode.ts'
 import { dataTypes, outlineType, type SentMetric, type SentPayload, shortOutlineType } from './schema.ts'
 
 /** An outline is read without a pause. This is enough for about 40,000 metrics. */
@@ -15,10 +15,10 @@ const maxOutlineFields = 250_000
 const maxNameLength = 4096
 const bytesPerMetric = 200
 const bytesPerBirth = 600
-/** Of `AttributeTypes` as JSON. */
+/** Memory for each character of `AttributeTypes` as JSON. */
 const bytesPerTypeCharacter = 12
-/** Of the JSON around a name. */
-const charactersPerNote = 8
+/** The length of the JSON around a name. */
+const charactersPerDefinition = 8
 
 /** The sequence number of a message, and the names, aliases and types of its metrics. */
 export function readOutline(bytes: Uint8Array): SentPayload | FormatError {
@@ -60,10 +60,10 @@ export function bdSeqOf({ metrics }: SentPayload, born?: BdSeq): BdSeq | undefin
 interface DefinedMetric {
   readonly name: string
   readonly type: number
-  /** Of a template. */
+  /** The members of a template. */
   readonly members: Birth | undefined
   readonly attributes: AttributeTypes
-  readonly noteLength: number
+  readonly nameBytes: number
 }
 
 /** The metrics that a birth defines. */
@@ -97,7 +97,7 @@ export class Birth {
       const attributes = shared.get(json) ?? own
       if (attributes === own && json.length <= maxNameLength) shared.set(json, own)
       this.bytes += (members?.bytes ?? 0) + (attributes === own ? bytesPerTypeCharacter * json.length : 0)
-      const metric = { name, type, members, attributes, noteLength: Buffer.byteLength(JSON.stringify(name)) }
+      const metric = { name, type, members, attributes, nameBytes: Buffer.byteLength(JSON.stringify(name)) }
       if (template?.isDefinition) definitions.push(metric)
       else define(this.#byName, name, metric)
       for (const { alias } of group) if (alias !== undefined) define(this.#byAlias, `#${alias}`, metric)
@@ -115,28 +115,30 @@ export class Birth {
     })
   }
 
-  /** The birth note for the metrics of a later message. */
-  noteFor(metrics: readonly SentMetric[], payload: Uint8Array): string {
+  /** What this birth defines for the metrics of a later message, as JSON for `Origin.birth`. */
+  definitionsFor(metrics: readonly SentMetric[], payload: Uint8Array): string {
     // A metric with an alias has at least 6 bytes, or fewer than 2 if it is compressed.
     const perByte = mayBeCompressed(payload) ? 256 : 32
-    const room = { left: Math.min(2 * maxNameLength + perByte * payload.length, 4 * 2 ** 20) }
-    const notes = this.#notes(metrics, room)
-    return JSON.stringify(room.left < 0 ? 'the names of the metrics are too long for a message of this size' : notes)
+    const budget = { left: Math.min(2 * maxNameLength + perByte * payload.length, 4 * 2 ** 20) }
+    const definitions = this.#definitions(metrics, budget)
+    return JSON.stringify(
+      budget.left < 0 ? 'the names of the metrics are too long for a message of this size' : definitions,
+    )
   }
 
-  #notes(metrics: readonly SentMetric[], room: { left: number }): MetricNotes {
+  #definitions(metrics: readonly SentMetric[], budget: { left: number }): MetricDefinitions {
     return metrics.map((sent) => {
       const { name, alias, template } = sent
       const metric = name ? this.#byName.get(name) : this.#byAlias.get(`#${alias}`)
       if (!metric) return 0
-      room.left -= charactersPerNote + (name ? 0 : metric.noteLength)
-      const note = [name ? '' : metric.name, metric.type] as const
-      const members = metric.members && template?.metrics && metric.members.#notes(template.metrics, room)
+      budget.left -= charactersPerDefinition + (name ? 0 : metric.nameBytes)
+      const definition = [name ? '' : metric.name, metric.type] as const
+      const members = metric.members && template?.metrics && metric.members.#definitions(template.metrics, budget)
       const untyped = attributesOf(sent).filter(lacksType)
-      if (untyped.length === 0) return members ? [...note, members] : note
-      const types = Object.fromEntries(untyped.map(([path]) => [path, notedType(metric.attributes, path)]))
-      room.left -= Buffer.byteLength(JSON.stringify(types))
-      return [...note, members ?? [], types]
+      if (untyped.length === 0) return members ? [...definition, members] : definition
+      const types = Object.fromEntries(untyped.map(([path]) => [path, definedType(metric.attributes, path)]))
+      budget.left -= Buffer.byteLength(JSON.stringify(types))
+      return [...definition, members ?? [], types]
     })
   }
 }

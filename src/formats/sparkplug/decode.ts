@@ -2,7 +2,7 @@ import type { Steps } from '../../util/steps.ts'
 import { checkKeyCount, type Decoded, type DecodedMap, FormatError, quoted, type ValueBudget } from '../decoded.ts'
 import { readFields } from '../protobuf/fields.ts'
 import { ProtobufReader } from '../protobuf/wire.ts'
-import { type AttributeTypes, notedType, parameterPath, propertyPath } from './attributes.ts'
+import { type AttributeTypes, definedType, parameterPath, propertyPath } from './attributes.ts'
 import { uncompressed } from './compression.ts'
 import {
   dataTypes,
@@ -18,11 +18,11 @@ import { timeOf } from './times.ts'
 import { arrayValue, plainValue } from './values.ts'
 
 /** What the birth says about each metric of a message, in their order. 0: nothing. The name is empty if the metric has its own. */
-export type MetricNotes = readonly (0 | MetricNote)[]
+export type MetricDefinitions = readonly (0 | MetricDefinition)[]
 
-type MetricNote = readonly [name: string, type: number, members?: MetricNotes, attributes?: AttributeTypes]
+type MetricDefinition = readonly [name: string, type: number, members?: MetricDefinitions, attributes?: AttributeTypes]
 
-/** @param birthNote JSON of `MetricNotes`, or of a text that says why there are none */
+/** @param birthNote JSON of `MetricDefinitions`, or of a text that says why there are none */
 export function* decodeSparkplug(
   bytes: Buffer,
   budget: ValueBudget,
@@ -36,15 +36,19 @@ export function* decodeSparkplug(
     if (uncompressed(payload)) throw new FormatError('it is compressed twice')
   }
   const { timestamp, metrics } = payload as SentPayload
-  const notes = JSON.parse(birthNote) as MetricNotes | string
+  const definitions = JSON.parse(birthNote) as MetricDefinitions | string
   const time = timeOf(timestamp)
   if (time) payload['timestamp'] = time
   else delete payload['timestamp']
   const converter = new MetricConverter(
     budget,
-    typeof notes === 'string' ? notes : 'its birth does not define it exactly once',
+    typeof definitions === 'string' ? definitions : 'its birth does not define it exactly once',
   )
-  payload['metrics'] = yield* converter.metrics(metrics, typeof notes === 'string' ? undefined : notes, time)
+  payload['metrics'] = yield* converter.metrics(
+    metrics,
+    typeof definitions === 'string' ? undefined : definitions,
+    time,
+  )
   return payload
 }
 
@@ -58,11 +62,11 @@ class MetricConverter {
   }
 
   /** @param time for metrics without their own */
-  *metrics(all: readonly SentMetric[] = [], notes?: MetricNotes, time?: Date): Steps<Decoded[]> {
+  *metrics(all: readonly SentMetric[] = [], definitions?: MetricDefinitions, time?: Date): Steps<Decoded[]> {
     const metrics: Decoded[] = []
     for (const sent of all) {
-      const note = notes?.[metrics.length] || undefined
-      const name = sent.name || note?.[0]
+      const definition = definitions?.[metrics.length] || undefined
+      const name = sent.name || definition?.[0]
       if (!name)
         throw new FormatError(
           sent.alias === undefined
@@ -70,15 +74,15 @@ class MetricConverter {
             : `alias ${sent.alias} has no name: ${this.#whyUnknown}`,
         )
       try {
-        const type = this.#typeOf(sent.type || note?.[1], sent)
+        const type = this.#typeOf(sent.type || definition?.[1], sent)
         const timestamp = timeOf(sent.timestamp) ?? time
-        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, note, timestamp) }
+        const metric: DecodedMap = { name, type, value: yield* this.#value(type, sent, definition, timestamp) }
         if (timestamp) metric['timestamp'] = timestamp
         if (sent.alias !== undefined) metric['alias'] = sent.alias
         if (sent.isHistorical) metric['isHistorical'] = true
         if (sent.isTransient) metric['isTransient'] = true
         if (sent.metadata) metric['metadata'] = sent.metadata
-        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties, note, '')
+        if (sent.properties) metric['properties'] = yield* this.#properties(sent.properties, definition, '')
         metrics.push(metric)
       } catch (error) {
         throw error instanceof FormatError ? new FormatError(`metric ${quoted(name)}: ${error.message}`) : error
@@ -94,18 +98,18 @@ class MetricConverter {
   }
 
   /** @param path of a property */
-  *#value(type: string, sent: SentValue, note?: MetricNote, time?: Date, path = ''): Steps<Decoded> {
+  *#value(type: string, sent: SentValue, definition?: MetricDefinition, time?: Date, path = ''): Steps<Decoded> {
     if (this.#budget.spend()) yield
     if (sent.isNull) return null
     const plain = plainValue(type, sent)
     if (plain !== undefined) return plain
     if (sent.bytes && type.endsWith('Array')) return yield* arrayValue(type, sent.bytes, this.#budget)
     if (sent.dataSet && type === 'DataSet') return yield* this.#dataSet(sent.dataSet)
-    if (sent.template && type === 'Template') return yield* this.#template(sent.template, note, time)
-    if (sent.propertySet) return yield* this.#properties(sent.propertySet, note, path)
+    if (sent.template && type === 'Template') return yield* this.#template(sent.template, definition, time)
+    if (sent.propertySet) return yield* this.#properties(sent.propertySet, definition, path)
     if (sent.propertySets) {
       const sets: Decoded[] = []
-      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set, note, path))
+      for (const set of sent.propertySets.sets ?? []) sets.push(yield* this.#properties(set, definition, path))
       return sets
     }
     if (evidentType(sent) === 'Unknown') return null
@@ -125,18 +129,25 @@ class MetricConverter {
     return { columns, types, rows }
   }
 
-  *#template({ metrics, parameters, ...rest }: SentTemplate, note?: MetricNote, time?: Date): Steps<Decoded> {
-    const types = parameters?.map(({ name }): MetricNote => ['', notedType(note?.[3], parameterPath(name))])
+  *#template(
+    { metrics, parameters, ...rest }: SentTemplate,
+    definition?: MetricDefinition,
+    time?: Date,
+  ): Steps<Decoded> {
+    const types = parameters?.map(({ name }): MetricDefinition => [
+      '',
+      definedType(definition?.[3], parameterPath(name)),
+    ])
     return {
       ...rest,
-      metrics: yield* this.metrics(metrics, note?.[2], time),
+      metrics: yield* this.metrics(metrics, definition?.[2], time),
       parameters: yield* this.metrics(parameters, types),
     }
   }
 
   *#properties(
     { keys = [], values = [] }: SentProperties,
-    note: MetricNote | undefined,
+    definition: MetricDefinition | undefined,
     parent: string,
   ): Steps<Decoded> {
     if (keys.length !== values.length) throw new FormatError('its properties need one value for each key')
@@ -145,8 +156,8 @@ class MetricConverter {
     const properties = this.#budget.emptyMap()
     for (const [at, sent] of values.entries()) {
       const path = propertyPath(parent, keys[at]!)
-      const type = this.#typeOf(sent.type || notedType(note?.[3], path), sent)
-      this.#budget.set(properties, keys[at]!, yield* this.#value(type, sent, note, undefined, path))
+      const type = this.#typeOf(sent.type || definedType(definition?.[3], path), sent)
+      this.#budget.set(properties, keys[at]!, yield* this.#value(type, sent, definition, undefined, path))
     }
     return properties
   }

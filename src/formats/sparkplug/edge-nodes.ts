@@ -1,6 +1,6 @@
 // Follows the messages of each edge node in their order, and tells what its births say about each.
 //
-//   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births are in doubt
+//   NBIRTH seq 0 ─▶ DBIRTH seq 1 ─▶ DDATA seq 2 ─▶ DDATA seq 4: the missing message may have been a birth, so all births end
 
 import { FormatError } from '../decoded.ts'
 import { type BdSeq, bdSeqOf, Birth, needsBirth, readOutline } from './birth.ts'
@@ -10,7 +10,7 @@ import {
   EdgeSequence,
   type EndBirths,
   maxTime,
-  type MessageMark,
+  type MessageIdentity,
   seqCount,
   type Transport,
 } from './sequence.ts'
@@ -26,7 +26,7 @@ const contradicted =
 
 const unreliable: Transport = { qos: 0, isDuplicate: false, retain: false }
 
-interface CurrentBirth extends MessageMark {
+interface CurrentBirth extends MessageIdentity {
   readonly metrics: Birth
   /** In the `EdgeSequence`. */
   readonly number: number
@@ -40,7 +40,7 @@ export class EdgeNode {
   readonly timeline = new EdgeTimeline()
   bdSeq: BdSeq | undefined = undefined
   /** Why a birth is missing. */
-  doubt = noBirth
+  whyNoBirth = noBirth
   bytes = 0
 
   constructor(
@@ -49,7 +49,7 @@ export class EdgeNode {
     readonly sequence: EdgeSequence,
   ) {}
 
-  /** Its births continue on a new connection, although the sender may have dropped messages. */
+  /** The births of the edge node continue on a new connection, although the sender may have dropped messages. */
   interrupt(nowMs: number, isRelayed: boolean): void {
     if (this.births.size > 0) this.timeline.interrupt(nowMs, isRelayed)
   }
@@ -57,7 +57,7 @@ export class EdgeNode {
 
 /** Limits the memory, and learns of changes. */
 export interface EdgeKeeper {
-  /** Called before `edge.bytes` changes. False: there is no room for more. */
+  /** Called before `edge.bytes` changes. False: more does not fit. */
   resize(edge: EdgeNode, bytes: number): boolean
   ended?(edge: EdgeNode, device: string): void
 }
@@ -70,63 +70,66 @@ export class EdgeNodes {
     this.#keeper = keeper
   }
 
-  /** Takes the next message. @returns its birth note; undefined: it needs none */
+  /** Takes the next message. @returns its `Origin.birth`; undefined: it needs none */
   follow(topic: SparkplugTopic, payload: Uint8Array, owner: string, transport = unreliable): string | undefined {
     const { kind, device } = topic
     const outline = readOutline(payload)
     if (outline instanceof FormatError) return void this.miss(topic, `cannot be decoded: ${outline.message}`)
-    const mark = markOf(topic, outline, payload)
-    if (kind === 'BIRTH') return void this.#born(topic, outline, mark, owner, transport)
+    const identity = identityOf(topic, outline, payload)
+    if (kind === 'BIRTH') return void this.#born(topic, outline, identity, owner, transport)
     const edge = this.all.get(topic.edge)
     // Nothing tells a new message from the stored copy of an old one.
-    const isUndated = transport.retain && kind !== 'DEATH' && (mark.time === 0 || kind === 'CMD')
+    const isUndated = transport.retain && kind !== 'DEATH' && (identity.time === 0 || kind === 'CMD')
     let place: EarlierPlace = Infinity
     if (isUndated) this.miss(topic, 'was retained')
     else if (edge && kind === 'DEATH' && device === '') {
       if (endsSession(edge, outline, transport)) this.remove(edge)
     } else if (edge && kind !== 'CMD') {
       const { sequence } = edge
-      place = sequence.fill(mark) ?? sequence.repeat(mark, transport) ?? this.#add(edge, outline, mark, transport)
+      place =
+        sequence.fill(identity) ?? sequence.repeat(identity, transport) ?? this.#add(edge, outline, identity, transport)
       const born = edge.births.get(device)
       if (born && typeof place === 'number' && born.number < place) {
         if (kind === 'DEATH') this.#endBirth(edge, device)
         else if (edge.timeline.wasInterrupted && born.metrics.isContradictedBy(outline.metrics))
-          this.doubt(edge, contradicted)
+          this.endBirths(edge, contradicted)
       }
     }
     if (!needsBirth(outline.metrics)) return undefined
     if (isUndated) return JSON.stringify('the message was retained, so it may belong to an earlier birth')
     const birth = edge?.births.get(device)
-    if (edge === undefined || birth === undefined) return JSON.stringify(edge?.doubt ?? noBirth)
-    if (place === 'by-time') place = birth.time > 0 && birth.time < mark.time ? Infinity : 'unknown'
+    if (edge === undefined || birth === undefined) return JSON.stringify(edge?.whyNoBirth ?? noBirth)
+    if (place === 'by-time') place = birth.time > 0 && birth.time < identity.time ? Infinity : 'unknown'
     if (place === 'unknown' || place < birth.number)
-      return JSON.stringify(`seq was ${mark.seq} in a repeated or older message, which may belong to an earlier birth`)
+      return JSON.stringify(
+        `seq was ${identity.seq} in a repeated or older message, which may belong to an earlier birth`,
+      )
     return edge.sequence.connects(birth.number, place)
-      ? birth.metrics.noteFor(outline.metrics!, payload)
-      : JSON.stringify(edge.doubt)
+      ? birth.metrics.definitionsFor(outline.metrics!, payload)
+      : JSON.stringify(edge.whyNoBirth)
   }
 
   /** In place of `follow`, for a message that cannot be used. @param fate continues "a newer birth" */
   miss({ edge: name, device, kind }: SparkplugTopic, fate: string): void {
     const edge = this.all.get(name)
     if (edge === undefined || kind === 'CMD') return
-    if (kind === 'BIRTH') edge.doubt = `a newer birth ${fate}`
-    if (kind !== 'DATA' && device === '') return this.doubt(edge, edge.doubt)
+    if (kind === 'BIRTH') edge.whyNoBirth = `a newer birth ${fate}`
+    if (kind !== 'DATA' && device === '') return this.endBirths(edge, edge.whyNoBirth)
     if (kind !== 'DATA') this.#endBirth(edge, device)
     edge.sequence.refused++
   }
 
   /** Ends all births of an edge node, or some. */
-  doubt(edge: EdgeNode, why: string, isEnded = (_birth: CurrentBirth, _device: string): boolean => true): void {
+  endBirths(edge: EdgeNode, why: string, isEnded = (_birth: CurrentBirth, _device: string): boolean => true): void {
     for (const [device, birth] of edge.births) {
       if (!isEnded(birth, device)) continue
-      edge.doubt = why
+      edge.whyNoBirth = why
       this.#endBirth(edge, device)
     }
   }
 
   remove(edge: EdgeNode): void {
-    this.doubt(edge, noBirth)
+    this.endBirths(edge, noBirth)
     this.#resize(edge, -edge.bytes)
     this.all.delete(edge.name)
   }
@@ -137,47 +140,54 @@ export class EdgeNodes {
     if (outline instanceof FormatError) return
     const edge = this.all.get(topic.edge) ?? this.#create(topic, owner, EdgeSequence.at(position))
     if (edge === undefined) return
-    const mark = markOf(topic, outline, payload)
+    const identity = identityOf(topic, outline, payload)
     // The pauses are not stored, but none was longer than this.
-    if (mark.time > 0) edge.timeline.allow(edge.sequence.lastTime - mark.time)
-    this.#define(edge, topic, outline, { ...mark, number: 0, qos: 1 })
+    if (identity.time > 0) edge.timeline.allow(edge.sequence.lastTime - identity.time)
+    this.#define(edge, topic, outline, { ...identity, number: 0, qos: 1 })
   }
 
-  #born(topic: SparkplugTopic, outline: SentPayload, mark: MessageMark, owner: string, transport: Transport): void {
+  #born(
+    topic: SparkplugTopic,
+    outline: SentPayload,
+    identity: MessageIdentity,
+    owner: string,
+    transport: Transport,
+  ): void {
     const { device } = topic
     const { qos, isDuplicate } = transport
     const known = this.all.get(topic.edge)
     const current = known?.births.get(device)
-    const isEqual = current?.hash === mark.hash && (mark.time > 0 || isDuplicate) && known!.owner === owner
+    const isEqual = current?.hash === identity.hash && (identity.time > 0 || isDuplicate) && known!.owner === owner
     // The bridge of another broker sends its retained messages at each connection. But the clock may also have been set back.
-    const isOldCopy = known !== undefined && transport.retain && known.sequence.isOlder(mark)
+    const isOldCopy = known !== undefined && transport.retain && known.sequence.isOlder(identity)
     // A copy does not show that the edge node has begun anew.
     if (isEqual && known!.sequence.position !== undefined)
-      return isOldCopy ? undefined : known!.sequence.repeatBirth(mark, current.number, device !== '')
+      return isOldCopy ? undefined : known!.sequence.repeatBirth(identity, current.number, device !== '')
     if (isOldCopy) {
       const why = 'a retained birth was older than the last message, so the edge node must send a new one'
-      return this.doubt(known, why, (birth) => device === '' || birth === current)
+      return this.endBirths(known, why, (birth) => device === '' || birth === current)
     }
     if (known && device !== '') {
       const { sequence } = known
-      let number = sequence.fill(mark)
-      if (number === undefined) sequence.rewindTo(mark, transport, this.#ending(known, 'an earlier birth was repeated'))
-      number ??= this.#add(known, outline, mark, transport)
-      if (transport.retain) known.timeline.addRetainedBirth(mark.time, transport)
+      let number = sequence.fill(identity)
+      if (number === undefined)
+        sequence.rewindTo(identity, transport, this.#ending(known, 'an earlier birth was repeated'))
+      number ??= this.#add(known, outline, identity, transport)
+      if (transport.retain) known.timeline.addRetainedBirth(identity.time, transport)
       if (current && current.number > number && known.births.has(device))
-        return this.doubt(known, 'two births of a device have arrived in the wrong order')
-      if (known.owner === owner) return this.#define(known, topic, outline, { ...mark, number, qos })
+        return this.endBirths(known, 'two births of a device have arrived in the wrong order')
+      if (known.owner === owner) return this.#define(known, topic, outline, { ...identity, number, qos })
       // To keep it would take from the share of the edge node's owner.
       if (known.births.has('')) {
-        known.doubt = 'a DBIRTH came from another user than the NBIRTH'
+        known.whyNoBirth = 'a DBIRTH came from another user than the NBIRTH'
         return this.#endBirth(known, device)
       }
     }
     if (known) this.remove(known)
-    const edge = this.#create(topic, owner, EdgeSequence.startingWith(mark, known?.sequence))
+    const edge = this.#create(topic, owner, EdgeSequence.startingWith(identity, known?.sequence))
     if (edge === undefined) return
-    this.#define(edge, topic, outline, { ...mark, number: this.#add(edge, outline, mark, transport), qos })
-    if (transport.retain) edge.timeline.addRetainedBirth(mark.time, transport)
+    this.#define(edge, topic, outline, { ...identity, number: this.#add(edge, outline, identity, transport), qos })
+    if (transport.retain) edge.timeline.addRetainedBirth(identity.time, transport)
   }
 
   #create({ edge: name }: SparkplugTopic, owner: string, sequence: EdgeSequence): EdgeNode | undefined {
@@ -187,29 +197,34 @@ export class EdgeNodes {
     return edge
   }
 
-  #define(edge: EdgeNode, { device }: SparkplugTopic, outline: SentPayload, mark: Omit<CurrentBirth, 'metrics'>): void {
+  #define(
+    edge: EdgeNode,
+    { device }: SparkplugTopic,
+    outline: SentPayload,
+    identity: Omit<CurrentBirth, 'metrics'>,
+  ): void {
     this.#endBirth(edge, device)
     if (device === '') edge.bdSeq = bdSeqOf(outline)
-    const birth = { ...mark, metrics: new Birth(outline.metrics) }
+    const birth = { ...identity, metrics: new Birth(outline.metrics) }
     if (this.#resize(edge, sizeOf(edge, device, birth))) edge.births.set(device, birth)
-    else edge.doubt = 'there was no room for its birth'
+    else edge.whyNoBirth = 'there was no room for its birth'
   }
 
   /** @returns the number of a new message */
-  #add(edge: EdgeNode, outline: SentPayload, mark: MessageMark, transport: Transport): number {
+  #add(edge: EdgeNode, outline: SentPayload, identity: MessageIdentity, transport: Transport): number {
     const { sequence } = edge
-    const doubt = edge.timeline.add(sequence.lastTime, mark.time, transport)
-    if (doubt) this.doubt(edge, doubt)
-    if (mark.seq === sequence.nextSeq || edge.births.size === 0)
-      return sequence.add(mark, this.#ending(edge, edge.doubt))
+    const why = edge.timeline.add(sequence.lastTime, identity.time, transport)
+    if (why) this.endBirths(edge, why)
+    if (identity.seq === sequence.nextSeq || edge.births.size === 0)
+      return sequence.add(identity, this.#ending(edge, edge.whyNoBirth))
     const gap = `seq was ${outline.seq ?? 'missing'} instead of ${sequence.nextSeq}, so a birth may be lost; the edge node must send it again`
-    const number = sequence.add(mark, this.#ending(edge, gap))
-    if (sequence.position === undefined) edge.doubt = gap
+    const number = sequence.add(identity, this.#ending(edge, gap))
+    if (sequence.position === undefined) edge.whyNoBirth = gap
     return number
   }
 
   #ending(edge: EdgeNode, why: string): EndBirths {
-    return (isEnded) => this.doubt(edge, why, isEnded)
+    return (isEnded) => this.endBirths(edge, why, isEnded)
   }
 
   #endBirth(edge: EdgeNode, device: string): void {
@@ -238,7 +253,11 @@ function endsSession(edge: EdgeNode, death: SentPayload, { retain }: Transport):
   return edge.timeline.wasInterrupted && !retain && ahead < seqCount / 2
 }
 
-function markOf(topic: SparkplugTopic, { seq = 0, timestamp = 0 }: SentPayload, payload: Uint8Array): MessageMark {
+function identityOf(
+  topic: SparkplugTopic,
+  { seq = 0, timestamp = 0 }: SentPayload,
+  payload: Uint8Array,
+): MessageIdentity {
   const timeMs = millisecondsOf(timestamp)
   const time = timeMs >= 1e9 && timeMs < maxTime ? timeMs : 0
   return { seq: Number(seq) % seqCount, time, hash: hashOf(topic, payload) }

@@ -4,7 +4,7 @@
 //   number    1  2  2  4  3  5     the second 2 is a repetition; 3 may be a birth until it arrives
 
 /** What identifies a message. */
-export interface MessageMark {
+export interface MessageIdentity {
   readonly seq: number
   /** The timestamp of its payload, in milliseconds. 0: it has none, or the clock is not set. */
   readonly time: number
@@ -37,9 +37,9 @@ export class EdgeSequence {
   refused = 0
   #next = seqCount
   #lastTime = 0
-  /** By seq. */
+  /** The hashes of the last messages, by seq. */
   readonly #hashes = new Int32Array(seqCount)
-  /** The same from before the NBIRTH. */
+  /** The hashes from before the NBIRTH. */
   #earlierHashes: Int32Array | undefined = undefined
   /** Earlier messages have arrived in another process. */
   #recordedFrom = -Infinity
@@ -50,14 +50,14 @@ export class EdgeSequence {
   #replay: { seq: number; readonly birth: number } | undefined = undefined
 
   /** For a birth that begins a sequence. @param previous that which it replaces */
-  static startingWith({ seq, hash }: MessageMark, previous?: EdgeSequence): EdgeSequence {
+  static startingWith({ seq, hash }: MessageIdentity, previous?: EdgeSequence): EdgeSequence {
     const sequence = new EdgeSequence()
     sequence.#next += seq
     if (previous && previous.#hashes[seq] !== hash) sequence.#earlierHashes = previous.#hashes
     return sequence
   }
 
-  /** Its births have the number 0. */
+  /** A sequence whose births have the number 0. */
   static at(position: number): EdgeSequence {
     const sequence = new EdgeSequence()
     sequence.#recordedFrom = sequence.#next += position % seqCount
@@ -79,7 +79,7 @@ export class EdgeSequence {
   }
 
   /** Whether its time is before that of the last message. */
-  isOlder({ time }: Pick<MessageMark, 'time'>): boolean {
+  isOlder({ time }: Pick<MessageIdentity, 'time'>): boolean {
     return time > 0 && time < this.#lastTime
   }
 
@@ -89,7 +89,7 @@ export class EdgeSequence {
   }
 
   /** Takes a message that later ones have overtaken. @returns its number; undefined: it is none of those */
-  fill({ seq, time, hash }: MessageMark): number | undefined {
+  fill({ seq, time, hash }: MessageIdentity): number | undefined {
     const at = this.#missing.findIndex(({ number, afterTime }) => number % seqCount === seq && time >= afterTime)
     if (at < 0 || time > this.#lastTime) return undefined
     this.#hashes[seq] = hash
@@ -97,16 +97,16 @@ export class EdgeSequence {
   }
 
   /** Takes a message other than a birth, if it is a repetition or an old retained one. Undefined: it is new. */
-  repeat(mark: MessageMark, transport: Transport): EarlierPlace | undefined {
-    const place = this.#knownNumber(mark, transport) ?? this.#olderPlace(mark, transport)
+  repeat(identity: MessageIdentity, transport: Transport): EarlierPlace | undefined {
+    const place = this.#knownNumber(identity, transport) ?? this.#olderPlace(identity, transport)
     if (place === undefined) return undefined
-    if (!transport.retain) this.#isRepeating = mark.time < this.#lastTime
-    if (this.#replay?.seq === mark.seq) this.#replay.seq = (mark.seq + 1) % seqCount
+    if (!transport.retain) this.#isRepeating = identity.time < this.#lastTime
+    if (this.#replay?.seq === identity.seq) this.#replay.seq = (identity.seq + 1) % seqCount
     return place
   }
 
   /** Takes a birth that is equal to the current one with this number. */
-  repeatBirth({ seq }: MessageMark, birth: number, isDevice: boolean): void {
+  repeatBirth({ seq }: MessageIdentity, birth: number, isDevice: boolean): void {
     const last = this.#replay ?? { seq: this.nextSeq, birth: this.#next }
     // A DBIRTH that follows the last message without a gap ends none of the births before it.
     const kept = isDevice && seq === last.seq ? Math.max(birth, last.birth) : birth
@@ -114,22 +114,22 @@ export class EdgeSequence {
   }
 
   /** Returns to a replaced birth that has come again, because the messages after it follow. */
-  rewindTo(mark: MessageMark, transport: Transport, end: EndBirths): void {
-    const known = this.#knownNumber(mark, transport)
+  rewindTo(identity: MessageIdentity, transport: Transport, end: EndBirths): void {
+    const known = this.#knownNumber(identity, transport)
     if (known !== undefined) {
       end(({ number }) => number > known)
       this.#next = known
       this.#missing = this.#missing.filter(({ number }) => number < known)
-    } else if (this.#olderPlace(mark, transport) === 'by-time' && this.#missing.length === 0) {
-      end(({ time }) => time === 0 || time >= mark.time)
-      this.#next = this.#lastNumberWith(mark.seq) + seqCount
+    } else if (this.#olderPlace(identity, transport) === 'by-time' && this.#missing.length === 0) {
+      end(({ time }) => time === 0 || time >= identity.time)
+      this.#next = this.#lastNumberWith(identity.seq) + seqCount
     } else return
     this.#recordedFrom = -Infinity
     this.#hashes.fill(0)
   }
 
   /** Takes a new message. @returns its number */
-  add({ seq, time, hash }: MessageMark, end: EndBirths): number {
+  add({ seq, time, hash }: MessageIdentity, end: EndBirths): number {
     const skipped = (seq - this.nextSeq + seqCount) % seqCount
     const number = this.#next + skipped
     const replay = this.#replay
@@ -157,14 +157,14 @@ export class EdgeSequence {
   }
 
   /** Without a time, an equal message may also belong to a later birth that was lost. */
-  #knownNumber({ seq, time, hash }: MessageMark, { isDuplicate }: Transport): number | undefined {
+  #knownNumber({ seq, time, hash }: MessageIdentity, { isDuplicate }: Transport): number | undefined {
     if (this.#hashes[seq] !== hash) return undefined
     const isRepeated = seq === this.nextSeq ? time > 0 && time < this.#lastTime : time > 0 || isDuplicate
     return isRepeated ? this.#lastNumberWith(seq) : undefined
   }
 
   /** For a message that has no hash here, because too many have followed, or a restart. */
-  #olderPlace({ seq, time, hash }: MessageMark, { qos, isDuplicate, retain }: Transport): EarlierPlace | undefined {
+  #olderPlace({ seq, time, hash }: MessageIdentity, { qos, isDuplicate, retain }: Transport): EarlierPlace | undefined {
     const isOlder = this.isOlder({ time })
     if ((isDuplicate || isOlder) && this.#earlierHashes?.[seq] === hash) return 'unknown'
     if (qos === 0) return retain && isOlder ? 'unknown' : undefined

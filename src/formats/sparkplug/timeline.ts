@@ -48,18 +48,18 @@ export class EdgeTimeline {
     this.#retainedAgeMs ??= time === 0 ? Infinity : arrivalMs - time
   }
 
-  /** Takes a new message. @returns why the births before it are in doubt */
+  /** Takes a new message. @returns why the births before it are no longer certain */
   add(lastTime: number, time: number, { retain, arrivalMs = time }: Transport): string | undefined {
     const pauseMs = lastTime === 0 || time === 0 ? Infinity : Math.abs(time - lastTime)
     const spansOutage = this.#isResuming || (lastTime > 0 && lastTime < this.#outageMs && time > this.#outageMs)
     // A constant error of the edge node's clock is in both ages.
     const ageMs = time === 0 ? 0 : arrivalMs - time
-    let doubt: string | undefined
-    if (this.#retainedAgeMs !== undefined && this.#retainedAgeMs > ageMs + toleranceMs) doubt = afterRetained
-    else if (spansOutage && pauseMs > Math.max(shortPauseMs, 2 * this.#longestPauseMs)) doubt = afterPause
+    let why: string | undefined
+    if (this.#retainedAgeMs !== undefined && this.#retainedAgeMs > ageMs + toleranceMs) why = afterRetained
+    else if (spansOutage && pauseMs > Math.max(shortPauseMs, 2 * this.#longestPauseMs)) why = afterPause
     else if (pauseMs < Infinity) this.allow(pauseMs)
     this.#isResuming = false
-    if (doubt || !retain) this.#retainedAgeMs = undefined
-    return doubt
+    if (why || !retain) this.#retainedAgeMs = undefined
+    return why
   }
 }

@@ -18,7 +18,7 @@ export interface SparkplugTopic {
 
 const ending = /(?<=^|\/)spBv1\.0\/([^/]+)\/([ND])(BIRTH|DATA|DEATH|CMD)\/([^/]+)(?:\/([^/]+))?$/
 
-/** Undefined: it is no topic of an edge node or device. */
+/** Undefined: the name is no topic of an edge node or device. */
 export function parseSparkplugTopic(name: string): SparkplugTopic | undefined {
   const found = ending.exec(name)
   if (found === null || hasOriginal(name.slice(hiddenPrefixLength(name)))) return undefined

@@ -6,7 +6,7 @@ export interface PartPlace {
   readonly offset: number
   /** A store that was restored from a backup has other messages at the same offsets. */
   readonly atMs: number
-  /** Of the element; 0 without one. */
+  /** The index of the element; 0 without one. */
   readonly index: number
 }
 
@@ -22,7 +22,7 @@ interface StoredAnswers {
 
 const stateKey = 'answered'
 
-/** The parts of unfinished batches that the destination has judged. The next attempt leaves them out, which keeps their order. */
+/** The parts of unfinished batches that the target has judged. The next attempt leaves them out, which keeps their order. */
 export class AnsweredParts {
   readonly #buffer: SinkContext['buffer']
   #scope: string | undefined = undefined

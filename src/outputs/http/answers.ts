@@ -4,7 +4,7 @@ import type { PostAnswer } from '../../host.ts'
 import type { SendResult } from '../sink.ts'
 
 /**
- * `rejected`: the content is refused for good. `refused`: the content or the destination is faulty. `unanswered`: a gateway has got no
+ * `rejected`: the content is refused for good. `refused`: the content or the target is faulty. `unanswered`: a gateway has got no
  * answer. `forbidden`: these messages or all are not allowed. `retry` and `blocked`: the content plays no part.
  */
 export type Failure = 'rejected' | 'refused' | 'unanswered' | 'forbidden' | 'retry' | 'blocked'

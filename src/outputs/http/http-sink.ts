@@ -2,7 +2,7 @@ import type { Bytes, PostAnswer } from '../../host.ts'
 import { HttpClient } from '../../platform/http/client.ts'
 import type { SinkContext } from '../definition.ts'
 import { type ElementConversion, convert, elementLabel, type Splitter } from '../../expressions/each.ts'
-import type { SharedDestination } from '../shared-destination.ts'
+import type { SharedTarget } from '../shared-target.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
 import type { Batch, OpenResult, Position, Rejection, SendResult, Sink } from '../sink.ts'
 import { AnsweredParts, type PartPlace } from './answered-parts.ts'
@@ -41,7 +41,7 @@ interface Posted {
 /** Sends one request. @param path with its query, in place of those of the target */
 export type PostParts<P> = (parts: readonly P[], path?: string) => Promise<Posted>
 
-/** How one kind of destination wants its messages. */
+/** How one kind of target wants its messages. */
 export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'> {
   readonly each: Splitter | undefined
   readonly partsPerRequest: number
@@ -50,7 +50,7 @@ export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'>
   /** @throws RecordError */
   part(record: OutputRecord): P
   request(parts: readonly P[]): OutgoingRequest
-  /** In place of one `post`, for a destination whose answer can ask for other requests. */
+  /** In place of one `post`, for a target whose answer can ask for other requests. */
   deliver?(parts: readonly P[], post: PostParts<P>): Promise<SendResult>
 }
 
@@ -69,7 +69,7 @@ const bytesAhead = 8 * 1024 * 1024
 export class HttpSink<P extends Part> implements Sink {
   readonly #target: HttpTarget
   readonly #buffer: SinkContext['buffer']
-  readonly #shared: SharedDestination | undefined
+  readonly #shared: SharedTarget | undefined
   readonly #format: HttpFormat<P>
   readonly #answered: AnsweredParts
   #client: HttpClient | undefined
@@ -178,7 +178,7 @@ export class HttpSink<P extends Part> implements Sink {
     })
   }
 
-  /** All parts have their answers. @param isAccepted the destination has accepted one in this attempt */
+  /** All parts have their answers. @param isAccepted the target has accepted one in this attempt */
   #finish(parts: readonly PlacedPart<P>[], isAccepted: boolean): SendResult {
     const rejected: Rejection[] = []
     for (const part of parts) {

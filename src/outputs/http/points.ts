@@ -27,7 +27,7 @@ export interface PointSettings {
   /** Undefined: those of the payload or element. */
   readonly fields: ReadonlyMap<string, Expression> | undefined
   readonly integers: ReadonlySet<string>
-  /** Its name, if that is a tag because other outputs may write to its measurement. */
+  /** The name of the output, if that is a tag because other outputs may write to its measurement. */
   readonly output?: string | undefined
   /** Undefined: the arrival time. */
   readonly timestamp: Expression | undefined
@@ -48,7 +48,7 @@ export interface Point {
 /** Each field of a point repeats the names of its parents, so a payload must not have any number and depth of them. */
 const maxFields = 1000
 const maxNameLength = 256
-/** Of all points of a message. A field takes far more memory than its text. */
+/** Most fields in all points of a message. A field takes far more memory than its text. */
 const maxMessageFields = 100_000
 const wholePayload = compileExpression('payload')
 /** As printf writes one, which JSON does not allow. */

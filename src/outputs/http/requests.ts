@@ -45,7 +45,7 @@ interface LaneLimits {
 }
 
 export class RequestLanes<T extends LanePart> {
-  /** Of the batches without an answer. */
+  /** The size of the batches without an answer. */
   bytes = 0
   readonly #limits: LaneLimits
   readonly #mayStart: () => boolean

@@ -92,8 +92,8 @@ function encodedPayload(record: OutputRecord): { encoding: string; json: string;
   }
   const bytes = record.message.payload()
   if (payload.text === undefined) return { encoding: 'base64', json: toJson(bytes), error }
-  const hasMark = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
-  return { encoding: 'text', json: toJson(hasMark ? kept(() => `\uFEFF${payload.text}`) : payload.text), error }
+  const hasBom = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
+  return { encoding: 'text', json: toJson(hasBom ? kept(() => `\uFEFF${payload.text}`) : payload.text), error }
 }
 
 /** A receiver may drop a request whose id it knows. So a batch has the id of an earlier one only if it has the same messages. */

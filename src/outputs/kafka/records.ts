@@ -81,7 +81,7 @@ function publishedParts(message: Message): DefaultParts {
   return { key: topic, value: message.payload(), headers }
 }
 
-/** Of a record that a Kafka client has written to a stream. */
+/** The parts of a record that a Kafka client has written to a stream. */
 function producedParts(message: Message): DefaultParts {
   const block = message.properties!
   const key = recordKeyOf(message) ?? null

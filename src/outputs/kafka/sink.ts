@@ -6,7 +6,7 @@ import { type Batches, bytesOfBatches, nextRequest } from './batches.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
 import { type Address, nameOf } from './connections.ts'
 import { hasError, mayBeTooLarge, openFailure, sendFailure, sequenceErrors } from './failures.ts'
-import { FormerProducers } from './former-producers.ts'
+import { PreviousProducers } from './previous-producers.ts'
 import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
 import { SizeTrials } from './size-trials.ts'
 import { Throttles } from './throttles.ts'
@@ -30,7 +30,7 @@ export class KafkaSink implements Sink {
   /** The size of requests after one was too large. */
   #reduced = { bytes: requestBytes, untilMs: -Infinity }
   #client: KafkaClient | undefined
-  #former: FormerProducers | undefined
+  #previous: PreviousProducers | undefined
 
   constructor(settings: KafkaTarget & RecordSettings, context: SinkContext) {
     this.#settings = settings
@@ -44,7 +44,7 @@ export class KafkaSink implements Sink {
   }
 
   open(done: (result: OpenResult) => void): void {
-    this.#former ??= new FormerProducers(this.#context)
+    this.#previous ??= new PreviousProducers(this.#context)
     this.#client = new KafkaClient(this.#settings, this.#context.host.clock, this.#known)
     const opened = this.#client.partitionCount().then((): OpenResult => ({ type: 'open' }), openFailure)
     this.#answer(opened, done)
@@ -75,7 +75,7 @@ export class KafkaSink implements Sink {
   }
 
   close(): void {
-    if (this.#known.producer?.isSettled) this.#former?.settle()
+    if (this.#known.producer?.isSettled) this.#previous?.settle()
     this.#client?.close()
     this.#client = undefined
   }
@@ -94,7 +94,7 @@ export class KafkaSink implements Sink {
     const count = await client.partitionCount()
     const { producer, clusterId } = this.#known
     if (producer && client === this.#client)
-      await this.#former!.begin(`${clusterId}/${this.#settings.topic}`, String(producer.id))
+      await this.#previous!.begin(`${clusterId}/${this.#settings.topic}`, String(producer.id))
     const leaders = new Map<string, { leader: Address; waiting: Batches }>()
     const failures: unknown[] = []
     for (const record of records) {
@@ -144,9 +144,9 @@ export class KafkaSink implements Sink {
       await client.whenReady(leader)
       if (this.#context.buffer?.mayRun() === false) throw new Error('another node may have taken over')
       const next = nextRequest(waiting, maxBytes)
-      const former = producer ? this.#former!.unfenced(next) : undefined
-      const batches = former?.batches ?? next
-      const request = former ? client.fence(leader, BigInt(former.id), batches) : client.produce(leader, batches)
+      const previous = producer ? this.#previous!.unfenced(next) : undefined
+      const batches = previous?.batches ?? next
+      const request = previous ? client.fence(leader, BigInt(previous.id), batches) : client.produce(leader, batches)
       const refusals = await request.catch((error: unknown) => {
         if (!reduce(error, [...batches.values()])) throw error
       })
@@ -154,7 +154,7 @@ export class KafkaSink implements Sink {
       for (const [partition, batch] of batches) {
         const error = refusals.get(partition)
         const isMisnumbered = producer && hasError(error, sequenceErrors)
-        if (error === undefined && former) this.#former!.fenced(former.id, partition)
+        if (error === undefined && previous) this.#previous!.fenced(previous.id, partition)
         else if (error === undefined) {
           renumbered.delete(partition)
           this.#confirm(waiting, partition, batch.length)

@@ -6,7 +6,7 @@ const proof = { drops: 5, ms: 10_000 }
 const validMs = 60_000
 
 interface SizeTrial {
-  /** Of the smallest record that was dropped. */
+  /** The size of the smallest record that was dropped. */
   readonly bytes: number
   readonly firstMs: number
   /** The last record. */

@@ -42,7 +42,7 @@ export function isTooSlow(error: Error, isAlone: boolean): boolean {
   return error.code === '57014' && (!isAlone || error.where?.includes('PL/pgSQL') === true)
 }
 
-/** For all errors that no message has caused. */
+/** The result for each error that no message has caused. */
 export function failureOf(error: Error): Retry | Blocked {
   const reason = { why: reasonOf(error), summary: summaryOf(error) }
   return needsOperator(error) ? { type: 'blocked', ...reason } : { type: 'retry', ...reason, isBroken: true }
@@ -56,7 +56,7 @@ export function summaryOf(error: Error): string | undefined {
 
 const connectionLimit = /^(53300|08P01 (no more connections allowed|client connections exceeded))/
 
-/** The server, the database, the user or PgBouncer has no room for another connection. */
+/** The server, the database, the user or PgBouncer allows no further connection. */
 export function isOverConnectionLimit(error: unknown): boolean {
   if (error instanceof pg.DatabaseError) return connectionLimit.test(`${error.code} ${error.message}`)
   if (error instanceof AggregateError) return error.errors.some(isOverConnectionLimit)

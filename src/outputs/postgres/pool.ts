@@ -37,7 +37,7 @@ export class PostgresPool {
     return open.reduce((a, b) => (b.users.size < a.users.size ? b : a)).join({ ended })
   }
 
-  /** Its users fail, and then acquire another one. */
+  /** The users of a refused connection fail, and then acquire another one. */
   readonly #refused = (connection: SharedConnection): void => {
     this.#connections = this.#connections.filter((one) => one !== connection)
     this.#limitedUntilMs = this.#clock.now() + limitedMs
@@ -48,14 +48,14 @@ interface PoolUser {
   ended(): void
 }
 
-/** It closes for good with its last user. */
+/** A connection that closes for good with its last user. */
 class SharedConnection {
   readonly users = new Set<PoolUser>()
   readonly #primary: PostgresPrimary
   readonly #connection: PrimaryConnection
   readonly #refused: (connection: SharedConnection) => void
   #last: Promise<unknown> = Promise.resolve()
-  /** Of the latest socket. After a failed call, the other users connect again with their next one. */
+  /** The state of the latest socket. After a failed call, the other users connect again with their next one. */
   #socket: { closedBy?: PoolUser } = {}
 
   constructor(access: PostgresAccess, clock: Clock, refused: (connection: SharedConnection) => void) {

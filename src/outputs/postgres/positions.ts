@@ -25,7 +25,7 @@ export async function positionsAt(client: pg.Client, url: PostgresUrl, place: st
   return rows.find(({ name }) => placeOf(url, name) === place)?.name
 }
 
-/** Those that are stored, in a fixed order. */
+/** The positions that are stored, in a fixed order. */
 export async function readPositions(
   client: pg.Client,
   table: string,

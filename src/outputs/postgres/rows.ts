@@ -37,7 +37,7 @@ export class CopyRows {
   readonly #pieces: Buffer[] = []
   #text = ''
 
-  /** It can pause. @param line from `copyLine` */
+  /** The call can pause. @param line from `copyLine` */
   add(line: string): void {
     const long = line.length < largeSize ? undefined : encodeText(line)
     this.characters += line.length
@@ -55,12 +55,12 @@ export class CopyRows {
     return Buffer.concat([...this.#pieces, Buffer.from(this.#text)])
   }
 
-  /** It can pause. */
+  /** The call can pause. */
   cells(): Cell[][] {
     return takeCells(() => this.bytes())
   }
 
-  /** The same in groups of rows, which are small unless a row is large. Reading one can pause. */
+  /** The cells in groups of rows, which are small unless a row is large. Reading a group can pause. */
   *groups(): Generator<() => Cell[][]> {
     const pieces = this.#text === '' ? this.#pieces : [...this.#pieces, Buffer.from(this.#text)]
     for (let at = 0; at < pieces.length;) {

@@ -31,18 +31,18 @@ import { inUpsertOrder, upsertRow } from './upsert.ts'
 import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
-  /** Of the output. */
+  /** The name of the output. */
   readonly name: string
   /** The name of the table, after that of its schema if one is given. */
   readonly table: readonly string[]
-  /** Undefined: those of the default table. */
+  /** Undefined: the columns of the default table. */
   readonly columns: ReadonlyMap<string, Expression> | undefined
   readonly each?: Splitter | undefined
   readonly skipsConflicts: boolean
   readonly updatesConflicts?: boolean
 }
 
-/** For all partitions of an output on a node. */
+/** The connections of all partitions of an output on a node. */
 const maxConnections = 4
 const batchCharacters = 2 ** 20
 /** How long the server may be silent. The time to send a batch over a slow link is added. */
@@ -234,8 +234,8 @@ export class PostgresSink implements Sink {
     const isUnchanged = async (client: pg.Client): Promise<boolean> => {
       if (this.#keyWarning !== undefined) await this.#checkKey(client, table)
       const { position, formerPositions } = await this.#positions(client, table, session)
-      const isSameFormer = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
-      return isSameFormer && isSamePosition(position, session.position)
+      const isSamePrevious = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
+      return isSamePrevious && isSamePosition(position, session.position)
     }
     void connection
       .run(({ client }) => isUnchanged(client), silenceMs)

@@ -19,7 +19,7 @@ const selectFacts = `with filled as (select attname, attnum, attgenerated, attid
     (select bool_and(not changes or has_column_privilege(c.oid, attnum, 'update')) from filled) as "mayUpdate",
     (select bool_and(has_column_privilege(c.oid, attnum, 'select')) from filled) as "mayRead",
     coalesce((select bool_and(has_table_privilege(to_regclass($2), one)) from unnest(array['select', 'insert', 'update']) one),
-      has_schema_privilege(relnamespace, 'create')) as "mayNote",
+      has_schema_privilege(relnamespace, 'create')) as "mayStorePositions",
     ${hasPolicy('a')} as "hasPolicy",
     ${hasPolicy('r')} and ${hasPolicy('w')} as "hasUpdatePolicy",
     case when relkind in ('v', 'f') then pg_relation_is_updatable(c.oid, true) & 8 > 0 else relkind in ('r', 'p') end as "takesRows",
@@ -35,7 +35,10 @@ const selectFacts = `with filled as (select attname, attnum, attgenerated, attid
     (select min(attname::text) from filled where attgenerated <> '' or (attidentity = 'a' and not $5)) as generated
   from pg_class c where c.oid = $1::regclass`
 
-interface TableFacts extends Record<'mayInsert' | 'mayUpdate' | 'mayRead' | 'mayNote' | 'hasPolicy', boolean> {
+interface TableFacts extends Record<
+  'mayInsert' | 'mayUpdate' | 'mayRead' | 'mayStorePositions' | 'hasPolicy',
+  boolean
+> {
   readonly hasUpdatePolicy: boolean
   readonly takesRows: boolean
   readonly lacksPartitions: boolean
@@ -71,7 +74,7 @@ export async function accessProblem(
   if (changed.length > 0 && !facts.hasUpdatePolicy)
     return `${name} has row-level security, and no policy lets the user of the connector read and update`
   if (facts.generated !== null) return `the column ${facts.generated} of ${name} is generated: remove it from columns`
-  return facts.mayNote ? undefined : `${mayNot} create or change ${positions}`
+  return facts.mayStorePositions ? undefined : `${mayNot} create or change ${positions}`
 }
 
 const number = '(smallint|integer|bigint|numeric|real|double precision)'

@@ -21,7 +21,7 @@ export interface TargetTable {
   /** For each column: the modifier of its type, if that is an interval with one. */
   readonly intervalModifiers: readonly (number | null)[]
   readonly allowsPlpgsql: boolean
-  /** It may have a trigger that fires for a new row, and not for one with a stored key. */
+  /** The table may have a trigger that fires for a new row, and not for one with a stored key. */
   readonly hasAfterInsert: boolean
   /** COPY does not work with views and row-level security, and ignores rules. */
   readonly takesCopy: boolean

@@ -40,12 +40,12 @@ export interface RowFault {
 
 interface TrialRun {
   readonly faults: RowFault[]
-  /** For each message that the table has taken. */
+  /** What the rows have done, for each message that the table has taken. */
   readonly writes: number[]
 }
 
 export interface TrialResult {
-  /** All that have failed at first. */
+  /** All messages that have failed at first. */
   readonly faults: readonly RowFault[]
   readonly bad: readonly RowFault[]
   /** No message was at hand that could show whether the table takes any. */
@@ -67,7 +67,7 @@ type ReportedFault = [
 /** The context of an error begins with the statement that has failed. Without this comment in it, the statement is one of a trigger or another function. */
 const ownComment = '/* godwit */'
 const duplicate = /^(23505|23P01)$/
-/** These are checked before a duplicate key is found. Foreign keys and some triggers come later. */
+/** The causes of these error codes are checked before a duplicate key is found. Foreign keys and some triggers come later. */
 const beforeDuplicate = /^(22|23502|23514|23505|23P01|54)/
 const keyColumns = `select attname from pg_index join pg_attribute on attrelid = indrelid and attnum = any (indkey)
   where indexrelid = to_regclass(format('%I.%I', $1::text, $2::text)) and indexprs is null`

@@ -96,9 +96,9 @@ export function upsertClause({ columns }: TargetTable, key: UpsertKey): string {
   // Other messages are not compared, because a clock may have been set back.
   const age = key.age && columns[key.age.column]!
   const isNewer = `stored.${age} is null or stored.${age} ${key.age?.isArrivalTime ? '<' : '<='} excluded.${age}`
-  const mark = `godwit_row[${columns.length + 1}]`
-  const isTied = `${mark} = 'partitioned' and stored.${age} = excluded.${age}`
-  const condition = age === undefined ? '' : `where ${mark} is null or ${isNewer} or (${isTied})`
+  const order = `godwit_row[${columns.length + 1}]`
+  const isTied = `${order} = 'partitioned' and stored.${age} = excluded.${age}`
+  const condition = age === undefined ? '' : `where ${order} is null or ${isNewer} or (${isTied})`
   return `on conflict (${key.columns.map((at) => columns[at]).join()})
     do ${changes.length === 0 ? 'nothing' : `update set ${changes.join()} ${condition}`}`
 }

@@ -130,8 +130,8 @@ function payloadCell(record: OutputRecord, { kind, isArray }: ColumnType): strin
       : undefined
   if (plainText === undefined) return payload.json('json')?.json
   // Only `text` lacks a byte order mark.
-  const hasMark = bytes[0] === 0xef && plainText.length === payload.text!.length
-  return hasMark ? textOf(bytes) : plainText
+  const hasBom = bytes[0] === 0xef && plainText.length === payload.text!.length
+  return hasBom ? textOf(bytes) : plainText
 }
 
 const isJson = (kind: ColumnKind): kind is 'json' | 'jsonb' => kind === 'json' || kind === 'jsonb'

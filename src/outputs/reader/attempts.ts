@@ -4,11 +4,11 @@ import type { Blocked, Retry, Sink } from '../sink.ts'
 
 const firstDelayMs = 100
 const maxDelayMs = 30_000
-/** A blocked output tries again too, because the cause may be removed in the destination. */
+/** A blocked output tries again too, because the cause may be removed in the target. */
 const firstBlockedDelayMs = 5000
 /** A failure after this time without one begins a new back-off. */
 const stableMs = 10_000
-/** A destination that has refused so many attempts in a row refuses all messages. */
+/** A target that has refused so many attempts in a row refuses all messages. */
 const refusalsUntilBlocked = 5
 const logIntervalMs = 60_000
 
@@ -43,11 +43,11 @@ export class OneShotTimer {
 
 /** The failures of an output: the current problem, the back-off and the log. */
 export class Attempts {
-  /** The last one, until the destination works again. */
+  /** The last failure, until the target works again. */
   failure: Retry | Blocked | undefined = undefined
   failures = 0
   #inRow = 0
-  /** Unlike the back-off, it outlasts a request to try again at once. */
+  /** Refusals in a row. Unlike the back-off, this count outlasts a request to try again at once. */
   #refusals = 0
   #sinceMs = 0
   #recoveredMs = 0
@@ -95,7 +95,7 @@ export class Attempts {
     this.#delay.start(delayMs)
   }
 
-  /** The destination is connected. The back-off goes on if it disconnects again soon. */
+  /** The target is connected. The back-off goes on if it disconnects again soon. */
   recovered(): void {
     if (this.failure === undefined) return
     if (this.#isRecoveryDue) this.#host.log.info({}, 'the output works again')
@@ -104,7 +104,7 @@ export class Attempts {
     this.#recoveredMs = this.#host.clock.now()
   }
 
-  /** The destination has judged a batch. */
+  /** The target has judged a batch. */
   succeeded(): void {
     this.recovered()
     this.#refusals = 0

@@ -1,6 +1,6 @@
 import type { Draft } from './draft.ts'
 
-/** Their offsets are stored with the progress until the rest of the batch is confirmed. */
+/** Most bad messages of a batch. Their offsets are stored with the progress until the rest of the batch is confirmed. */
 const maxNamed = 2500
 
 /** How many messages the next batch may have. It becomes smaller to find a bad message or to suit a slow link, and then grows again. */
@@ -8,7 +8,7 @@ export class BatchLimit {
   messages = 0
   /** The configured size. */
   most = 0
-  /** The destination has judged each message before this offset, so a batch that begins there ends there. */
+  /** The target has judged each message before this offset, so a batch that begins there ends there. */
   judgedEnd = 0
   /** A message before this offset fails, and is not found yet. */
   suspectEnd = 0
@@ -28,7 +28,7 @@ export class BatchLimit {
     return this.messages < this.most || this.#hadRejections
   }
 
-  /** One of its messages may be bad. */
+  /** One of the messages of the batch may be bad. */
   split(draft: Draft): void {
     this.messages = Math.ceil(draft.count / 2)
     this.suspectEnd = draft.end.offset
@@ -39,7 +39,7 @@ export class BatchLimit {
     this.#timeoutMs = elapsedMs
   }
 
-  /** The destination has named the bad messages of a batch. */
+  /** The target has named the bad messages of a batch. */
   judged(draft: Draft, bad: number): void {
     this.messages = Math.min(this.most, this.messages * 2, Math.ceil((draft.count * maxNamed) / bad))
     this.judgedEnd = draft.end.offset

@@ -44,11 +44,11 @@ export interface DraftContext {
 export class Draft {
   /** Messages in the batch. */
   count = 0
-  /** The offset of the first of them. */
+  /** The offset of the first message in the batch. */
   first = 0
-  /** They do not meet `when`, or give nothing to send. */
+  /** Messages that do not meet `when`, or give nothing to send. */
   skipped = 0
-  /** Those of them for which `when` has failed. */
+  /** The skipped messages for which `when` has failed. */
   undecided = 0
   expired = 0
   readonly rejections: Rejection[] = []

@@ -5,10 +5,10 @@ import type { FailureReason } from '../sink.ts'
 
 // A message passes three stages. Each has the share of its recent messages that did not pass:
 //
-//   `when` ─▶ conversion ─▶ destination
+//   `when` ─▶ conversion ─▶ target
 //   skipped   dead letter   dead letter
 //
-// They are counted separately, because a batch is converted long before its answer comes.
+// The stages are counted separately, because a batch is converted long before its answer comes.
 
 /** `unmet`: `when` is false or has no value. `failed`: it has an error. `empty`: there is nothing to send. */
 export type RecordOutcome = 'taken' | 'unmet' | 'failed' | 'empty' | 'rejected'
@@ -31,7 +31,7 @@ const logIntervalMs = 60_000
 class OutcomeStage {
   passed = 0
   faults = 0
-  /** Of the last fault. */
+  /** The reason of the last fault. */
   reason: FailureReason = { why: '' }
   #atMs = 0
 
@@ -153,7 +153,7 @@ export class RecentOutcomes {
     this.#update()
   }
 
-  /** The destination has confirmed messages, or has rejected some for good. */
+  /** The target has confirmed messages, or has rejected some for good. */
   answered(accepted: number, rejections: readonly FailureReason[]): void {
     if (accepted + rejections.length === 0) return
     this.#nowMs = this.#host.clock.now()
@@ -188,7 +188,7 @@ export class RecentOutcomes {
     this.#absent = absent ?? this.#absent
   }
 
-  /** Of the recent messages that have not arrived. */
+  /** The share of the recent messages that have not arrived. */
   #share(): number {
     return 1 - (1 - this.#skipped.share) * (1 - this.#unconverted.share) * (1 - this.#rejected.share)
   }

@@ -409,7 +409,7 @@ export class Probes {
     return { type: 'wait', ms, failure: this.#suspects[0]!.failure }
   }
 
-  /** A message that crashes the destination makes those right after it fail too. The first of another topic keeps the order of each. */
+  /** A message that crashes the target makes those right after it fail too. The first of another topic keeps the order of each. */
   #otherLeader(): SuspectMessage | undefined {
     const firsts = this.#suspects.filter((one) => one === this.#suspects.find(({ topic }) => topic === one.topic))
     return firsts[1 + ((this.#fruitless.rounds / 4) % (firsts.length - 1))]

@@ -32,7 +32,7 @@ export interface ReaderContext {
   readonly memory: ConversionMemory
 }
 
-/** The sink of an output, and the settings that belong to it. */
+/** Where an output sends: the sink for that target, and the settings that belong to it. */
 export interface Target extends Pick<LoadedOutput, 'when' | 'batch'> {
   readonly sink: Sink
 }
@@ -201,7 +201,7 @@ export class OutputReader {
     if (isPrevious || result.isUnsettled === true) return this.#fence(connection, result)
     this.#state.advance('opened')
     this.wake()
-    if (source.losses?.checkFormer(result) === true) this.attempts.wait(previousSourceMs)
+    if (source.losses?.checkPrevious(result) === true) this.attempts.wait(previousSourceMs)
   }
 
   /** Ends the use of a previous target, whose position is known now. */

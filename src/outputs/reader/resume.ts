@@ -1,6 +1,6 @@
 // Where an output continues when it has connected.
 //
-// A destination that stores the position may be another one than before, or may have been restored from a dump. So the output remembers
+// A target that stores the position may be another one than before, or may have been restored from a dump. So the output remembers
 // which offsets it has given to which of them. Each period has a generation of its own, which is part of the stored position.
 //
 //   period   generation 0, A   1, B    2, A    rewind    4, A
@@ -13,14 +13,14 @@ import type { Log } from '../../host.ts'
 import type { FoundPosition, Position } from '../sink.ts'
 import type { OutputProgress, OutputSource } from '../source/source.ts'
 
-/** They are stored with each batch. */
+/** The periods are stored with each batch. */
 const maxPeriods = 64
 
 type EndedPeriod = OutputPeriod & { readonly to: number }
 
 type SourceHistory = Pick<OutputSource, 'progress' | 'end' | 'read' | 'offsetOf'>
 
-/** The messages that a destination has lost, and those of them that it cannot get again. */
+/** The messages that a target has lost, and those of them that it cannot get again. */
 export interface RefillSize {
   readonly missing: number
   readonly noLongerStored: number
@@ -45,7 +45,7 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
   return true
 }
 
-/** As `resume`, for a former source of which only the progress is at hand. Undefined: the destination has nothing new for it. */
+/** As `resume`, for a previous source of which only the progress is at hand. Undefined: the target has nothing new for it. */
 export function resumedWithout(
   progress: OutputProgress,
   found: FoundPosition,
@@ -58,7 +58,7 @@ export function resumedWithout(
   return renamed === progress ? undefined : { progress: renamed, size }
 }
 
-/** Whether this is the destination of the current period, also under another address. */
+/** Whether this is the target of the current period, also under another address. */
 export function isCurrentPlace(source: OutputSource, { place, position }: FoundPosition): boolean {
   const theirs = position && isInHistory(source, position) ? position : undefined
   return place !== undefined && currentPeriod(withPlace(source.progress, place, theirs))?.place === place
@@ -81,7 +81,7 @@ export function fencePosition(source: OutputSource, found: FoundPosition): Posit
   return { stream, generation, offset, atMs: last?.offset === offset - 1 ? last.atMs : progress.atMs }
 }
 
-/** The new generation makes the position in the destination an earlier one. */
+/** The new generation makes the position in the target an earlier one. */
 export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
   const { progress } = source
   const offset = source.offsetOf(to)
@@ -96,12 +96,12 @@ export function rewound(source: OutputSource, to: StreamStart): OutputProgress {
   return { ...progress, generation, offset, atMs: 0, sent: offset, rejected: [], periods, rewind, isSending: false }
 }
 
-/** Undefined: the destination stores no position. Otherwise, earlier messages are only sent in a refill. */
+/** Undefined: the target stores no position. Otherwise, earlier messages are only sent in a refill. */
 export function periodStart(progress: Omit<OutputProgress, 'stream'>): number | undefined {
   return currentPeriod(progress)?.from
 }
 
-/** The first offset from this one on that the destination is to get. A refill leaves out what was skipped, or went to another one. */
+/** The first offset from this one on that the target is to get. A refill leaves out what was skipped, or went to another one. */
 export function nextWanted(progress: Omit<OutputProgress, 'stream'>, offset: number): number {
   const current = currentPeriod(progress)
   if (current === undefined || offset >= current.from) return offset
@@ -120,7 +120,7 @@ function resumedAt(
   const current = currentPeriod(progress)
   if (theirs?.generation === current?.generation && theirs !== undefined && theirs.offset >= progress.sent) {
     if (theirs.offset <= progress.offset) return progress
-    // This broker has stopped between the commit of the destination and its own.
+    // This broker has stopped between the commit of the target and its own.
     return { ...progress, offset: theirs.offset, atMs: theirs.atMs, sent: theirs.offset }
   }
 
@@ -148,7 +148,7 @@ function resumedAt(
   return { ...progress, generation, offset, atMs: 0, sent: offset, periods: [...periods, period].slice(-maxPeriods) }
 }
 
-/** The position tells which periods belong to a destination, also if it has another address now, as after a failover. */
+/** The position tells which periods belong to a target, also if it has another address now, as after a failover. */
 function withPlace(progress: OutputProgress, place: string, theirs: Position | undefined): OutputProgress {
   if (theirs === undefined) return progress
   const { generation, sent, periods = [] } = progress
@@ -162,7 +162,7 @@ function withPlace(progress: OutputProgress, place: string, theirs: Position | u
   return { ...progress, periods: [...endedPeriods(progress), { generation, place, from, refill: [] }] }
 }
 
-/** @returns what a destination lacks, and the offset before which it must get nothing again, because a confirmation was lost */
+/** @returns what a target lacks, and the offset before which it must get nothing again, because a confirmation was lost */
 function missingIn(
   periods: readonly EndedPeriod[],
   place: string,
@@ -183,7 +183,7 @@ function missingIn(
 }
 
 /**
- * A backup of the store was restored, and the destination is in a state from between that backup and its restore. The offsets do not
+ * A backup of the store was restored, and the target is in a state from between that backup and its restore. The offsets do not
  * compare. But it cannot have what was sent in a later generation, or has arrived after its last message.
  */
 function missingInOtherHistory(
@@ -198,7 +198,7 @@ function missingInOtherHistory(
   return merged(own.flatMap((one) => within([[one.from, one.to]], one.generation > generation ? 0 : newer)))
 }
 
-/** A destination without a position does not get the refill of another one. */
+/** A target without a position does not get the refill of another one. */
 function withoutPeriod(progress: OutputProgress): OutputProgress {
   const current = currentPeriod(progress)
   if (current === undefined) return progress

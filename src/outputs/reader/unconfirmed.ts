@@ -10,7 +10,7 @@ import type { OutputSource } from '../source/source.ts'
 /** `OutputProgress.isSending` is cleared after this time without a batch. Setting it again costs a sync. */
 const idleMs = 1000
 
-/** Whether the destination of the current period may have messages that it has not confirmed. */
+/** Whether the target of the current period may have messages that it has not confirmed. */
 export class UnconfirmedBatch {
   /** The sink that has sent the last batch. Undefined after a start, because its URL may contain secrets and is not stored. */
   sender: Sink | undefined = undefined
@@ -48,12 +48,12 @@ export class UnconfirmedBatch {
     if (this.#source.progress.isSending === true) this.#idle.start(idleMs)
   }
 
-  /** A batch has ended without an answer of the destination. */
+  /** A batch has ended without an answer of the target. */
   lost(): void {
     this.#isLost = this.#source.progress.isSending === true
   }
 
-  /** The destination has stored a later position, or the operator has chosen one. */
+  /** The target has stored a later position, or the operator has chosen one. */
   settled(): void {
     this.#isLost = false
   }
@@ -65,7 +65,7 @@ export class UnconfirmedBatch {
     if (this.place === undefined && progress.isSending === true) this.#source.save({ ...progress, isSending: false })
   }
 
-  /** Why the output waits. @param cause the answer of the former destination, if it could be asked */
+  /** Why the output waits. @param cause the answer of the previous target, if it could be asked */
   failure(cause?: Retry | Blocked): Blocked {
     const { offset } = this.#source.progress
     const text = (reason: string | undefined): string =>

@@ -1,14 +1,14 @@
 // A database has one position for each source from which an output has written to it. So a dump from before a change of the source also
-// lacks messages of the former one. The output then returns to that source, which refills it like any other.
+// lacks messages of the previous one. The output then returns to that source, which refills it like any other.
 
 import type { Log } from '../../host.ts'
-import { intakesKey, type OutputIntake, type SentFromSource } from './intervals.ts'
+import { intervalsKey, type SourceInterval, type SentFromSource } from './intervals.ts'
 import { lostDataText, resumedWithout } from '../reader/resume.ts'
 import type { FoundPosition } from '../sink.ts'
 import type { OutputLosses } from './source.ts'
 import type { OutputState } from '../states.ts'
 
-/** In the `OutputState`, because the count outlasts a source: the messages that a destination has lost and could not get again. */
+/** In the `OutputState`, because the count outlasts a source: the messages that a target has lost and could not get again. */
 export const gapsKey = 'gaps'
 
 export interface SourceLossesContext {
@@ -29,17 +29,17 @@ export class SourceLosses implements OutputLosses {
   }
 
   get formerStreams(): string[] {
-    return this.#intakes.flatMap(({ stream, sent }) => (sent && stream !== this.#context.stream ? [stream] : []))
+    return this.#intervals.flatMap(({ stream, sent }) => (sent && stream !== this.#context.stream ? [stream] : []))
   }
 
-  checkFormer(found: FoundPosition): boolean {
-    const before = this.#intakes
-    const intakes = before.map((intake) => {
-      const sent = intake.sent && this.#checked(intake, intake.sent, found)
-      return sent === intake.sent ? intake : { ...intake, sent }
+  checkPrevious(found: FoundPosition): boolean {
+    const before = this.#intervals
+    const intervals = before.map((interval) => {
+      const sent = interval.sent && this.#checked(interval, interval.sent, found)
+      return sent === interval.sent ? interval : { ...interval, sent }
     })
-    if (intakes.some((intake, at) => intake !== before[at])) this.#context.state.set(intakesKey, intakes)
-    return intakes.some(({ sent }, at) => sent?.isDue === true && before[at]!.sent?.isDue !== true)
+    if (intervals.some((interval, at) => interval !== before[at])) this.#context.state.set(intervalsKey, intervals)
+    return intervals.some(({ sent }, at) => sent?.isDue === true && before[at]!.sent?.isDue !== true)
   }
 
   countGap(messages: number): void {
@@ -47,11 +47,11 @@ export class SourceLosses implements OutputLosses {
     if (messages > 0) state.set(gapsKey, (state.get<number>(gapsKey) ?? 0) + messages)
   }
 
-  get #intakes(): readonly OutputIntake[] {
-    return this.#context.state.get<readonly OutputIntake[]>(intakesKey) ?? []
+  get #intervals(): readonly SourceInterval[] {
+    return this.#context.state.get<readonly SourceInterval[]>(intervalsKey) ?? []
   }
 
-  #checked({ address, stream }: OutputIntake, sent: SentFromSource, found: FoundPosition): SentFromSource {
+  #checked({ address, stream }: SourceInterval, sent: SentFromSource, found: FoundPosition): SentFromSource {
     const context = this.#context
     // Its own reader has just compared the position.
     if (stream === context.stream) return sent.isDue === true ? { ...sent, isDue: false } : sent

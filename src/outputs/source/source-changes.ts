@@ -4,28 +4,28 @@ import type { Destinations } from '../../destinations/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { Log } from '../../host.ts'
 import {
-  firstIntakeOf,
-  intakeOf,
-  intakesKey,
-  isIntakeOf,
-  maxIntakes,
+  firstIntervalOf,
+  intervalOf,
+  intervalsKey,
+  isIntervalOf,
+  maxIntervals,
   nodeSkewMs,
-  type OutputIntake,
+  type SourceInterval,
   withLateArrival,
 } from './intervals.ts'
 import type { OutputState, OutputStates } from '../states.ts'
 
 /** A change of the source that takes longer is reported. It may need the move of a buffer. */
 const patienceMs = 10_000
-/** The end of an intake is also noted in so many streams that the output may read later. */
+/** The end of an interval is also recorded in so many streams that the output may read later. */
 const maxOtherStreams = 16
 
 /**
- * Records the intakes of each output.
+ * Records the intervals in which each output has taken messages from a source.
  *
  * The source changes only on a node that has both, in one turn, so each message is either before or after the change in both. For that,
  * the buffer of the output goes to the node of the stream. Two streams on different nodes stay where they are, and the output keeps the
- * former one. So nodes that reload or start at different times never run the output together.
+ * previous one. So nodes that reload or start at different times never run the output together.
  */
 export class SourceChanges {
   readonly #destinations: Destinations
@@ -47,29 +47,29 @@ export class SourceChanges {
     this.#runningState = runningState
   }
 
-  intakesOf(name: string): readonly OutputIntake[] {
-    return this.#states.get<readonly OutputIntake[]>(name, intakesKey) ?? []
+  intervalsOf(name: string): readonly SourceInterval[] {
+    return this.#states.get<readonly SourceInterval[]>(name, intervalsKey) ?? []
   }
 
-  /** The source on this node that is sent now: intakes are finished in their order. @param address of the configured source */
+  /** The source on this node that is sent now: intervals are finished in their order. @param address of the configured source */
   dueOf(name: string, address: string): HostedDestination | undefined {
     const { hosted } = this.#destinations
-    const intakes = this.intakesOf(name)
-    const unfinished = intakes.find((intake) => this.#isUnfinished(name, intake))
+    const intervals = this.intervalsOf(name)
+    const unfinished = intervals.find((interval) => this.#isUnfinished(name, interval))
     if (unfinished !== undefined) return this.#sourceOf(unfinished)
-    // An earlier release has recorded no intake for it.
+    // An earlier release has recorded no interval for it.
     const buffer = address === bufferAddress(name) ? undefined : hosted.get(bufferAddress(name))
     if (buffer !== undefined && this.hasUnsent(name, buffer)) return buffer
-    const last = intakes.at(-1)
+    const last = intervals.at(-1)
     return (last && last.toMs === undefined ? this.#sourceOf(last) : undefined) ?? hosted.get(address)
   }
 
   /** The offset at which the output has left a source, or must first finish another one. */
   endOf(name: string, { state }: HostedDestination): number {
     let end: number | undefined
-    for (const intake of this.intakesOf(name)) {
-      if (intake.stream === state.id) end = intake.ends?.[intake.stream] ?? Infinity
-      else if (end !== undefined && this.#isUnfinished(name, intake)) return end
+    for (const interval of this.intervalsOf(name)) {
+      if (interval.stream === state.id) end = interval.ends?.[interval.stream] ?? Infinity
+      else if (end !== undefined && this.#isUnfinished(name, interval)) return end
     }
     return state.definition.kind === 'buffer' ? Infinity : (end ?? Infinity)
   }
@@ -81,13 +81,13 @@ export class SourceChanges {
 
   /** Whether the output must run from this source before it continues with a later one. */
   hasWork(name: string, source: HostedDestination): boolean {
-    const isDue = ({ stream, sent }: OutputIntake): boolean => stream === source.state.id && sent?.isDue === true
-    return this.hasUnsent(name, source) || this.intakesOf(name).some(isDue)
+    const isDue = ({ stream, sent }: SourceInterval): boolean => stream === source.state.id && sent?.isDue === true
+    return this.hasUnsent(name, source) || this.intervalsOf(name).some(isDue)
   }
 
-  /** Whether a former stream on this node is still to be finished. */
+  /** Whether a previous stream on this node is still to be finished. */
   finishesStream(name: string): boolean {
-    return this.intakesOf(name).some((one) => one.address !== bufferAddress(name) && this.#isUnfinished(name, one))
+    return this.intervalsOf(name).some((one) => one.address !== bufferAddress(name) && this.#isUnfinished(name, one))
   }
 
   /** Why the output has not changed to the source with this address. */
@@ -99,11 +99,11 @@ export class SourceChanges {
     return waiting?.address === address && this.isBoundElsewhere(name, address) ? waiting.why : undefined
   }
 
-  /** The node, reachable or not, that must end the intake of another source before that with this address can begin. */
+  /** The node, reachable or not, that must end the interval of another source before that with this address can begin. */
   enderOf(name: string, address: string): string | undefined {
     if (!this.isBoundElsewhere(name, address)) return undefined
     const { directory, outputNodes, self } = this.#destinations
-    const last = this.intakesOf(name).at(-1)!
+    const last = this.intervalsOf(name).at(-1)!
     if (this.#sourceOf(last) !== undefined) return self
     // A buffer moves to a node that has the output.
     const mayEnd = (node: string): boolean =>
@@ -112,55 +112,55 @@ export class SourceChanges {
     return directory.nodesOf(last.address).find((node) => node !== self && mayEnd(node))
   }
 
-  /** Notes what databases have got from the finished sources on this node. */
-  noteSent(name: string): void {
-    const before = this.intakesOf(name)
+  /** Records what databases have got from the finished sources on this node. */
+  recordSent(name: string): void {
+    const before = this.intervalsOf(name)
     let writer: HostedDestination | undefined
-    const intakes = before.map((intake, at): OutputIntake => {
-      const { address, stream, sent } = intake
-      const own = intake.toMs === undefined ? undefined : this.#main(address)
-      if (own === undefined || before.findLastIndex((one) => one.stream === stream) !== at) return intake
+    const intervals = before.map((interval, at): SourceInterval => {
+      const { address, stream, sent } = interval
+      const own = interval.toMs === undefined ? undefined : this.#main(address)
+      if (own === undefined || before.findLastIndex((one) => one.stream === stream) !== at) return interval
       if (own.state.id !== stream) {
-        if (sent === undefined || sent.isGone === true) return intake
+        if (sent === undefined || sent.isGone === true) return interval
         writer = own
-        return { ...intake, sent: { progress: sent.progress, isGone: true } }
+        return { ...interval, sent: { progress: sent.progress, isGone: true } }
       }
       const { generation, offset, atMs, sent: end, periods = [] } = own.destination.outputs.of(name)
       const known = sent?.progress
       const isKnown = known?.generation === generation && known.sent === end && isSame(known.periods, periods)
-      if (isKnown || periods.length === 0 || this.hasWork(name, own)) return intake
+      if (isKnown || periods.length === 0 || this.hasWork(name, own)) return interval
       writer = own
-      return { ...intake, sent: { progress: { stream, generation, offset, atMs, sent: end, rejected: [], periods } } }
+      return { ...interval, sent: { progress: { stream, generation, offset, atMs, sent: end, rejected: [], periods } } }
     })
-    if (writer !== undefined) this.#write(name, writer, intakes)
+    if (writer !== undefined) this.#write(name, writer, intervals)
   }
 
   /** Whether the output still takes its messages from another source than this one. */
   isBoundElsewhere(name: string, address: string): boolean {
-    const last = this.intakesOf(name).at(-1)
+    const last = this.intervalsOf(name).at(-1)
     return last !== undefined && last.toMs === undefined && last.address !== address
   }
 
-  /** Ends the intake of a source that is no longer the configured one. @param address undefined: no node has the output */
+  /** Ends the interval of a source that is no longer the configured one. @param address undefined: no node has the output */
   leave(name: string, address: string | undefined): void {
     this.#endAbandoned(name)
     this.#widenOpen(name)
-    const intakes = this.intakesOf(name)
-    const last = intakes.at(-1)
+    const intervals = this.intervalsOf(name)
+    const last = intervals.at(-1)
     if (last === undefined || last.toMs !== undefined) return
     const own = this.#main(last.address)
     if (own === undefined || own.state.id !== last.stream) return
     if (address !== undefined && address !== last.address && this.#main(address) === undefined)
       return this.#wait(name, own, address)
     this.#waiting.delete(name)
-    if (last.address === address && isIntakeOf(last, own)) return
-    const ends = this.#endsOf(intakes, address)
+    if (last.address === address && isIntervalOf(last, own)) return
+    const ends = this.#endsOf(intervals, address)
     const toMs = Math.floor(this.#destinations.clock.wall())
     const { outputs, logs } = own.destination
     // A source with unsent messages keeps the pause, because the output continues with it.
     const isPaused =
       address !== undefined && outputs.of(name).isPaused && logs[0]!.seek(outputs.of(name).offset) >= logs[0]!.end
-    this.#write(name, own, [...intakes.slice(0, -1), { ...last, toMs, ends, isPaused }])
+    this.#write(name, own, [...intervals.slice(0, -1), { ...last, toMs, ends, isPaused }])
     if (isPaused) outputs.update(name, { isPaused: false })
     if (last.address === address) return
     // At the same moment, so that no message is taken twice.
@@ -169,84 +169,84 @@ export class SourceChanges {
       own.update({ definition: { ...definition, filters: [], node: undefined } })
   }
 
-  /** Begins the intake of the configured source, if it is on this node and the former one has ended. */
+  /** Begins the interval of the configured source, if it is on this node and the previous one has ended. */
   enter(name: string, address: string): void {
     const { outputNodes, self } = this.#destinations
     const own = this.#main(address)
     // Writing the state would interrupt the node that sends.
     if (own === undefined || (outputNodes.finisherOf(name) ?? self) !== self) return
-    let intakes = this.intakesOf(name)
-    const last = intakes.at(-1)
+    let intervals = this.intervalsOf(name)
+    const last = intervals.at(-1)
     if (last !== undefined && last.toMs === undefined) {
       if (last.stream === own.state.id) return
       if (this.enderOf(name, address) !== undefined) return
       // That source is gone, or its node does not have the output. So it is not known what it has.
-      intakes = [...intakes.slice(0, -1), { ...last, toMs: last.fromMs }]
+      intervals = [...intervals.slice(0, -1), { ...last, toMs: last.fromMs }]
     }
     if (last?.isPaused === true) own.destination.outputs.update(name, { isPaused: true })
-    // A crash can leave the mark of a batch on a finished source. With new messages, it would look like an unconfirmed one.
-    const end = intakes.findLast(({ stream }) => stream === own.state.id)?.ends?.[own.state.id!]
+    // A crash can leave `isSending` set on a finished source. With new messages, it would look like an unconfirmed one.
+    const end = intervals.findLast(({ stream }) => stream === own.state.id)?.ends?.[own.state.id!]
     if (last?.stream !== own.state.id && end !== undefined && !this.hasUnsent(name, own, end))
       own.destination.outputs.update(name, { isSending: false })
     const nowMs = this.#destinations.clock.wall()
-    const intake = last
-      ? intakeOf(own, last.stream === own.state.id, nowMs, self)
-      : firstIntakeOf(name, own, nowMs, self)
+    const interval = last
+      ? intervalOf(own, last.stream === own.state.id, nowMs, self)
+      : firstIntervalOf(name, own, nowMs, self)
     // The progress of this source changes again.
-    const earlier = intakes.map((one) => (one.stream === intake.stream ? { ...one, sent: undefined } : one))
-    const starts = intake.fromMs === Math.floor(nowMs) ? this.#endsOf(intakes, address) : undefined
-    this.#write(name, own, [...earlier, { ...intake, starts }].slice(-maxIntakes))
+    const earlier = intervals.map((one) => (one.stream === interval.stream ? { ...one, sent: undefined } : one))
+    const starts = interval.fromMs === Math.floor(nowMs) ? this.#endsOf(intervals, address) : undefined
+    this.#write(name, own, [...earlier, { ...interval, starts }].slice(-maxIntervals))
   }
 
   /** The next offsets of the sources on this node that the output has read or may read, by stream. */
-  #endsOf(intakes: readonly OutputIntake[], address: string | undefined): Record<string, number> {
+  #endsOf(intervals: readonly SourceInterval[], address: string | undefined): Record<string, number> {
     const { hosted, configured } = this.#destinations
     const others = [...configured].filter(([, { kind }]) => kind === 'stream').map(([one]) => one)
     const sources = [
-      ...intakes.map((intake) => intake.address),
+      ...intervals.map((interval) => interval.address),
       address ?? '',
       ...others.slice(0, maxOtherStreams),
     ].flatMap((one) => hosted.get(one) ?? [])
     return Object.fromEntries(sources.map(({ state, destination }) => [state.id!, destination.logs[0]!.end]))
   }
 
-  #sourceOf({ address, stream }: OutputIntake): HostedDestination | undefined {
+  #sourceOf({ address, stream }: SourceInterval): HostedDestination | undefined {
     const source = this.#destinations.hosted.get(address)
     return source?.state.id === stream ? source : undefined
   }
 
-  /** It has ended, and its source on this node has unsent messages from before that, or some that the destination has lost. */
-  #isUnfinished(name: string, intake: OutputIntake): boolean {
-    const source = this.#sourceOf(intake)
+  /** The interval has ended, and its source on this node has unsent messages from before that, or some that the target has lost. */
+  #isUnfinished(name: string, interval: SourceInterval): boolean {
+    const source = this.#sourceOf(interval)
     if (source === undefined) return false
-    return intake.sent?.isDue === true || this.hasUnsent(name, source, intake.ends?.[intake.stream] ?? 0)
+    return interval.sent?.isDue === true || this.hasUnsent(name, source, interval.ends?.[interval.stream] ?? 0)
   }
 
-  /** Adds to the open intake what has come through former filters, and the times to which the clock was set back. */
+  /** Adds to the open interval what has come through former filters, and the times to which the clock was set back. */
   #widenOpen(name: string): void {
-    const intakes = this.intakesOf(name)
-    const last = intakes.at(-1)
+    const intervals = this.intervalsOf(name)
+    const last = intervals.at(-1)
     if (last === undefined || last.toMs !== undefined) return
     const own = this.#main(last.address)
     if (own?.state.id !== last.stream) return
     const arrivals = this.#destinations.formerFilters.arrivalsOf(own).filter(({ toMs }) => toMs >= last.fromMs)
     const nowMs = Math.floor(this.#destinations.clock.wall())
     const fromMs = nowMs < last.fromMs ? nowMs - nodeSkewMs : last.fromMs
-    const noted = arrivals.reduce(withLateArrival, { ...last, fromMs })
-    if (!isSame(noted, last)) this.#write(name, own, intakes.with(-1, noted))
+    const widened = arrivals.reduce(withLateArrival, { ...last, fromMs })
+    if (!isSame(widened, last)) this.#write(name, own, intervals.with(-1, widened))
   }
 
-  /** Another node has ended the intake of a stream while this one was unreachable, and did not know its end. */
+  /** Another node has ended the interval of a stream while this one was unreachable, and did not know its end. */
   #endAbandoned(name: string): void {
-    for (const [at, intake] of this.intakesOf(name).entries()) {
-      const own = intake.toMs === undefined || intake.ends !== undefined ? undefined : this.#main(intake.address)
-      if (own?.state.id !== intake.stream) continue
-      const ends = { [intake.stream]: own.destination.logs[0]!.end }
-      this.#write(name, own, this.intakesOf(name).with(at, { ...intake, ends }))
+    for (const [at, interval] of this.intervalsOf(name).entries()) {
+      const own = interval.toMs === undefined || interval.ends !== undefined ? undefined : this.#main(interval.address)
+      if (own?.state.id !== interval.stream) continue
+      const ends = { [interval.stream]: own.destination.logs[0]!.end }
+      this.#write(name, own, this.intervalsOf(name).with(at, { ...interval, ends }))
     }
   }
 
-  /** The former source goes on until the configured one is on the same node. */
+  /** The previous source goes on until the configured one is on the same node. */
   #wait(name: string, own: HostedDestination, address: string): void {
     const { directory } = this.#destinations
     const { definition } = own.state
@@ -276,8 +276,8 @@ export class SourceChanges {
     return isMain && outputNodes.reachable(directory.nodesOf(address))[0] === self ? own : undefined
   }
 
-  #write(name: string, { state }: HostedDestination, intakes: readonly OutputIntake[]): void {
-    ;(this.#runningState(name) ?? this.#states.begin(name, state.id!)).set(intakesKey, intakes)
+  #write(name: string, { state }: HostedDestination, intervals: readonly SourceInterval[]): void {
+    ;(this.#runningState(name) ?? this.#states.begin(name, state.id!)).set(intervalsKey, intervals)
   }
 }
 

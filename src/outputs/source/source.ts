@@ -5,7 +5,7 @@ import type { FoundPosition, Position, Rejection } from '../sink.ts'
 
 /** What is stored of the progress of an output. */
 export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'rewind' | 'isSending'> {
-  /** The end of the last batch that the destination has confirmed. Messages from there to `offset` were not for it. */
+  /** The end of the last batch that the target has confirmed. Messages from there to `offset` were not for it. */
   readonly sent: number
   /** Messages from `offset` on that are done already: dead letters, and those that were sent ahead of a failing one. */
   readonly rejected: readonly number[]
@@ -13,12 +13,12 @@ export interface OutputProgress extends Position, Pick<OutputRow, 'periods' | 'r
 
 export type { Rejection }
 
-/** What a destination has lost of the messages of an output. */
+/** What a target has lost of the messages of an output. */
 export interface OutputLosses {
   /** The identities of the sources from which the output has read before. */
   readonly formerStreams: readonly string[]
-  /** Compares the positions of those sources. True: one of them continues first, with what the destination has lost. */
-  checkFormer(found: FoundPosition): boolean
+  /** Compares the positions of those sources. True: one of them continues first, with what the target has lost. */
+  checkPrevious(found: FoundPosition): boolean
   /** So many of the lost messages are no longer stored. */
   countGap(messages: number): void
 }

@@ -14,7 +14,7 @@ import type { OutputStats } from '../control.ts'
 import { outputOfInstance } from '../instances.ts'
 import { LetterOffsets } from './letter-offsets.ts'
 import { nextWanted, periodStart } from '../reader/resume.ts'
-import type { SharedDestination } from '../shared-destination.ts'
+import type { SharedTarget } from '../shared-target.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
 import type { OutputLosses, OutputSource, OutputProgress, Rejection } from './source.ts'
 import type { OutputState } from '../states.ts'
@@ -28,11 +28,11 @@ const letterBytes = 512
 export interface SourceFigures extends Pick<OutputStats, 'lagMessages' | 'lagBytes' | 'lagMs' | 'maxBytes' | 'isFull'> {
   /** With the confirmed messages that are kept. */
   readonly storedBytes: number
-  /** Messages that a limit has kept out, or has removed before they were confirmed, or before the destination has lost them. */
+  /** Messages that a limit has kept out, or has removed before they were confirmed, or before the target has lost them. */
   readonly dropped: number
 }
 
-/** What a buffer needs to know of the other sources of its output. */
+/** What a source needs to know of the other sources of its output. */
 export interface OtherSources {
   /** Whether one of them gives this message of a stream. */
   give(record: OutputRecord): boolean
@@ -46,7 +46,7 @@ const noOtherSources: OtherSources = { give: () => false, gaps: () => 0, obstacl
 
 /** The messages and the stored position of one output on this node: in a buffer of its own, or in a named stream. */
 export class StoredSource implements OutputSource, PositionHolder {
-  /** Of the instance. */
+  /** The name of the instance. */
   readonly name: string
   readonly output: string
   readonly partition: number
@@ -58,7 +58,7 @@ export class StoredSource implements OutputSource, PositionHolder {
   /** Whether the output has other instances. */
   isPartitioned = (): boolean => false
   /** Set before each sink is created. */
-  shared: SharedDestination | undefined = undefined
+  shared: SharedTarget | undefined = undefined
   mayRun = (): boolean => false
   following: OutputSource['following'] = () => undefined
   interrupt = (): void => {}
@@ -217,7 +217,7 @@ export class StoredSource implements OutputSource, PositionHolder {
     this.#stream.outputs.update(this.name, changes)
   }
 
-  /** The first stored message from an offset on that the destination is to get. */
+  /** The first stored message from an offset on that the target is to get. */
   #seek(row: OutputRow, from: number): number {
     for (let offset = from; ;) {
       const stored = this.#log.seek(offset)

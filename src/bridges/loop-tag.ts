@@ -5,7 +5,7 @@ import { withoutUserProperties } from '../message/user-properties.ts'
 import { checksum } from '../platform/files/checksum.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 
-type MarkedContent = Pick<Message, 'topic' | 'properties' | 'source' | 'payloadStart' | 'payloadEnd'>
+type TaggedContent = Pick<Message, 'topic' | 'properties' | 'source' | 'payloadStart' | 'payloadEnd'>
 
 const property = 'godwit-via'
 const names = [Buffer.from(property)]
@@ -21,8 +21,8 @@ export const circling = 'it is in a loop of bridges that change its topic'
  * message, and passes on no message that has it, so a loop through any number of brokers ends. A message that is published again with
  * its properties, but with another topic or payload, still passes.
  */
-export class LoopMark {
-  /** Its size as an encoded property. */
+export class LoopTag {
+  /** The size of the tag as an encoded property. */
   readonly bytes: number
   readonly #start: Uint8Array
   /** Earlier releases have `ID-PAYLOAD`, with the stored id. */
@@ -36,16 +36,16 @@ export class LoopMark {
     this.bytes = this.#start.length + 2 * checksumDigits + 1
   }
 
-  /** Writes the mark of a message. @returns the position behind it */
-  write(to: Uint8Array, at: number, { topic, source, payloadStart, payloadEnd }: MarkedContent): number {
+  /** Writes the tag of a message. @returns the position behind it */
+  write(to: Uint8Array, at: number, { topic, source, payloadStart, payloadEnd }: TaggedContent): number {
     copyInto(to, at, this.#start, 0, this.#start.length)
     at = writeChecksum(to, at + this.#start.length, source, payloadStart, payloadEnd)
     to[at] = 0x2d
     return writeChecksum(to, at + 1, topic.bytes, 0, topic.bytes.length)
   }
 
-  /** The properties of a message with the mark. */
-  addedTo(message: MarkedContent): Buffer {
+  /** The properties of a message with the tag. */
+  addedTo(message: TaggedContent): Buffer {
     const { properties } = message
     const length = properties?.length ?? 0
     const all = Buffer.allocUnsafe(length + this.bytes)
@@ -54,13 +54,13 @@ export class LoopMark {
     return all
   }
 
-  isOn(message: MarkedContent): boolean {
+  isOn(message: TaggedContent): boolean {
     const block = blockWith(this.#start, message)
     return block !== undefined && block.includes(this.#of(message))
   }
 
   /** The payload has passed the bridge again and again, with other topics. */
-  isCircling(message: MarkedContent): boolean {
+  isCircling(message: TaggedContent): boolean {
     const block = blockWith(this.#start, message)
     if (block === undefined) return false
     const withoutTopic = this.#of(message).subarray(0, -checksumDigits)
@@ -69,24 +69,24 @@ export class LoopMark {
     return rounds >= 2 * maxRounds
   }
 
-  /** For retained messages, which an earlier release may have marked. */
-  wasEverOn(message: MarkedContent): boolean {
+  /** For retained messages, which an earlier release may have tagged. */
+  wasEverOn(message: TaggedContent): boolean {
     const start = this.#earlierStart
     const block = blockWith(start, message)
     if (block === undefined) return this.isOn(message)
-    const mark = Buffer.concat([start], start.length + checksumDigits)
-    writeChecksum(mark, start.length, message.source, message.payloadStart, message.payloadEnd)
-    return block.includes(mark) || this.isOn(message)
+    const tag = Buffer.concat([start], start.length + checksumDigits)
+    writeChecksum(tag, start.length, message.source, message.payloadStart, message.payloadEnd)
+    return block.includes(tag) || this.isOn(message)
   }
 
-  #of(message: MarkedContent): Buffer {
-    const mark = Buffer.allocUnsafe(this.bytes)
-    this.write(mark, 0, message)
-    return mark
+  #of(message: TaggedContent): Buffer {
+    const tag = Buffer.allocUnsafe(this.bytes)
+    this.write(tag, 0, message)
+    return tag
   }
 }
 
-export function withoutLoopMarks(properties: Uint8Array | undefined): Uint8Array | undefined {
+export function withoutLoopTags(properties: Uint8Array | undefined): Uint8Array | undefined {
   return properties && withoutUserProperties(properties, names)
 }
 
@@ -96,7 +96,7 @@ function startOf(id: string, rest: number): Uint8Array {
   return encodeMessageProperties({ userProperties }, noPropertyLimits)!.subarray(0, -rest)
 }
 
-function blockWith(start: Uint8Array, { properties }: MarkedContent): Buffer | undefined {
+function blockWith(start: Uint8Array, { properties }: TaggedContent): Buffer | undefined {
   if (properties === undefined || properties.length <= start.length) return undefined
   const block = asBuffer(properties)
   return block.indexOf(start) < 0 ? undefined : block

@@ -2,7 +2,7 @@ import type { Clock } from '../host.ts'
 import type { Retry } from './sink.ts'
 
 /** What the sinks for the partitions of one output share on a node, until its settings change. */
-export class SharedDestination {
+export class SharedTarget {
   readonly #clock: Clock
   #pool: unknown = undefined
   #delay: { readonly sink: object; readonly failure: Retry; readonly untilMs: number } | undefined = undefined

@@ -9,7 +9,7 @@ interface StoredProducers {
   readonly ids: readonly string[]
 }
 
-const maxFormer = 8
+const maxPrevious = 8
 
 /**
  * Stores the ids of the producers whose requests may be under way, so that the next run of the output can fence them.
@@ -17,20 +17,20 @@ const maxFormer = 8
  * It does not continue with such an id. A restored store would repeat sequence numbers, and Kafka would confirm those records
  * without storing them.
  */
-export class FormerProducers {
+export class PreviousProducers {
   readonly #context: SinkContext
   #place: string | undefined
   #own: string | undefined
   /** By id: the partitions in which it is fenced. */
-  readonly #former: Map<string, Set<number>>
-  /** The former producers have sent no message from this offset on. */
+  readonly #previous: Map<string, Set<number>>
+  /** The previous producers have sent no message from this offset on. */
   #end: number
 
   constructor(context: SinkContext) {
     const stored = context.buffer?.state.get<StoredProducers>(producersKey)
     this.#context = context
     this.#place = stored?.place
-    this.#former = new Map(stored?.ids.map((id) => [id, new Set()]))
+    this.#previous = new Map(stored?.ids.map((id) => [id, new Set()]))
     this.#end = context.buffer?.end ?? 0
   }
 
@@ -38,12 +38,12 @@ export class FormerProducers {
   async begin(place: string, id: string): Promise<void> {
     const { buffer, broker } = this.#context
     if (buffer === undefined || broker === undefined) return
-    if (place !== this.#place) this.#former.clear()
+    if (place !== this.#place) this.#previous.clear()
     else if (this.#own !== undefined && this.#own !== id) {
-      this.#former.set(this.#own, new Set())
+      this.#previous.set(this.#own, new Set())
       this.#end = buffer.end
     }
-    this.#former.delete(id)
+    this.#previous.delete(id)
     this.#place = place
     this.#own = id
     const { store } = broker.parts
@@ -52,7 +52,7 @@ export class FormerProducers {
 
   /** A producer that must be fenced before this request, with the first record of each partition concerned. */
   unfenced(request: Batches): { id: string; batches: Batches } | undefined {
-    for (const [id, fenced] of this.#former) {
+    for (const [id, fenced] of this.#previous) {
       const batches: Batches = new Map()
       for (const [partition, [first]] of request)
         if (first!.offset < this.#end && !fenced.has(partition)) batches.set(partition, [first!])
@@ -62,7 +62,7 @@ export class FormerProducers {
   }
 
   fenced(id: string, partition: number): void {
-    this.#former.get(id)?.add(partition)
+    this.#previous.get(id)?.add(partition)
   }
 
   /** The current producer stops, and none of its requests is under way. */
@@ -75,8 +75,8 @@ export class FormerProducers {
   /** False: nothing has changed. */
   #save(): boolean {
     const { state, progress } = this.#context.buffer!
-    if (progress.offset >= this.#end) this.#former.clear()
-    const ids = [...this.#former.keys()].slice(-maxFormer).concat(this.#own ?? [])
+    if (progress.offset >= this.#end) this.#previous.clear()
+    const ids = [...this.#previous.keys()].slice(-maxPrevious).concat(this.#own ?? [])
     const row = ids.length === 0 ? undefined : { place: this.#place, ids }
     if (JSON.stringify(row) === JSON.stringify(state.get(producersKey))) return false
     state.set(producersKey, row)

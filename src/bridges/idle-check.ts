@@ -6,8 +6,8 @@ const unevenFactor = 4
 /** QoS 0 has no window. So many of its messages in one round trip may have filled a queue. */
 const manyQos0 = 100
 
-/** `room`: less was in flight than at an earlier time, so nothing waited for the window. `busy`: it may be full. */
-export type RemoteQueue = 'idle' | 'room' | 'busy'
+/** `belowWindow`: less was in flight than at an earlier time, so nothing waited for the window. `busy`: it may be full. */
+export type RemoteQueue = 'idle' | 'belowWindow' | 'busy'
 
 /** What the remote broker had in flight when it got a PINGREQ. */
 interface RoundTrip {
@@ -24,13 +24,13 @@ interface RoundTrip {
  * Finds out that the remote broker has nothing more to send: all its messages were acknowledged before a PINGREQ, and no other one
  * has arrived by the PINGRESP.
  */
-export class Lull {
+export class IdleCheck {
   /** The number of incoming packets whose acknowledgement waits for the disk. */
   heldAcks = (): number => 0
   /** Whether incoming messages wait for a recipient. */
   isBlocked = (): boolean => false
   /** The start of the last round trip that was not `busy`. */
-  hadRoomMs = -Infinity
+  belowWindowMs = -Infinity
   readonly #link: BridgeLink
   readonly #most = { packets: 0, bytes: 0 }
   #trip: RoundTrip = { ping: 0, sentMs: -Infinity, packets: 0, bytes: 0, qos0: 0, queue: 'busy' }
@@ -56,8 +56,8 @@ export class Lull {
     if (count !== ping) return
     const factor = packets < fewPackets ? 1 : unevenFactor
     const isBelowWindow = packets === 0 || (packets * factor < most.packets && bytes < most.bytes)
-    this.#trip.queue = packets + qos0 === 0 ? 'idle' : isBelowWindow && qos0 < manyQos0 ? 'room' : 'busy'
-    if (this.#trip.queue !== 'busy') this.hadRoomMs = sentMs
+    this.#trip.queue = packets + qos0 === 0 ? 'idle' : isBelowWindow && qos0 < manyQos0 ? 'belowWindow' : 'busy'
+    if (this.#trip.queue !== 'busy') this.belowWindowMs = sentMs
     most.packets = Math.max(most.packets, packets)
     most.bytes = Math.max(most.bytes, bytes)
   }
@@ -71,7 +71,7 @@ export class Lull {
     return (this.#trip = { ping: this.#link.pings, sentMs: nowMs, packets, bytes, qos0: 0, queue: undefined })
   }
 
-  /** Whether there was a lull at `sinceMs` or later. Call it until it is true: it sends the PINGREQ. */
+  /** Whether the remote broker was idle at `sinceMs` or later. Call it until it is true: it sends the PINGREQ. */
   reached(sinceMs: number, nowMs: number): boolean {
     if (this.#trip.queue === undefined) return false
     if (this.#isQuiet && this.#trip.sentMs >= sinceMs) return true
