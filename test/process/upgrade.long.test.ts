@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, symlinkSync } from 'node:fs'
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { connect, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
+import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { releaseRefusal } from '../../src/cluster/transport/wire.ts'
 import { format } from '../../src/store/index/format.ts'
@@ -48,6 +48,62 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing
   expect(await load.findErrors()).toEqual([])
   await Promise.all(states.map((state) => state.expectWhole()))
 })
+
+test.skipIf(!hasReleases)(
+  'outputs and dead letters know the publisher across 0.4.0 and this release',
+  { timeout: 300_000 },
+  async () => {
+    const old = await buildRelease(previousRelease)
+    await expectPublishers(old, 'new', 'old')
+    await expectPublishers(old, 'old', 'new')
+  },
+)
+
+/** Each node has an output and a publisher. Then a drain moves the buffer and the dead letter of one node to the other. */
+async function expectPublishers(oldMain: string, leaving: string, staying: string): Promise<void> {
+  const names = [leaving, staying]
+  const config = join(temporary(), 'godwit.yaml')
+  const outputs = names.map((node) => {
+    const topic = `'out/${node}/' + client + '/' + user + (retain ? '/retained' : '')`
+    return [node, { node, filter: 'in', to: 'topic', topic, payload: 'payload.value' }] as const
+  })
+  writeFileSync(config, JSON.stringify({ outputs: Object.fromEntries(outputs) }))
+  const placeOf = (name: string) => ({ host: '127.0.0.1', commandPrefix: [], main: name === 'old' ? oldMain : main })
+  const cluster = await Cluster.start(names, placeOf, ['--config', config])
+  const [from, to] = [cluster.node(leaving), cluster.node(staying)]
+  const publish = async ({ url }: Node, clientId: string, payload: string, retain = false): Promise<void> => {
+    const client = await connectAsync(url, { protocolVersion: 5, clientId, username: 'ann' })
+    await client.publishAsync('in', payload, { qos: 1, retain }).finally(() => client.end(true))
+  }
+  const letters = async ({ name }: Node): Promise<object[]> => {
+    const { items } = await to.ask<{ items: { node: string }[] }>('/v1/dead-letters')
+    return items.filter(({ node }) => node === name)
+  }
+  const seen = new Set<string>()
+  const watcher = (await connectAsync(to.url)).on('message', (topic) => seen.add(topic))
+  onTestFinished(() => void watcher.end(true))
+  await watcher.subscribeAsync('out/#', { qos: 1 })
+  for (const node of cluster.nodes)
+    await expect.poll(() => node.ask(`/v1/outputs/${node.name}`), patient).toMatchObject({ node: node.name })
+  await cluster.untilConsistent()
+
+  await publish(from, 'lamp', '{"value":1}', true)
+  await publish(to, 'door', '{"value":2}')
+  await publish(from, 'broken', 'no JSON')
+  const topics = names.flatMap((node) => [`out/${node}/lamp/ann/retained`, `out/${node}/door/ann`])
+  await expect.poll(() => seen, patient).toEqual(new Set(topics))
+  const letter = { publisher: { client: 'broken', user: 'ann' }, arrival: { offset: 2, retain: false } }
+  for (const node of cluster.nodes) await expect.poll(() => letters(node), patient).toMatchObject([letter])
+
+  await from.ask(`/v1/outputs/${leaving}/pause`, 'POST', {})
+  await publish(from, 'moved', '{"value":3}')
+  expect(await from.ask('/v1/cluster/drain', 'POST', {})).toMatchObject({ remaining: 0 })
+  await to.ask(`/v1/outputs/${leaving}/resume`, 'POST', {})
+  await expect.poll(() => seen, patient).toContain(`out/${leaving}/moved/ann`)
+  expect(await letters(to)).toMatchObject([letter, letter])
+  await watcher.endAsync()
+  await to.stop()
+}
 
 test.skipIf(!hasReleases)('a node of 0.3.0 is refused, and joins with its data after its upgrade', async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
