@@ -53,8 +53,8 @@ describe('start refuses a data directory', () => {
       ],
       [
         'of a newer version',
-        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: 10, more: 1 })),
-        (data) => `${data} was written by a newer version (format 10; this one reads up to 9); use that version`,
+        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: 11, more: 1 })),
+        (data) => `${data} was written by a newer version (format 11; this one reads up to 10); use that version`,
       ],
       [
         'without its index',
@@ -93,7 +93,7 @@ describe('start refuses a data directory', () => {
 
   test('whose log belongs to another store', async () => {
     const data = await used()
-    writeFileSync(join(data, 'store.json'), json({ ...identity, format: 9 }))
+    writeFileSync(join(data, 'store.json'), json({ ...identity, format: 10 }))
     const message = `error: ${data}: a segment belongs to another store\n`
     expect(await refused(['start', ...listen, '--data', data])).toBe(message)
     expect(await refused(['store', 'verify', data])).toBe(message)

@@ -11,7 +11,7 @@ import { restoreMarkName } from './restore-mark.ts'
 import { readOnlyCause } from './read-only.ts'
 
 /** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
-const dataFormat = 9
+const dataFormat = 10
 /** The first format without LMDB. */
 const ownIndexFormat = 4
 

@@ -94,7 +94,7 @@ describe('a data directory', () => {
     ['somebody’s files', { 'notes.txt': 'mine' }, 'foreign'],
     ['somebody’s hidden file', { '.profile': '' }, 'foreign'],
     ['a log without an identity', { 'log/0000000004000000.seg': '' }, 'foreign'],
-    ['a newer format', { 'store.json': JSON.stringify({ ...ours, format: 10, id: 'another kind' }) }, 'newer'],
+    ['a newer format', { 'store.json': JSON.stringify({ ...ours, format: 11, id: 'another kind' }) }, 'newer'],
     ['a format that never was', { 'store.json': JSON.stringify({ ...ours, format: 0 }) }, 'damaged'],
     ['an empty identity', { 'store.json': '' }, 'damaged'],
     ['half an identity', { 'store.json': '{"store":"godwit","fo' }, 'damaged'],
@@ -114,12 +114,12 @@ describe('a data directory', () => {
     expect(names().sort()).toEqual(before)
   })
 
-  test('of format 3 reports its index until that is removed, and then has format 9', async () => {
+  test('of format 3 reports its index until that is removed, and then has format 10', async () => {
     cpSync(golden, data, { recursive: true })
     const opened = await openDataFolder(data, false)
     expect([...opened.lmdb!].length).toBeGreaterThan(10)
     await opened.close()
-    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format: 9 })
+    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format: 10 })
     rmSync(join(data, 'index'), { recursive: true })
     const again = await openDataFolder(data, false)
     expect(again.lmdb).toBeUndefined()
