@@ -12,7 +12,7 @@ const services = [
   'cluster-port',
   'broker-services.ts',
 ]
-// Each layer calls these folders where it reads or writes an old encoding. They may import from all layers below the API.
+// Each layer calls these folders where it reads or writes an old encoding. They may import from all layers up to the contract of the API.
 const compatibility = ['older-formats', 'previous-release']
 const layers = [
   ['message', 'host.ts', 'version.ts'],
@@ -60,12 +60,12 @@ module.exports = {
   forbidden: [
     ...upward,
     {
-      name: 'compatibility-stays-below-the-api',
+      name: 'compatibility-stays-below-admin',
       severity: 'error',
       from: { path: compatibility.map(path) },
       to: {
         path: layers
-          .slice(layers.findIndex(([first]) => first === 'api'))
+          .slice(layers.findIndex(([first]) => first === 'admin'))
           .flat()
           .map(path),
       },

@@ -6,7 +6,6 @@ import { otherNodes } from './admin/cluster/other-nodes.ts'
 import { Alarms } from './admin/alarms/alarms.ts'
 import { AdminApi } from './admin/http/api.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
-import { DeletedUserSessions } from './admin/access/deleted-users.ts'
 import type { LogLevels } from './admin/log-levels.ts'
 import type { AccessInUse } from './admin/routes/access.ts'
 import type { Deletions } from './api/configuration.ts'
@@ -114,7 +113,6 @@ export class RunningNode {
   readonly #comparison: SettingsComparison | undefined
   readonly #alarms: Alarms
   readonly #admin: NodeAdmin
-  #deletedUsers: DeletedUserSessions | undefined
   #accessInUse: AccessInUse
   #leave = () => {}
   #drained: Promise<void> | undefined
@@ -250,7 +248,6 @@ export class RunningNode {
       await this.#clientListeners.open(this.#config.listeners)
       this.listeners = this.#clientListeners.urls.map((url) => ({ url }))
       await this.#admin.open()
-      this.#deletedUsers = this.#parts.cluster && new DeletedUserSessions(this.broker.parts, () => this.api)
       // Last, so that a start that fails deletes nobody.
       void caughtUp.then(() => {
         this.#fileUsers.start()
@@ -381,7 +378,6 @@ export class RunningNode {
     await this.#parts.replication?.stopStandIns()
     this.#sync?.stop()
     this.#fileUsers.stop()
-    this.#deletedUsers?.stop()
     this.broker.revocation.stop()
     await cluster?.close()
     this.broker.stop()

@@ -49,8 +49,6 @@ export interface StoredAccess {
   unused(kind: 'users' | 'rules'): string | undefined
   /** Why a user cannot be stored, or deleted. The text begins with the name of the field. */
   userFault(name: string, user: StoredUser | undefined): string | undefined
-  /** Why these changes cannot give the name of a deleted user to a new one now. */
-  reuseFault(users: NonNullable<AccessChanges['users']>): string | undefined
   /** Hashes a new password. Rejects with BusyError when too many hashes are waiting. */
   secretsOf(password: string, isGenerated?: boolean): Promise<Pick<StoredUser, 'password' | 'scram'>>
   /**

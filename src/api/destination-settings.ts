@@ -31,7 +31,7 @@ export function plainKey(key: string): string {
   return key.replace(/^levels\[ *(0|[1-9][0-9]{0,2}) *\]$/, (_, index: string) => `level:${Number(index) + 1}`)
 }
 
-/** Settings with one spelling for equal values, which release 0.4.0 also reads. */
+/** Settings with one spelling for equal values. */
 export function plainSettings(settings: { readonly key?: unknown }): Record<string, unknown> {
   const { key } = settings
   return { ...plainAmounts(settings), ...(typeof key === 'string' && { key: plainKey(key) }) }

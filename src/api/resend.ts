@@ -1,5 +1,5 @@
 import type { DestinationKind } from './destination-settings.ts'
-import { type AnswerOf, api, type ApiCall, type InputOf } from './index.ts'
+import { type AnswerOf, api, type ApiCall } from './index.ts'
 import type { QoS } from '../message/topic.ts'
 
 export type FullLetter = AnswerOf<typeof api.deadLetters.show>
@@ -28,24 +28,11 @@ export async function resend(call: ApiCall, letter: FullLetter, to: LetterRecipi
   const message = { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
   if (to.isDestination) {
     const [kind, name] = to.name.slice(1).split('/') as [DestinationKind | 'output', string]
-    if (kind === 'output') await addToOutput(call, { ...message, ...letter.publisher, name }, letter.arrival)
+    const { publisher, arrival } = letter
+    if (kind === 'output') await call(api.outputs.add, { ...message, ...publisher, name, ...(arrival && { arrival }) })
     else await call(api[`${kind}s`].add, { ...message, name })
     return undefined
   }
   const { refused, stopped } = await call(api.sessionQueue.add, { id: to.name, tenant, messages: [message] })
   return (refused[0] ?? stopped)?.reason
-}
-
-async function addToOutput(
-  call: ApiCall,
-  message: InputOf<typeof api.outputs.add>,
-  arrival: FullLetter['arrival'],
-): Promise<void> {
-  try {
-    await call(api.outputs.add, { ...message, ...(arrival && { arrival }) })
-  } catch (error) {
-    // In a rolling upgrade, the output may be on a node that does not know the field.
-    if (arrival === undefined || !(error as Error).message.includes('Unrecognized key: "arrival"')) throw error
-    await call(api.outputs.add, message)
-  }
 }

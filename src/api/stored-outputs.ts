@@ -7,7 +7,7 @@ import { bodyBytes } from './messages.ts'
 import { previewedMessage, sampleFields } from './outputs.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { plainAmount } from './units.ts'
+import { withKnownSpellings } from '../previous-release/spellings.ts'
 
 // Outputs that are created while the broker runs. Their addresses and secrets are in the section `connectors`.
 
@@ -69,23 +69,9 @@ export const storedDefinition = z
   .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
   .refine((all) => isShallow(all, 4), { error: 'is nested too deeply', abort: true })
   .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
-  .overwrite(withEarlierSpellings)
+  .overwrite(withKnownSpellings)
   .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
 export type StoredDefinition = z.output<typeof storedDefinition>
-
-const earlierSpellings = new Map([
-  ['maxBytes', /^[0-9.]+ ?[KMGT]?(i?B)?$/i],
-  ['keep', /^[0-9]{1,8}[smhd]$/],
-])
-
-/** Each node reads a stored definition. Sizes and times stay as they are written if release 0.4.0 can read that. */
-export function withEarlierSpellings<Definition extends object>(definition: Definition): Definition {
-  const entries = Object.entries(definition).map(([key, value]: [string, unknown]) => {
-    const isKnown = typeof value === 'string' && earlierSpellings.get(key)?.test(value) === true
-    return [key, isKnown ? value : plainAmount(key, value)]
-  })
-  return Object.fromEntries(entries) as Definition
-}
 
 function unknownKey(key: string): string {
   const meant = closest(key, ['connector', ...storedKeys])

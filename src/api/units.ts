@@ -76,7 +76,7 @@ export function parseSize(text: string): number {
   return Math.round(Number(count) * 1024 ** sizeUnits.indexOf(unit.toUpperCase()))
 }
 
-/** One spelling for equal values of the key `name`, which release 0.4.0 also reads. Other values stay as they are. */
+/** One spelling for equal values of the key `name`. Other values stay as they are. */
 export function plainAmount(name: string, value: unknown): unknown {
   if (typeof value !== 'string') return value
   // These two keys take no plain number.

@@ -175,7 +175,6 @@ export function createParts(
     clock,
     gate,
     publish: (message) => later.publishing.submit('certificate', message),
-    hasEarlierRelease: () => later.destinations.partitions.hasEarlierRelease,
   })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {

@@ -218,7 +218,7 @@ export interface Cluster {
    */
   forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
   /** For a node that is not reachable, and is not known to have all these filters: whether no messages of a topic are stored for it. */
-  missedBy(node: string, filters: readonly string[], evenIfUp?: boolean): ((topic: Topic) => boolean) | undefined
+  missedBy(node: string, filters: readonly string[]): ((topic: Topic) => boolean) | undefined
 
   readonly nodes: {
     /** Whether another node is being drained. That includes the stand-in of a failed node. */

@@ -344,9 +344,9 @@ export class ClusterNode implements Cluster {
     return forwarded
   }
 
-  missedBy(node: NodeId, filters: readonly string[], evenIfUp = false): ((topic: Topic) => boolean) | undefined {
+  missedBy(node: NodeId, filters: readonly string[]): ((topic: Topic) => boolean) | undefined {
     const queue = this.forwarding.findQueue(node)
-    if (queue === undefined || (!evenIfUp && queue.linked && queue.reachable && !queue.isPaused)) return undefined
+    if (queue === undefined || (queue.linked && queue.reachable && !queue.isPaused)) return undefined
     if (filters.every((filter) => this.persistedTables.get(node, filterKey(filter)) !== 0)) return undefined
     return (topic) => {
       const { deliveries } = this.#remoteSubscriptions.match(topic)

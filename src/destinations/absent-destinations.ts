@@ -204,7 +204,10 @@ export class AbsentDestinations implements DestinationBacklog {
       .map(([address, definition]) => ({
         key: destinationKey(address),
         isRetired: directory.isRetiredOn(node, address),
-        takes: (topic) => takes(filtersOf(address, definition, partitionIndex(address) === 0), topic),
+        // Partition 0 also takes the messages from before the destination had partitions.
+        takes: (topic) =>
+          takes(filtersOf(address, definition), topic) ||
+          (partitionIndex(address) === 0 && takes(publicFilters(address, definition), topic)),
         mayDiffer: () => directory.mayDiffer(node, address),
       }))
   }
@@ -294,7 +297,7 @@ export class AbsentDestinations implements DestinationBacklog {
       absences.push({
         ...known,
         filters: publicFilters(address, inFile),
-        why: `${why}, or has an earlier release`,
+        why,
         isMissed,
       })
     return absences

@@ -164,10 +164,10 @@ export function publicFilters(address: string, definition: Definition): readonly
   return [...new Set([topicOfAddress(address), ...bindingsOf(definition).map(({ filter }) => filter)])]
 }
 
-/** The subscriptions of a destination. @param takesUnrouted see `DestinationState` */
-export function filtersOf(address: string, definition: Definition, takesUnrouted = false): readonly string[] {
+/** The subscriptions of a destination. */
+export function filtersOf(address: string, definition: Definition): readonly string[] {
   if (definition.partitions === undefined) return publicFilters(address, definition)
-  return [partitionTopic(address), ...(takesUnrouted ? publicFilters(address, definition) : [])]
+  return [partitionTopic(address)]
 }
 
 export function noSuchDestination(address: string): MqttError {

@@ -50,6 +50,7 @@ import { type HostContext, HostedDestination } from './hosted-destination.ts'
 import { RemoteConsumers } from './remote/remote-consumers.ts'
 import { RemoteDestinations } from './remote/remote-destinations.ts'
 import { RestoredDestinations } from './restored-destinations.ts'
+import { convertUnroutedFilters } from '../older-formats/partitions.ts'
 
 /** Time in which all nodes learn of a new destination. */
 const announceMs = 2000
@@ -532,6 +533,7 @@ export class Destinations {
   #restore(recovered: readonly RecoveredSession[]): void {
     const { tables } = this.#context.destinations
     const sessions = recovered.filter((session) => convertSession(session, this.#parts.store, tables))
+    convertUnroutedFilters(tables.states)
     const byAddress = new Map<string, RecoveredSession[]>([...tables.states.keys()].map((address) => [address, []]))
     const unusedRows = new Set(tables.segments.keys())
     for (const session of sessions) {

@@ -39,7 +39,7 @@ export class FormerFilters {
   /** Those that a destination has when its subscriptions change to `current`. */
   after(address: string, state: DestinationState, current: readonly string[]): readonly FormerFilter[] | undefined {
     if (this.#parts.cluster.alone || state.isRetired) return state.formerFilters
-    const before = filtersOf(address, state.definition, state.takesUnrouted).map((filter) => ({ filter, done: [] }))
+    const before = filtersOf(address, state.definition).map((filter) => ({ filter, done: [] }))
     const former = [...(state.formerFilters ?? []), ...before].filter(({ filter }) => !current.includes(filter))
     return former.length > 0 ? former : undefined
   }

@@ -11,15 +11,7 @@ import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
 import { type BufferHost, OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import {
-  baseAddress,
-  destinationKey,
-  filtersOf,
-  partitionIndex,
-  partitionTopic,
-  shownAddress,
-  topicOfAddress,
-} from './address.ts'
+import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
 import type { Definition } from './definition.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
@@ -203,7 +195,7 @@ export class HostedDestination extends InternalSubscriber {
     const isNew = !states.has(destination.address) && this.state.arrival === undefined
     const given = changes.definition ?? (isNew ? this.state.definition : undefined)
     this.state = { ...this.state, ...changes, ...(given && this.#defined(given)) }
-    const { definition, isRetired, takesUnrouted } = this.state
+    const { definition, isRetired } = this.state
     partitions.follow(destination.address, this.state, isNew ? 'created' : given ? 'defined' : 'other')
     if (definition.partitions !== undefined && this.state.layoutRevision === undefined)
       this.state = { ...this.state, layoutRevision: partitions.revisionOf(destination.address) }
@@ -214,7 +206,7 @@ export class HostedDestination extends InternalSubscriber {
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.state)
-    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition, takesUnrouted))
+    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition))
     this.#context.directory.publish(destination.address, this.state)
     this.checkFull()
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
@@ -225,10 +217,8 @@ export class HostedDestination extends InternalSubscriber {
     const { formerFilters, partitions } = this.#context
     const { address } = this.destination
     const definition = partitions.withExisting(address, given)
-    const isFirst = definition.partitions !== undefined && partitionIndex(address) === 0
-    const takesUnrouted = (isFirst && partitions.hasEarlierRelease) || undefined
-    const filters = filtersOf(address, definition, takesUnrouted)
-    return { definition, takesUnrouted, formerFilters: formerFilters.after(address, this.state, filters) }
+    const filters = filtersOf(address, definition)
+    return { definition, formerFilters: formerFilters.after(address, this.state, filters) }
   }
 
   /** The definition is deleted first. After a crash, a start deletes what is left. */
@@ -251,7 +241,6 @@ export class HostedDestination extends InternalSubscriber {
     const { address } = this.destination
     const { earlyMessages } = this.#context
     if (this.destination.ignores(message) || message.origin.partitioned.includes(address)) return false
-    if (this.state.takesUnrouted && this.#context.parts.partitionRoutes.failsConditions(address, message)) return false
     if (this.#hasRival && isSentToOthers(message) && this.#context.directory.isTakenElsewhere(address)) return false
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
@@ -360,9 +349,7 @@ export class HostedDestination extends InternalSubscriber {
     const { address, definition } = this.destination
     if (definition.partitions !== undefined) {
       const own = partitionTopic(address)
-      for (const filter of filtersOf(address, definition, this.state.takesUnrouted))
-        this.#context.directory.publishFull(own, filter, isFull)
-      return
+      return this.#context.directory.publishFull(own, own, isFull)
     }
     const topic = topicOfAddress(address)
     const filters =

@@ -99,8 +99,6 @@ export interface DestinationState {
   readonly firstOffsets?: readonly number[] | undefined
   /** For a partition: the revision of its first layout. It tells it from the partitions of a later destination with this address. */
   readonly layoutRevision?: number | undefined
-  /** For partition 0: it subscribes to the filters, for the messages of nodes of an earlier release. */
-  readonly takesUnrouted?: true | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
   /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
   readonly lineage?: string | undefined

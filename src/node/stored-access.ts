@@ -119,20 +119,6 @@ export class NodeStoredAccess implements StoredAccess {
     return named.has(tenant) || others ? undefined : `tenant: "${tenant}" is not in "tenants" of the configuration`
   }
 
-  reuseFault(users: NonNullable<AccessChanges['users']>): string | undefined {
-    const { accounts } = this.#node.broker.parts
-    const [node] = accounts.earlierNodes()
-    if (node === undefined) return undefined
-    const deleted = new Set<string>()
-    for (const [name, user] of users) {
-      const exists = this.users.has(name)
-      if (!user && exists) deleted.add(name)
-      else if (user && (exists ? deleted.has(name) : accounts.generationOf(name) !== undefined))
-        return `name: "${name}" belonged to a deleted user, and node ${node} may run an earlier release, which cannot tell the two apart: upgrade all nodes first, or choose another name`
-    }
-    return undefined
-  }
-
   async secretsOf(password: string, isGenerated = false): Promise<Pick<StoredUser, 'password' | 'scram'>> {
     const { hasher, random } = this.#host
     const hash = await (isGenerated ? hashGeneratedPassword : hashPassword)(hasher, random, Buffer.from(password))
@@ -174,8 +160,6 @@ export class NodeStoredAccess implements StoredAccess {
       const why = entries.some(([, value]) => value) ? this.unused(kind) : undefined
       if (why !== undefined) throw new AccessChangeError('conflict', why)
     }
-    const reuse = this.reuseFault(users)
-    if (reuse !== undefined) throw new AccessChangeError('conflict', reuse)
     for (const [name, user] of users) {
       const fault = this.userFault(name, user)
       if (fault !== undefined) throw new AccessChangeError(this.#isReadOnly(name, user) ? 'conflict' : 'invalid', fault)

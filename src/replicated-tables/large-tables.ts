@@ -5,6 +5,7 @@ import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { RowDigest } from './digest.ts'
 import type { ReplicatedTable } from './table.ts'
+import { announceAccounts } from '../previous-release/accounts.ts'
 
 // A node pushes its own changes at once. Whatever a node has missed, it pulls, from one node at a time:
 //
@@ -27,8 +28,6 @@ const Frame = {
   pulled: 8,
 } as const
 
-/** Announced by the releases that keep accounts. */
-const accountsKey = 'accounts'
 const tickMs = 250
 const confirmTicks = 4
 /** A node that does not answer for this long is given up. */
@@ -72,7 +71,6 @@ export class LargeTableSync implements Drainable {
   readonly #channel: Channel
   readonly #digest = new RowDigest()
   readonly #peers = new Map<string, SyncPeer>()
-  readonly #withAccounts = new Set<string>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
   #unsent: NumberedRow[] = []
   #pull: RunningPull | undefined = undefined
@@ -100,11 +98,8 @@ export class LargeTableSync implements Drainable {
         this.#sendRoots()
       },
       unlinked: (node) => this.#unlink(node),
-      announced: (node, key, value) => {
-        if (key === accountsKey) this.#withAccounts[value === 0 ? 'delete' : 'add'](node)
-      },
     })
-    this.#channel.announce(accountsKey, 1)
+    announceAccounts(this.#channel)
     this.stop = clock.every(tickMs, () => this.#tick())
   }
 
@@ -132,20 +127,14 @@ export class LargeTableSync implements Drainable {
     )
   }
 
-  earlierNodes(): readonly string[] {
-    const { self } = this.#channel
-    return this.#channel.members().flatMap(({ node }) => (node === self || this.#withAccounts.has(node) ? [] : node))
-  }
-
   /** The other nodes pull by themselves. */
   handOver(targets: readonly string[]): void {
     if (targets.length > 0) this.#drainTargets = targets
   }
 
-  /** An earlier release has fewer collections, and does not confirm a pull. */
   left(): number {
     const { root } = this.#digest
-    const peers = this.#drainTargets.filter((node) => this.#withAccounts.has(node)).map((node) => this.#peers.get(node))
+    const peers = this.#drainTargets.map((node) => this.#peers.get(node))
     return peers.filter((peer) => peer?.root !== root && peer?.pulledRoot !== root).length
   }
 

@@ -20,7 +20,6 @@ interface BirthParts extends Pick<
 > {
   readonly senders: Senders
   readonly publish: (certificate: Message) => void
-  readonly hasEarlierRelease: () => boolean
 }
 
 /** Where the births of an edge node have come from. */
@@ -131,9 +130,7 @@ export class SparkplugBirths {
   /** @returns what the state of the bridge must keep for `bridgeConnected` */
   bridgeClosed(client: string): LeftBirths | undefined {
     if (!this.isOn || this.#parts.cluster.alone) return undefined
-    const left = this.#bridged.leave(client, this.#edgesOf(client))
-    // An earlier release would run the bridge without deleting it.
-    return this.#parts.hasEarlierRelease() ? undefined : left
+    return this.#bridged.leave(client, this.#edgesOf(client))
   }
 
   /** A message is not published now. @param from undefined: a producer inside the broker */

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { AcrossNodes, type OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
-import { AdminProblem } from '../../src/admin/http/problem.ts'
 import { deadLetterRoutes } from '../../src/admin/routes/stored-messages.ts'
 import { searchedLetters } from '../../src/admin/stored/letter-search.ts'
 import { api, type ApiCall, httpRequestOf, type InputOf } from '../../src/api/index.ts'
@@ -17,9 +16,8 @@ function addLetter({ node }: TestBroker, source: string, topic: string, reason: 
   deadLetters.add(reason, source, new Message(topics.named(topic), 1, false, Buffer.from('x')), 1)
 }
 
-/** The routes of dead letters of two brokers, as those of one cluster. @param isOlder b refuses the filters that are new */
-async function twoNodes(isOlder: boolean) {
-  const release = { isOlder }
+/** The routes of dead letters of two brokers, as those of one cluster. */
+async function twoNodes() {
   const brokers = { a: await startBroker(), b: await startBroker() }
   const answers = new Map<string, (request: object) => Promise<object>>()
   const callsOf = (self: 'a' | 'b'): ApiCall => {
@@ -30,10 +28,6 @@ async function twoNodes(isOlder: boolean) {
       const route = routes.find((one) => one.method === method && one.path === pathname.replace(/\d+$/, ':id'))!
       const query = Object.fromEntries(searchParams)
       const sent = JSON.parse(Buffer.from(body).toString() || '{}') as object
-      const isNew = (name: string) => ['queue', 'stream', 'output', 'since', 'until'].includes(name)
-      const isUnknown = Object.keys(query).some((name) => !['limit', 'cursor'].includes(name))
-      if (release.isOlder && self === 'b' && (isUnknown || Object.keys(sent).some(isNew)))
-        throw new AdminProblem(400, 'malformed', 'unknown parameter')
       const input = { path: { id: Number(id) }, query: route.query?.parse(query), body: route.body?.parse(sent), call }
       return { route, input: input as never }
     }
@@ -67,12 +61,12 @@ async function twoNodes(isOlder: boolean) {
     } while (cursor !== undefined)
     return found
   }
-  return { brokers, call, search, release }
+  return { brokers, call, search }
 }
 
-test.for([false, true])('a search and a removal select the same letters; with an older node: %s', async (isOlder) => {
+test('a search and a removal select the same letters', async () => {
   const pass = useClock()
-  const { brokers, call, search } = await twoNodes(isOlder)
+  const { brokers, call, search } = await twoNodes()
   const add = (...letter: [string, string, MessageLoss?]) =>
     [brokers.a, brokers.b].map((one) => addLetter(one, ...letter))
   add('$queue/jobs', 'job/1', 'too-many-attempts')
@@ -108,7 +102,7 @@ test.for([false, true])('a search and a removal select the same letters; with an
 
 test('a request searches a part of the letters, and the pages leave out none', { tags: ['slow'] }, async () => {
   const pass = useClock()
-  const { brokers, call, search, release } = await twoNodes(false)
+  const { brokers, call, search } = await twoNodes()
   const expected: string[] = []
   // Only a has so many that a search of b reaches further back.
   for (let at = 0; at < searchedLetters + 500; at++)
@@ -122,6 +116,4 @@ test('a request searches a part of the letters, and the pages leave out none', {
   const first = await call(api.deadLetters.list, { queue: 'wanted' })
   expect([first.items, first.isPartial, typeof first.next]).toEqual([[], true, 'string'])
   expect(await search({ queue: 'wanted' }, 3)).toEqual(expected)
-  release.isOlder = true
-  expect(await search({ queue: 'wanted' }, 100)).toEqual(expected)
 })

@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
-import { adminMethods } from '../../src/admin/methods.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
@@ -83,29 +82,6 @@ test('a stored user who moves to a file keeps everything until it is removed the
   await expect.poll(left).toEqual([0, 0])
 })
 
-/** Makes the node believe in a member of an earlier release. @returns the list of such members */
-function upgrading({ node }: Site): string[] {
-  const earlier = ['old']
-  node.broker.parts.collections.sync = { whenApplied: (then) => then(), earlierNodes: () => earlier }
-  return earlier
-}
-
-test.each(['store', 'file'] as const)('a name deleted from the %s is not stored during an upgrade', async (home) => {
-  const site = await start()
-  const earlier = upgrading(site)
-  await define(site, home, true)
-  await define(site, home, false)
-  const refusal = /name: "lamp" belonged to a deleted user, and node old/
-  await expect(define(site, 'store', true)).rejects.toThrow(refusal)
-  await expect(adminMethods(() => site.node.api).users.add('lamp', { password: 'x' })).rejects.toThrow(refusal)
-  earlier.pop()
-  await define(site, 'store', true)
-  earlier.push('old')
-  await define(site, 'store', true)
-  const replacement = [['lamp', undefined] as const, ['lamp', storedLamp] as const]
-  await expect(site.node.stored.change({ users: replacement })).rejects.toThrow(refusal)
-})
-
 test.each([
   ['store', 'store'],
   ['store', 'file'],
@@ -114,9 +90,11 @@ test.each([
 ] as const)('what an earlier release stores stays if it reuses a name of the %s in the %s', async (first, second) => {
   const site = await start()
   const { accounts, collections } = site.node.broker.parts
-  upgrading(site)
   await define(site, first, true)
   await define(site, first, false)
+  // As 0.3.0 and 0.4.0 have recorded a removal while a node of 0.2.0 was a member.
+  const removals = collections.of<object>('removed-users')
+  if (first === 'file') removals.set('lamp', { ...removals.get('lamp'), duringUpgrade: true })
   expect(accounts.hasEnded('lamp', undefined)).toBe(true)
   if (second === 'file') await define(site, 'file', true)
   else collections.of('stored-users').rows.receive('lamp', `z0000000000000${JSON.stringify(storedLamp)}`)

@@ -1,8 +1,6 @@
 import mqtt from 'mqtt'
 import { expect, test } from 'vitest'
 import { adminMethods } from '../../src/admin/methods.ts'
-import { type FullLetter, resend } from '../../src/api/resend.ts'
-import type { ApiCall } from '../../src/api/index.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
@@ -62,15 +60,4 @@ test('a drain moves the arrival of a letter with it', { tags: ['slow'] }, () => 
   cluster.machine('a').process.enter(() => cluster.node('a').drain(1000, () => {}))
   cluster.until(() => letters('b').length === 1, 60_000)
   expect(letters('b')).toMatchObject([{ arrival, publisher }])
-})
-
-test('a node of an earlier release gets a replay without the field that it does not know', async () => {
-  const added: object[] = []
-  const call = ((_: unknown, input: object) =>
-    'arrival' in input
-      ? Promise.reject(new Error('Unrecognized key: "arrival"'))
-      : Promise.resolve(added.push(input))) as ApiCall
-  const letter = { topic: 'a', arrival: { atMs: 1, offset: 2, retain: false } } as FullLetter
-  await resend(call, letter, { name: '$output/o', isDestination: true })
-  expect(added).toMatchObject([{ name: 'o', topic: 'a' }])
 })

@@ -1,13 +1,13 @@
 import type { Identity } from '../identity.ts'
-import { isOfEarlierRelease } from '../../collections/collection-row.ts'
 import type { Collection, Collections } from '../../collections/collections.ts'
+import { hasEndedWithoutAccount } from '../../older-formats/accounts.ts'
 
 // An account tells a user from an earlier one with the same name. Sessions and stored messages keep that of their log-in.
 //
 //   "s" + incarnation of the stored user
 //   "f" + incarnation of the name's last removal from a file, if there was one
 //   "x"                      a token, certificate or hook has vouched for the name, or nobody: the broker learns of no deletion
-//   undefined                no user name, or an earlier release has stored it
+//   undefined                no user name, or it was stored before format 7
 
 const [stored, inFile, external] = ['s', 'f', 'x']
 
@@ -16,9 +16,7 @@ type RemovalCounts = readonly (readonly [node: string, count: number])[]
 
 interface FileRemoval {
   readonly removed: true
-  /** Nodes of an earlier release were members. They may have given sessions to a later user with the name. */
-  readonly duringUpgrade?: true
-  /** Earlier releases write none. */
+  /** Rows from before format 7 have none. */
   readonly counts?: RemovalCounts
 }
 
@@ -42,11 +40,8 @@ export class Accounts {
   hasUnverifiedNames = false
   readonly #users: Collection<object>
   readonly #removals: Collection<FileRemoval>
-  readonly #collections: Collections
-  #removedHere: (user: string) => void = () => {}
 
   constructor(collections: Collections) {
-    this.#collections = collections
     this.#users = collections.of('stored-users')
     this.#removals = collections.of('removed-users')
   }
@@ -84,7 +79,8 @@ export class Accounts {
     if (user === undefined || account === external) return false
     // It may belong to an external user of that name, so it ends only before a new user would inherit it.
     if (account === undefined && this.hasExternalUsers && claimant === external) return false
-    if (account === undefined) return this.#hasEndedWithoutAccount(user)
+    if (account === undefined)
+      return hasEndedWithoutAccount(user, this.#users, this.#removals.get(user), this.isInFiles(user))
     account = this.#afterMove(user, account)
     // Without files, their users have moved to the store.
     if (account.startsWith(inFile) && this.isInFiles(user) === undefined && this.#users.wasDeleted(user)) return true
@@ -110,7 +106,7 @@ export class Accounts {
     return account === undefined ? !this.hasExternalUsers : this.#afterMove(user, account).startsWith(inFile)
   }
 
-  /** Only a file or the store can have a user, and neither has this one. So an earlier release has not recorded its deletion. */
+  /** Only a file or the store can have a user, and neither has this one. So it was deleted before format 7, which records deletions. */
   isUnknown(user: string): boolean {
     if (this.hasExternalUsers || this.hasUnverifiedNames) return false
     return this.isInFiles(user) === false && !this.#users.has(user) && (this.isFirstStart || this.wasInFiles(user))
@@ -125,9 +121,7 @@ export class Accounts {
     this.#removals.set(user, {
       removed: true,
       counts: [...counts],
-      ...(this.earlierNodes().length > 0 && { duringUpgrade: true }),
     })
-    this.#removedHere(user)
   }
 
   /** Deletes a stored user that a file hides. What it has left belongs to the user of the file. */
@@ -135,28 +129,10 @@ export class Accounts {
     this.#users.retire(user, user, this.ofFile(user))
   }
 
-  /** The members of the cluster that may not tell a new user from a deleted one. */
-  earlierNodes(): readonly string[] {
-    return this.#collections.sync?.earlierNodes() ?? []
-  }
-
   /** Called when an account may have ended. */
   onEnd(listener: () => void): void {
     this.#users.onChange((user) => this.#users.wasDeleted(user) && listener())
     this.#removals.onChange(listener)
-  }
-
-  /** Called when a user is deleted now: a stored one on any node, or one of this node's files. There is one listener. */
-  onDeleted(listener: (user: string) => void): void {
-    this.#removedHere = listener
-    this.#users.onChange((user, _value, before) => {
-      if (before && this.#collections.isCurrent && !this.exists(user) && this.#users.wasDeleted(user)) listener(user)
-    })
-  }
-
-  /** Whether the store or a file of this node has a user with the name. */
-  exists(user: string): boolean {
-    return this.#users.has(user) || this.isInFiles(user) === true
   }
 
   /** Sides of a partition that have removed a name equally often have the same user now, each under its own account. */
@@ -170,13 +146,6 @@ export class Accounts {
 
   #afterMove(user: string, account: string): string {
     return (account.startsWith(stored) ? this.#users.successorOf(user, account.slice(1)) : undefined) ?? account
-  }
-
-  /** An earlier release cannot be kept from reusing a name. What it has stored may then belong to the new user. */
-  #hasEndedWithoutAccount(user: string): boolean {
-    const [removal, isInFiles] = [this.#removals.get(user), this.isInFiles(user)]
-    if (removal && !(removal.duringUpgrade && (isInFiles || this.#users.has(user)))) return true
-    return !isInFiles && this.#users.wasDeleted(user) && !isOfEarlierRelease(this.#users.incarnationOf(user))
   }
 }
 

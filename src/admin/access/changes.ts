@@ -190,8 +190,6 @@ export class AccessAdmin {
       const fault = user && this.#stored.userFault(name, user)
       if (fault !== undefined) throw malformed(`user ${JSON.stringify(name)}: ${fault}`)
     }
-    const reuse = this.#stored.reuseFault(changes.users ?? [])
-    if (reuse !== undefined) throw new AdminProblem(409, 'not-possible', reuse)
   }
 
   #change(changes: AccessChanges): Promise<void> {

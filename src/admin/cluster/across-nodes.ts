@@ -5,6 +5,7 @@ import { parseBody } from '../http/body.ts'
 import { mergePages, parsePage } from '../pages.ts'
 import { AdminProblem, knownProblem } from '../http/problem.ts'
 import type { Route } from '../http/route.ts'
+import { respelledBody, shortPagesField } from '../../previous-release/admin-requests.ts'
 
 /** The other nodes of the cluster. */
 export interface OtherNodes {
@@ -27,7 +28,7 @@ export const noOtherNodes: OtherNodes = {
 /** A request as one node sends it to another. */
 export type ForwardedRequest = Omit<HttpRequest, 'header'>
 
-type PeerRequest = ForwardedRequest & { readonly body: string; readonly takesShortPages?: true }
+type PeerRequest = ForwardedRequest & { readonly body: string }
 
 /** What a node answers to another one: `value`, or a problem. */
 interface PeerAnswer {
@@ -44,8 +45,8 @@ export class AcrossNodes {
   constructor(nodes: OtherNodes, answer: (request: ForwardedRequest, body: Bytes) => Promise<unknown>) {
     this.#nodes = nodes
     nodes.serve((received) => {
-      const { body, takesShortPages, ...request } = received as PeerRequest
-      const run = () => answer(request, Buffer.from(body)).then(takesShortPages ? undefined : refuseShortPage)
+      const { body, ...request } = received as PeerRequest
+      const run = () => answer(request, Buffer.from(body))
       return peerAnswer(run)
     })
   }
@@ -63,13 +64,7 @@ export class AcrossNodes {
     const { nodes = 'this', slow = false } = route
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
-    const ask = (other: string): Promise<unknown> =>
-      this.#ask(other, request, forwarded(route, body), slow).catch((error: unknown) => {
-        // This node has checked the request by the same rules, unless the releases differ.
-        if (route.ofOlderNode === undefined || knownProblem(error)?.status !== 400) throw error
-        const get = (target: string) => this.#ask(other, { ...request, method: 'GET', target }, new Uint8Array(), false)
-        return route.ofOlderNode(input, { name: other, get })
-      })
+    const ask = (other: string): Promise<unknown> => this.#ask(other, request, forwarded(route, body), slow)
     const known = [self, ...this.#nodes.names()]
     const hosts = node === undefined ? route.hosts?.(input) : route.hosts && [node]
     const asked = hosts ?? (node === undefined ? known : [node])
@@ -99,7 +94,7 @@ export class AcrossNodes {
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
-    const sent: PeerRequest = { ...request, body: Buffer.from(body).toString(), takesShortPages: true }
+    const sent: PeerRequest = { ...request, body: Buffer.from(body).toString(), ...shortPagesField }
     const answer = (await this.#nodes.ask(node, sent, slow)) as PeerAnswer | undefined
     if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
     const { problem, value } = answer
@@ -161,13 +156,6 @@ async function resultOf(node: string, answer: Promise<unknown>): Promise<NodeRes
   }
 }
 
-/** An older release would take a page that has ended at its size for the last one. */
-function refuseShortPage(value: unknown): unknown {
-  const page = value as Partial<Page<unknown>> | undefined
-  if (page?.searchedTo === undefined || page.isPartial) return value
-  throw new AdminProblem(413, 'too-large', 'the page is too large: use a smaller limit, or ask an upgraded node')
-}
-
 async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
   try {
     return { value: await answer() }
@@ -178,6 +166,7 @@ async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
   }
 }
 
-function forwarded({ forwardedBody }: Route, body: Bytes): Bytes {
-  return forwardedBody ? Buffer.from(JSON.stringify(forwardedBody(parseBody(body) as never))) : body
+function forwarded(route: Route, body: Bytes): Bytes {
+  const respelled = respelledBody(route, () => parseBody(body))
+  return respelled ? Buffer.from(JSON.stringify(respelled)) : body
 }

@@ -122,18 +122,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   /** The nodes that must get a definition. The old ones come first, so nothing changes while they are down. */
-  nodesToDeclare(name: string, node: string | undefined, partitions?: number): string[] {
-    const nodes = this.#nodesFor(name, node)
-    const older = nodes.find((one) => this.services.destinations.partitions.isEarlierRelease(one))
-    if (partitions === undefined || older === undefined) return nodes
-    throw new AdminProblem(
-      409,
-      'older-node',
-      `node ${older} has an earlier release, without partitions and lists of filters`,
-    )
-  }
-
-  #nodesFor(name: string, named: string | undefined): string[] {
+  nodesToDeclare(name: string, named: string | undefined): string[] {
     const { destinations } = this.services
     this.#refuseConfigured(name)
     if (this.services.cluster.alone) return [this.#node]
@@ -191,8 +180,6 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       stored = { ...stored, keepsKeys: stored.maxAgeSeconds === undefined && stored.maxMessages === before.maxMessages }
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
-    if (wanted > count && destinations.partitions.hasEarlierRelease)
-      throw new AdminProblem(409, 'older-node', 'partitions cannot be added while a node has an earlier release')
     if (this.services.cluster.alone || destinations.hosted.has(address)) destinations.declare(address, stored, 'api')
     else await new Promise<void>((resolve) => destinations.pending.define(address, stored, resolve))
     await this.#effective(destinations.hosted.get(address))

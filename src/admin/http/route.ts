@@ -46,13 +46,6 @@ type NodeAnswer<Spec extends RouteSpec> = Spec extends { nodes: 'pages' }
   ? Page<DeepReadonly<z.input<Spec['answer']>>>
   : DeepReadonly<z.input<Spec['answer']>>
 
-/** A node that has refused a parameter, which its release does not know. */
-export interface OlderNode {
-  readonly name: string
-  /** Its own answer to a GET request. */
-  get(target: string): Promise<unknown>
-}
-
 interface Handling<Request, Answer> {
   /** With `first`, if it is known which nodes have the item: they all get the request, one after the other. */
   readonly hosts?: (request: Request) => readonly string[] | undefined
@@ -66,10 +59,6 @@ interface Handling<Request, Answer> {
   readonly complete?: (answer: never, request: Request) => Promise<Answer>
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
-  /** Rewrites the checked body for other nodes, whose release may know fewer spellings. */
-  readonly forwardedBody?: (sent: never) => object
-  /** Makes the answer of an `OlderNode` from requests that it knows. */
-  readonly ofOlderNode?: (request: Request, node: OlderNode) => Promise<Answer>
   /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
   readonly withoutPayloads?: (answer: never) => object
   /** @throws AdminProblem */

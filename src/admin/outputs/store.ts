@@ -6,7 +6,7 @@ import type { OutputDefinition } from '../../outputs/definition.ts'
 export interface OutputStore {
   readonly connectors: readonly ConnectorSummary[]
   readonly names: readonly string[]
-  /** The other nodes. `hasFeature`: their release has stored outputs. */
+  /** The other nodes. */
   members(): readonly ChannelMember[]
   /** Resolves when they know the subscriptions and buffers of this node, or after some seconds with false. */
   known(): Promise<boolean>

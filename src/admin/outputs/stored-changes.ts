@@ -49,11 +49,15 @@ export class StoredOutputChanges {
 
   /** It is also the node that creates the buffer. */
   deciderOf(name: string): string {
+    return rankedNodes([this.#node, ...this.#otherNodes()], bufferAddress(name))[0]!
+  }
+
+  /** @throws AdminProblem unless all of them are reachable, and their buffers are known here */
+  #otherNodes(): string[] {
     const members = this.#store.members()
-    const absent = members.find(({ isReachable }) => !isReachable)
+    const absent = members.find(({ isReachable, hasFeature }) => !isReachable || !hasFeature)
     if (absent) throw unreachable(absent.node)
-    const others = members.flatMap(({ node, hasFeature }) => (hasFeature ? node : []))
-    return rankedNodes([this.#node, ...others], bufferAddress(name))[0]!
+    return members.map(({ node }) => node)
   }
 
   show(name: string): StoredOutput {
@@ -171,8 +175,6 @@ export class StoredOutputChanges {
     call: ApiCall,
   ): Promise<{ output: OutputDefinition; states: NodeStates }> {
     const { connector } = definition
-    const older = this.#store.members().find(({ hasFeature }) => !hasFeature)
-    if (older) throw notPossible(`node ${older.node} runs a release without stored outputs: upgrade all nodes first`)
     const states = await this.#begin(name, connector, call)
     const inFile = states.find(({ isInFile }) => isInFile)
     if (inFile) throw readOnly(name, inFile.node)
@@ -225,10 +227,8 @@ export class StoredOutputChanges {
     }
     const isAgreed = await this.#until(async () => {
       states = (await call(api.storedOutputs.nodes, { name, connector })).nodes
-      const silent = this.#store
-        .members()
-        .find(({ node, hasFeature }) => hasFeature && !states.some((one) => one.node === node))
-      if (silent) throw unreachable(silent.node)
+      const silent = this.#otherNodes().find((node) => !states.some((one) => one.node === node))
+      if (silent !== undefined) throw unreachable(silent)
       return behind() === undefined
     })
     if (!isAgreed) throw notPossible(`node ${behind()} is still applying a change of the output ${name}`)

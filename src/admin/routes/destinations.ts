@@ -4,7 +4,6 @@ import {
   type SourceDetails,
   workQueueContract,
 } from '../../api/destinations.ts'
-import { plainSettings } from '../../api/destination-settings.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { bind, type Handlers, type Route } from '../http/route.ts'
 import { peek } from '../destinations/peek.ts'
@@ -41,8 +40,7 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
       handle: (request) => admin.show(admin.nameOf(request)),
     },
     set: {
-      hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node, body.partitions),
-      forwardedBody: plainSettings,
+      hosts: ({ path, body }) => admin.nodesToDeclare(path.name, body.node),
       handle: ({ path, body }) => admin.declare(path.name, body),
       async complete(first: SourceDetails, { path, call }) {
         if (first.partitionCount === undefined) return first

@@ -34,14 +34,9 @@ export function messageRoutes(parts: OverviewParts, node: string): readonly Rout
 /** Recent events of all nodes. @param node the name of this one */
 export function eventRoutes(events: EventLog, node: string): readonly Route[] {
   return bind(eventContract, {
-    list: {
-      handle: ({ query: { after, ...query } }) => {
-        const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
-        return { ...page, events: found.map(dated) }
-      },
-      // It has no events of a type that it does not know.
-      ofOlderNode: ({ query }, { name }) =>
-        Promise.resolve({ events: [], next: positionOf(query.after, name) ?? 0, missed: false }),
+    list: ({ query: { after, ...query } }) => {
+      const { events: found, ...page } = events.read({ ...query, after: positionOf(after, node) })
+      return { ...page, events: found.map(dated) }
     },
   })
 }

@@ -35,7 +35,7 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
   })
 }
 
-/** A node of an earlier release sends no summary. */
+/** The full error may quote a payload. */
 function summarized(output: OutputSummary): OutputSummary {
   return { ...output, lastError: output.lastError && (output.lastErrorSummary ?? 'the reason needs the scope operate') }
 }

@@ -11,10 +11,9 @@ import { timeText } from '../../platform/host.ts'
 import { selectPage } from '../pages.ts'
 import { missing } from '../http/problem.ts'
 import type { RetainedAdmin } from '../messages/retained.ts'
-import { bind, type OlderNode, type Route } from '../http/route.ts'
-import { DeadLetterAdmin, type DeadLetterServices, LetterReplay } from '../stored/dead-letter-admin.ts'
+import { bind, type Route } from '../http/route.ts'
+import { DeadLetterAdmin, type DeadLetterServices } from '../stored/dead-letter-admin.ts'
 import { delayedSelector } from '../stored/delayed-selector.ts'
-import { OlderLetters } from '../stored/older-letters.ts'
 import { removeSelected } from '../stored/selection.ts'
 import type { AdminServices } from '../services.ts'
 
@@ -32,11 +31,9 @@ export function retainedRoutes(retained: RetainedAdmin): readonly Route[] {
 /** Deliveries that were lost. An id belongs to one node, so name it with `node`. @param node the name of this one */
 export function deadLetterRoutes(services: DeadLetterServices, node: string): readonly Route[] {
   const letters = new DeadLetterAdmin(services, node)
-  const lettersOf = (older: OlderNode): OlderLetters => new OlderLetters(older, services.clock)
   return bind(deadLetterContract, {
     list: {
       handle: ({ query }) => letters.list(query),
-      ofOlderNode: ({ query }, older) => lettersOf(older).list(query),
       withoutPayloads: (page: ListPage<DeadLetterItem>) => ({
         ...page,
         items: page.items.map(({ detail: _, ...item }) => item),
@@ -49,13 +46,10 @@ export function deadLetterRoutes(services: DeadLetterServices, node: string): re
     },
     replayAll: {
       handle: ({ body, call }) => letters.replayAll(body, body.toClient, call),
-      ofOlderNode: ({ body, call }, older) =>
-        lettersOf(older).remove(body, call, new LetterReplay(call, body.toClient)),
       combine: sumOfReplays,
     },
     deleteAll: {
       handle: ({ body }) => letters.removeAll(body),
-      ofOlderNode: ({ body, call }, older) => lettersOf(older).remove(body, call),
       combine: sumOfAffected,
     },
   })

@@ -1,4 +1,4 @@
-import { storedOutputContract, withEarlierSpellings } from '../../api/stored-outputs.ts'
+import { storedOutputContract } from '../../api/stored-outputs.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { OutputControl } from '../../outputs/control.ts'
 import { OutputDrafts } from '../outputs/drafts.ts'
@@ -25,17 +25,12 @@ export function storedOutputRoutes(
     },
     create: {
       hosts: ({ body }) => hosts({ path: body }),
-      forwardedBody,
       handle: ({ body, call }) => changes.create(body, call),
     },
-    update: { hosts, forwardedBody, handle: ({ path, body, call }) => changes.update({ ...body, ...path }, call) },
+    update: { hosts, handle: ({ path, body, call }) => changes.update({ ...body, ...path }, call) },
     remove: { hosts, handle: ({ path, call }) => changes.remove(path.name, call) },
     preview: ({ body, call }) => drafts.preview(body, call),
     checkTable: ({ body }) => drafts.table({ ...body, creates: false }),
     createTable: ({ body }) => drafts.table({ ...body, creates: true }),
   })
-}
-
-function forwardedBody(sent: { readonly definition: object }): object {
-  return { ...sent, definition: withEarlierSpellings(sent.definition) }
 }

@@ -76,7 +76,6 @@ export class SubscriptionAdmin {
     // Partitions subscribe to private topics. Partition 0 stands for all.
     const routed = [...hosted].flatMap(([address, { state }]) =>
       state.definition.partitions === undefined ||
-      state.takesUnrouted ||
       partitionIndex(address) > 0 ||
       !publicFilters(address, state.definition).some((one) => matches(one, topic))
         ? []

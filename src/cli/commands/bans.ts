@@ -54,7 +54,6 @@ export function bansCommand(io: Io): Command {
               literal: flags.literal,
             })
             note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
-            // An earlier release sends none.
             if (ban.note) note(io, escapeControls(ban.note))
           },
         ),

@@ -98,12 +98,10 @@ export class EarlyMessages {
   tick(): void {
     if (this.#awaited.size === 0) return
     const members = new Map(this.#channel.members().map((member) => [member.node, member]))
-    const knowsAll = this.#channel.knowsAll()
     for (const [address, nodes] of this.#awaited)
       for (const node of nodes) {
         const member = members.get(node)
-        // Earlier releases send kept messages without their serials.
-        if (member === undefined || (!member.hasFeature && knowsAll)) this.#end(address, node)
+        if (member === undefined) this.#end(address, node)
         else if (member.isReachable && !this.#hasBacklog(address)) this.#send(node, Frame.question, address)
       }
   }

@@ -6,7 +6,7 @@ export const voterKey = 'voter'
 
 /**
  * The nodes that count for a majority. A node votes once a majority has admitted it, so nodes that join the smaller side of a
- * partition do not make it a majority. Nodes of earlier releases, and those whose table is not known, always count.
+ * partition do not make it a majority. Nodes whose table is not known always count.
  */
 export class Voters {
   readonly #channel: Channel
@@ -22,7 +22,7 @@ export class Voters {
     return this.#rows.get(voterKey) === 1
   }
 
-  /** Call it before the first link. A store that has other nodes and no row is from an earlier release. */
+  /** Call it before the first link. A store that has other nodes and no row is from before format 7. */
   restore(): void {
     if (!this.#rows.has(voterKey)) this.#rows.set(voterKey, this.#channel.members().length > 0 ? 1 : 0)
     if (this.isAdmitted) this.#channel.announce(voterKey, 1)

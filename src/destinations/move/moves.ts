@@ -6,7 +6,6 @@ import { outputOfAddress } from '../address.ts'
 import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
-import { MessageStream } from '../stream/stream.ts'
 import type { DestinationState, MoveAttempt } from '../tables.ts'
 import { DestinationArrival } from './arrival.ts'
 import { DestinationDeparture } from './departure.ts'
@@ -142,9 +141,7 @@ export class Moves {
   }
 
   #fits({ destination }: HostedDestination, node: string): boolean {
-    const { outputNodes, partitions } = this.#context
-    if (needsThisRelease(destination) && !partitions.candidatesFor(destination.address).includes(node)) return false
-    return outputNodes.fits(destination, node)
+    return this.#context.outputNodes.fits(destination, node)
   }
 
   #describe(): string[] {
@@ -158,10 +155,7 @@ export class Moves {
     const departure = this.#departures.get(hosted.destination.address)
     const failure = this.#failures.get(hosted)
     if (this.#drainTargets.length === 0) return 'no other node can take over'
-    if (this.#fittingTargets(hosted).length === 0)
-      return needsThisRelease(hosted.destination) && this.#context.partitions.hasEarlierRelease
-        ? 'an earlier release cannot keep its partitions or Kafka producers: upgrade another node first'
-        : 'no reachable node has its output in the configuration'
+    if (this.#fittingTargets(hosted).length === 0) return 'no reachable node has its output in the configuration'
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
     if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`
@@ -274,14 +268,6 @@ export class Moves {
   #answer(address: string, attempt: MoveAttempt, step: MoveStep): void {
     sendStep(this.#context.channel, address, attempt, step)
   }
-}
-
-/** An earlier release would forget the sequences of producers, so a repeated batch would be stored twice. It would also deliver copies, and take the offsets after a gap for times. */
-function needsThisRelease(destination: HostedDestination['destination']): boolean {
-  const { definition, producers } = destination
-  if (destination instanceof MessageStream && (destination.copied.messages > 0 || destination.log.gaps.length > 0))
-    return true
-  return definition.partitions !== undefined || (producers?.size ?? 0) > 0
 }
 
 function holdingOf({ destination }: HostedDestination): Holding {

@@ -48,7 +48,7 @@ interface MovedRows {
   readonly offsets: readonly (readonly [string, StoredOffset])[]
   readonly failures: readonly (readonly [string, FailureRow])[]
   readonly outputs: readonly (readonly [string, OutputRow])[]
-  /** Earlier releases do not send them. */
+  /** Undefined: there are none. */
   readonly producers?: readonly (readonly [string, ProducerRow])[]
 }
 

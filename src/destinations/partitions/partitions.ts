@@ -12,6 +12,7 @@ import { DeletedPartitions, type DeletionParts } from './deleted-partitions.ts'
 import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
 import { PartitionRoute } from './routes.ts'
+import { isHeldBack } from '../../older-formats/partitions.ts'
 
 type PartitionParts = DeletionParts & Pick<BrokerServices, 'host' | 'limits' | 'replicatedTables'>
 
@@ -51,16 +52,6 @@ export class Partitions {
     this.returned = new ReturnedParts(parts, destinations, this.#layouts.channel)
   }
 
-  /** Such a node selects no partitions, and its consumers read only partition 0. */
-  get hasEarlierRelease(): boolean {
-    const { channel } = this.#layouts
-    return channel.knowsAll() && channel.members().some(({ hasFeature }) => !hasFeature)
-  }
-
-  isEarlierRelease(node: string): boolean {
-    return this.#layouts.channel.members().some((one) => one.node === node && one.isReachable && !one.hasFeature)
-  }
-
   revisionOf(address: string): number | undefined {
     return this.#layouts.revisionOf(baseAddress(address))
   }
@@ -92,7 +83,7 @@ export class Partitions {
   /** Finds the messages that only the definition in the file takes, while `node` cannot bring that into the layout. */
   missedBy(node: string, base: string, definition: ClientDefinition): ((message: Message) => boolean) | undefined {
     const { cluster, partitionRoutes, topics } = this.#parts
-    const isUnsubscribed = cluster.missedBy(node, publicFilters(base, definition), this.isEarlierRelease(node))
+    const isUnsubscribed = cluster.missedBy(node, publicFilters(base, definition))
     if (isUnsubscribed === undefined && this.#destinations.moves.reaches(node)) return undefined
     const wanted = new PartitionRoute(base, definition, 1, topics)
     const current = this.#layouts.get(base) && partitionRoutes.of(base)
@@ -200,7 +191,7 @@ export class Partitions {
     const before = this.#layouts.get(address)
     if (cause === 'other' && (before !== undefined || this.#layouts.isDeleted(address))) return
     if (before !== undefined && this.#destinations.directory.isOutranked(address, state)) return
-    const count = this.hasEarlierRelease ? (before?.count ?? 1) : Math.max(definition.partitions, before?.count ?? 1)
+    const count = Math.max(definition.partitions, before?.count ?? 1)
     const active = this.#parts.cluster.alone ? count : (before?.active ?? (cause === 'created' ? count : 1))
     this.#set(address, { definition, origin, owner, count, active })
   }
@@ -221,9 +212,7 @@ export class Partitions {
     const { hosted, directory, moves } = this.#destinations
     const first = hosted.get(base)
     if (first === undefined || moves.has(base) || !this.#layouts.channel.knowsAll()) return
-    const { hasEarlierRelease } = this
-    if (hasEarlierRelease !== (first.state.takesUnrouted === true))
-      return first.update({ definition: first.state.definition })
+    if (isHeldBack(layout)) return first.update({ definition: first.state.definition })
     if (layout.active === layout.count || !this.addressesOf(base).every((one) => directory.takesMessages(one))) return
     if (this.#grown.has(layout)) this.#set(base, { ...layout, active: layout.count })
     else this.#grown.add(layout)

@@ -87,9 +87,4 @@ export class PartitionRoutes {
   of(base: string): PartitionRoute | undefined {
     return this.#byTopic.get(topicOfAddress(base))
   }
-
-  failsConditions(address: string, message: Message): boolean {
-    const direct = topicOfAddress(address)
-    return message.topic.name !== direct && this.#byTopic.get(direct)?.takes(message) === false
-  }
 }

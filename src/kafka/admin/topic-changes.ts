@@ -111,8 +111,6 @@ export class TopicChanges {
         ErrorCode.invalidPartitions,
         `the number of partitions must be above ${before}, and at most ${maxPartitions}`,
       )
-    if (broker.destinations.partitions.hasEarlierRelease)
-      return refused(ErrorCode.policyViolation, 'a node runs a release without partitions')
     const why = store.full ? whyFull(store) : partitionsRefusal(broker, base, owner, before, count)
     return why === undefined ? undefined : refused(ErrorCode.policyViolation, why)
   }

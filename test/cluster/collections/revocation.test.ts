@@ -116,21 +116,3 @@ test.each([
   cluster.run(2000)
   expect(watcher.texts.toSorted()).toEqual(texts)
 })
-
-test('a node knows the members that keep no accounts, also while they are down and after its own start', () => {
-  const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) => {
-    const open: typeof cluster.channel = (kind, listener) => {
-      const channel = cluster.channel(kind, listener)
-      return channel.self === 'old' ? { ...channel, announce() {} } : channel
-    }
-    parts.collections.share({ channel: open, onDrain() {} }, process)
-  }
-  const cluster = new TestCluster(['a', 'b', 'old'], { joinsAll: true, withBroker })
-  const earlier = () => cluster.machine('a').broker.parts.accounts.earlierNodes()
-  cluster.run(5000)
-  expect(earlier()).toEqual(['old'])
-  for (const node of ['old', 'b', 'a']) cluster.crash(node)
-  cluster.restart('a')
-  cluster.run(30_000)
-  expect(earlier()).toEqual(['old'])
-})

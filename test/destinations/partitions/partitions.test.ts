@@ -1,7 +1,5 @@
 // @run slow
 import { expect, test } from 'vitest'
-import { DestinationAdmin } from '../../../src/admin/destinations/destination-admin.ts'
-import { adminServices } from '../../../src/admin/services.ts'
 import { definitionSchemas, settingsOf } from '../../../src/api/destination-settings.ts'
 import { partitionIndex, partitionTopic } from '../../../src/destinations/address.ts'
 import { queueDefaults, streamDefaults, type StreamDefinition } from '../../../src/destinations/definition.ts'
@@ -318,36 +316,4 @@ test('the bytes of a binary record key select the partition', () => {
   for (const [at, bytes] of keys.entries())
     cluster.send('a', [String(at)], { 'kafka-ts': '1', 'kafka-key-base64': bytes.toString('base64') }, stream)
   expect(stored(cluster).map(({ index }) => index)).toEqual(keys.map((bytes) => partitionOfKey(bytes, 7)))
-})
-
-/** Node a takes b for an earlier release. */
-function mixedCluster() {
-  const cluster = new DestinationCluster('ab')
-  cluster.run(3000)
-  const { broker, process } = cluster.machine('a')
-  Object.defineProperties(broker.destinations.partitions, {
-    hasEarlierRelease: { value: true },
-    isEarlierRelease: { value: (node: string) => node === 'b' },
-    candidatesFor: { value: () => ['a'] },
-  })
-  return { cluster, broker, process }
-}
-
-test.for([true, false])('a stream moves to an earlier release only without producers: has one %s', (hasProducer) => {
-  const { cluster, process } = mixedCluster()
-  const { producers } = cluster.configure(stream, { node: 'a' }).destination(stream)
-  if (hasProducer) process.enter(() => producers!.add('', { producer: '7', epoch: 0, first: 0 }, 1, 0))
-  cluster.configure(stream, { node: 'b' })
-  expect(cluster.hostsOf(stream)).toEqual([hasProducer ? 'a' : 'b'])
-})
-
-test('an earlier release gets no settings that it cannot read, and filters that it lacks are refused', () => {
-  const { cluster, broker, process } = mixedCluster()
-  const admin = new DestinationAdmin('stream', adminServices(broker), 'a')
-  const definition = definitionSchemas.stream.parse({ filter: ['t/#', 'u/#'], node: 'b' })
-  expect(() => admin.nodesToDeclare('s', 'b', definition.partitions)).toThrow('node b has an earlier release')
-  expect(admin.nodesToDeclare('s', 'b')).toEqual(['b'])
-  cluster.configure(stream, { node: 'b' })
-  process.enter(() => broker.destinations.configure(new Map([[stream, definition]])))
-  expect(['t/1', 'u/1'].flatMap((topic) => cluster.send('a', ['1'], undefined, topic))).toEqual([0, 0x97])
 })

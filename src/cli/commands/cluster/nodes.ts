@@ -204,11 +204,7 @@ export function evictCommand(io: Io): Command {
       const { queueMessages, queueBytes, state } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
       const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
-      // Nodes of earlier releases have no inventory.
-      const { items } = await client.call(api.cluster.inventory, { of: node }).catch((error: unknown) => {
-        if (error instanceof AdminRefusal && error.error === 'not-found') return { items: [] }
-        throw error
-      })
+      const { items } = await client.call(api.cluster.inventory, { of: node })
       if (!(flags.json && flags.yes)) noteGivenUp(io, `an eviction of ${name} gives up:`, items)
       await confirm(io, question, flags.yes)
       const answer = await client.call(api.cluster.evict, { node })
