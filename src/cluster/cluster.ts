@@ -26,7 +26,6 @@ import { Leases } from './failover/leases.ts'
 import { convertClusterState } from './format-4.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
-import type { NodeQueue } from './forwarding/node-queue.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
 import { isOfNode, LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
@@ -103,7 +102,6 @@ export class ClusterNode implements Cluster {
   readonly #modules: ClusterModule[] = []
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
-  #remoteSubscriptions!: RemoteSubscriptions<NodeQueue>
   readonly #corrections: RetainedCorrections
   readonly #tableChanges: TableChanges
   readonly #removals: NodeRemovals
@@ -349,7 +347,7 @@ export class ClusterNode implements Cluster {
     if (queue === undefined || (queue.linked && queue.reachable && !queue.isPaused)) return undefined
     if (filters.every((filter) => this.persistedTables.get(node, filterKey(filter)) !== 0)) return undefined
     return (topic) => {
-      const { deliveries } = this.#remoteSubscriptions.match(topic)
+      const { deliveries } = this.forwarding.subscriptions.match(topic)
       return !isOfNode(topic.name) && !deliveries.some((one) => one.subscriber === queue && one.isPersistent)
     }
   }
@@ -370,7 +368,6 @@ export class ClusterNode implements Cluster {
   #createForwarding(): Forwarding {
     const { random } = this.#shared
     const { node, links, membership } = this
-    this.#remoteSubscriptions = new RemoteSubscriptions([random.below(0x1_0000_0000), random.below(0x1_0000_0000)])
     return new Forwarding({
       ...this.#shared,
       storedTables: this.#storedTables,
@@ -380,7 +377,7 @@ export class ClusterNode implements Cluster {
       deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
       barrierLsn: () => Math.max(this.persistedTables.barrierLsn, this.handover.exportedAt),
       exportedAt: () => this.handover.exportedAt,
-      subscriptions: this.#remoteSubscriptions,
+      subscriptions: new RemoteSubscriptions([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),
     })
   }
 

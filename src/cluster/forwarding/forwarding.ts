@@ -13,7 +13,7 @@ import { type Durability, type Lsn, type RecoveredSession, type Store } from '..
 import type { ReservedAhead } from '../../store/reservations.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, parseRowKey } from '../tables.ts'
-import type { BarrierExtent, BarrierListener, LastReceived } from '../handover/snapshot-frame.ts'
+import type { LastReceived } from '../handover/snapshot-frame.ts'
 import { decodeDurability, DurabilityCode, encodeDurability, movedSessions } from './publish-frame.ts'
 import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type NodeDelivery, type RemoteSubscriptions } from './subscriptions.ts'
@@ -24,7 +24,8 @@ import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { UnservedMessages } from './unserved.ts'
-import { FrameType, WireError } from '../transport/wire.ts'
+import { FrameType } from '../transport/wire.ts'
+import { type BarrierExtent, type BarrierListener, OpenBarriers } from './barriers.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
 export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | 'exportedAt'> {
@@ -61,8 +62,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
-  readonly exportedAt: NodeQueueContext['exportedAt']
-  readonly barrierLsn: () => Lsn
+  readonly subscriptions: RemoteSubscriptions<NodeQueue>
   readonly ledger = new Ledger()
   readonly slab = new Slab()
   readonly entryPages = new QueueEntryPages()
@@ -76,8 +76,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   evicted = 0
   #broker!: BrokerSide
   #ownFull!: LocalFullSubscriptions
-  readonly #clock: Clock
-  readonly #subscriptions: RemoteSubscriptions<NodeQueue>
+  readonly #parts: ForwardingParts
   readonly #delayedUnsubscribes: DelayedUnsubscribes
   readonly #unserved: UnservedMessages
   readonly #queues = new Map<NodeId, NodeQueue>()
@@ -90,8 +89,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
   /** The shared subscriptions of the current message, by the node that was selected for them. */
   readonly #groupsByNode = new Map<NodeQueue, SelectedGroups>()
-  readonly #barriers = new Map<number, { readonly node: NodeId; readonly then: BarrierListener }>()
-  #nextBarrier = 1
+  readonly #barriers: OpenBarriers
   #serial: number
   #expireAtMs = 0
   readonly #stopTicking: () => void
@@ -105,12 +103,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.incarnation = incarnation
     this.deliverToMoved = parts.deliverToMoved
     this.settings = parts.settings
-    this.#subscriptions = parts.subscriptions
+    this.subscriptions = parts.subscriptions
     this.#delayedUnsubscribes = new DelayedUnsubscribes({
       now: () => this.now(),
       isLinkedToAll: parts.isLinkedToAll,
       keepsRemoved: parts.keepsRemoved,
-      change: (node, key, value) => this.#subscriptions.changed(this.queueTo(node), key, value),
+      change: (node, key, value) => this.subscriptions.changed(this.queueTo(node), key, value),
       barrier: (node, id) => this.queueTo(node).barrier(id),
     })
     this.#unserved = new UnservedMessages(this, {
@@ -118,9 +116,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       keepsRemoved: parts.keepsRemoved,
       lost: () => void this.unserved++,
     })
-    this.#clock = clock
-    this.barrierLsn = parts.barrierLsn
-    this.exportedAt = parts.exportedAt
+    this.#parts = parts
+    this.#barriers = new OpenBarriers(parts.peers)
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
@@ -143,11 +140,19 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   now(): number {
-    return this.#clock.now()
+    return this.#parts.clock.now()
+  }
+
+  barrierLsn(): Lsn {
+    return this.#parts.barrierLsn()
+  }
+
+  exportedAt(): Lsn {
+    return this.#parts.exportedAt()
   }
 
   soon(run: () => void): void {
-    this.#clock.endOfTurn(run)
+    this.#parts.clock.endOfTurn(run)
   }
 
   stop(): void {
@@ -208,7 +213,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       this.#reroute(message, code, group, [node], undefined, fallback)
     const dropped = keepForOthers(queue, this.broker.backlog, this.store, reroute)
     queue.evict()
-    this.#subscriptions.full.forget(queue)
+    this.subscriptions.full.forget(queue)
     this.evicted += dropped.messages
     return dropped
   }
@@ -227,7 +232,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   changeSubscriptions(node: NodeId, key: string, value: number, before: number): void {
     if (value > before) this.#unserved.keyRaised(key)
     if (!this.#delayedUnsubscribes.delay(node, key, value, before))
-      this.#subscriptions.changed(this.queueTo(node), key, value)
+      this.subscriptions.changed(this.queueTo(node), key, value)
   }
 
   /** Was the message, which is the last one forwarded, sent to this node? */
@@ -237,14 +242,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Calls `then` when everything that `node` has sent to this node is durable here. */
   barrier(node: NodeId, extent: BarrierExtent, then: BarrierListener): void {
-    const writer = this.peers.begin(node, FrameType.barrier)
-    if (writer === undefined) return then(false, 0)
-    const id = this.#nextBarrier++
-    this.#barriers.set(id, { node, then })
-    writer.varint(id)
-    writer.u8(extent === 'withdrawn' ? 0 : 1)
-    if (extent === 'move') writer.u8(1)
-    this.peers.end()
+    this.#barriers.start(node, extent, then)
   }
 
   // ── messages published here ────────────────────────────────────────────────────────────────────────────────────
@@ -267,14 +265,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     ahead?: ReservedAhead,
   ): string | undefined {
     if (message.qos === 0 || isLocal(message.topic)) return undefined
-    const { deliveries, groups } = this.#subscriptions.match(message.topic)
+    const { deliveries, groups } = this.subscriptions.match(message.topic)
     if (deliveries.length === 0 && groups.length === 0) return undefined
     const isStored = durability !== 'memory' && this.store.hasDisk
     for (const { subscriber, isPersistent } of deliveries) {
       const reason = subscriber.refusal(message, isPersistent, isStored, ahead)
       if (reason !== undefined) return reason
     }
-    const { full } = this.#subscriptions
+    const { full } = this.subscriptions
     const code = encodeDurability(durability, this.store)
     const rejecting = full.any ? full.rejecting(message.topic, kindOf(code)) : undefined
     if (rejecting !== undefined) return subscriberIsFull(rejecting)
@@ -282,7 +280,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       const queue = isAmong(local.groups, name) ? undefined : this.#pickMember(name, code, noNodes, true)
       if (queue === undefined) continue
       if (full.rejectsFor(queue, name, kindOf(code))) return subscriberIsFull(queue)
-      const reason = queue.refusal(message, this.#subscriptions.group(name)!.persists(queue), isStored, ahead)
+      const reason = queue.refusal(message, this.subscriptions.group(name)!.persists(queue), isStored, ahead)
       if (reason !== undefined) return reason
     }
     return undefined
@@ -295,7 +293,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     forwarded.recorded = false
     forwarded.wait = undefined
     if (isLocal(message.topic)) return forwarded
-    const { deliveries, groups } = this.#subscriptions.match(message.topic)
+    const { deliveries, groups } = this.subscriptions.match(message.topic)
     const selected = this.#groupsByNode
     const code = encodeDurability(durability, this.store)
     if (groups.length > 0) this.#selectNodes(groups, local.groups, code)
@@ -336,14 +334,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Whether another node has members of this shared subscription. */
   sharesWith(group: string): boolean {
-    return this.#subscriptions.group(group) !== undefined
+    return this.subscriptions.group(group) !== undefined
   }
 
   /** See `Cluster.forwarding.hasRoomIn`. */
   hasRoomIn(group: string, durability: Durability): boolean {
     const code = encodeDurability(durability, this.store)
     const queue = this.#pickMember(group, code, noNodes, true)
-    return queue?.reachable === true && !queue.full && !this.#subscriptions.full.isFull(queue, group, kindOf(code))
+    return queue?.reachable === true && !queue.full && !this.subscriptions.full.isFull(queue, group, kindOf(code))
   }
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
@@ -395,7 +393,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       const queue = this.#pickMember(name, durabilityCode, noNodes, false)
       if (queue === undefined) continue
       const selected = this.#groupsByNode.get(queue)
-      const persistent = this.#subscriptions.group(name)!.persists(queue)
+      const persistent = this.subscriptions.group(name)!.persists(queue)
       if (selected === undefined) this.#groupsByNode.set(queue, { groups: [name], persistent })
       else {
         selected.groups.push(name)
@@ -406,8 +404,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** See `pickMember`. @param name of the shared subscription */
   #pickMember(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
-    const group = this.#subscriptions.group(name)
-    const { full } = this.#subscriptions
+    const group = this.subscriptions.group(name)
+    const { full } = this.subscriptions
     const isFull = full.any ? (queue: NodeQueue) => full.isFull(queue, name, kindOf(durabilityCode)) : undefined
     return group && pickMember(group, tried, peek, isFull)
   }
@@ -432,7 +430,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const queue = this.#pickMember(name, durabilityCode, tried, false) ?? fallback
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
-    const persists = queue === fallback || this.#subscriptions.group(name)!.persists(queue)
+    const persists = queue === fallback || this.subscriptions.group(name)!.persists(queue)
     const options = new StreamDeliveryOptions(durabilityCode, false, [name], persists, tried)
     if (message.qos === 0) queue.sendQos0(message, options)
     else if (queue.push(message, options, pendingWait, pendingWait ? 'publisher' : 'record')) {
@@ -447,7 +445,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // The node may have delivered it, so no other member may get it [MQTT-4.3.3].
     if (wasSent && message.qos === 2) return true
     if (options.groups.some(isDestinationKey) || options.groups.includes(movedSessions)) return true
-    const groups = options.groups.filter((name) => this.#subscriptions.group(name)?.persists(queue) !== true)
+    const groups = options.groups.filter((name) => this.subscriptions.group(name)?.persists(queue) !== true)
     for (const name of groups)
       if (!this.#reroute(message, options.durabilityCode, name, [...options.tried, queue.node], undefined))
         this.unserved++
@@ -460,7 +458,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const receiver = this.#receiverOf(node)
     this.#delayedUnsubscribes.linked(node)
     receiver.linkUp()
-    this.#subscriptions.full.forget(this.queueTo(node))
+    this.subscriptions.full.forget(this.queueTo(node))
     this.queueTo(node).linkUp()
     this.#ownFull.linked(node)
     // The answer contains the serial up to which everything was received.
@@ -470,11 +468,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   unlinked(node: NodeId): void {
     this.#delayedUnsubscribes.unlinked(node)
     this.#queues.get(node)?.linkDown()
-    for (const [id, barrier] of this.#barriers) {
-      if (barrier.node !== node) continue
-      this.#barriers.delete(id)
-      barrier.then(false, 0)
-    }
+    this.#barriers.unlinked(node)
   }
 
   uncongested(node: NodeId): void {
@@ -497,7 +491,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       case FrameType.unserved:
         return this.#onUnserved(from, reader.varint(), reader.varint(), reader.text())
       case FrameType.fullSubscriptions:
-        return this.#subscriptions.full.read(this.queueTo(from), reader)
+        return this.subscriptions.full.read(this.queueTo(from), reader)
       case FrameType.stalled:
         return this.queueTo(from).setStalled(reader.u8() === 1)
       case FrameType.barrier: {
@@ -511,11 +505,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   #onBarrierPassed(from: NodeId, id: number, serial: number): void {
-    const barrier = this.#barriers.get(id)
-    if (barrier?.node !== from) throw new WireError('an answer to an unknown barrier')
-    this.#barriers.delete(id)
+    const then = this.#barriers.take(from, id)
     this.#receiverOf(from).receivedUpTo(serial)
-    barrier.then(true, serial)
+    then(true, serial)
   }
 
   #receiverOf(node: NodeId): ForwardReceiver {

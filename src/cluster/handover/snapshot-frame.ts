@@ -29,19 +29,6 @@ export interface ReceivedSummary {
   readonly recordsDirect?: boolean
 }
 
-/**
- * @param hasPassed false: the link broke before
- * @param serial the last message that was published on the node when it was asked; 0 if the barrier has not passed
- */
-export type BarrierListener = (hasPassed: boolean, serial: number) => void
-
-/**
- * Which messages a barrier waits for: `sent`, all that the node had sent when it was asked; `withdrawn`, also those that it goes on
- * sending for a while because it applies a removed subscription late (`DelayedUnsubscribes`). `move` is like `sent`, but a node with a
- * stalled store answers without having stored the subscriptions, so the old owner of the session must relay its messages.
- */
-export type BarrierExtent = 'sent' | 'withdrawn' | 'move'
-
 /** A session without its queue, as the exporting node sends it first. */
 export interface SessionSnapshot
   extends ReceivedSummary, Pick<SessionHead, 'epoch' | 'expirySeconds' | 'username' | 'authName' | 'account' | 'will'> {
