@@ -2,8 +2,6 @@ import type { ByteStream, StreamEvents } from '../host.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { BridgeRule, BridgeTopics } from '../outputs/bridge-topics.ts'
 
-export type { BridgeRule }
-
 export interface BridgeSettings extends BridgeTopics {
   readonly name: string
   readonly roundRobin: boolean

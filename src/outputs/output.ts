@@ -34,10 +34,6 @@ export class LocalOutput implements HostedOutput {
     this.#scheduler = scheduler
   }
 
-  get buffer(): StoredSource {
-    return this.source
-  }
-
   get isRunning(): boolean {
     return this.#running !== undefined
   }

@@ -59,7 +59,7 @@ export interface FoundPosition {
   /** The position that the target has stored with the last batch. */
   readonly position?: Position | undefined
   /** The positions of the previous sources of the output. */
-  readonly formerPositions?: readonly Position[] | undefined
+  readonly previousPositions?: readonly Position[] | undefined
   /** This is the `unsettledPlace`, not the configured one. The connection is only for `fence`. */
   readonly isUnsettled?: boolean | undefined
 }
@@ -68,7 +68,7 @@ export interface FoundPosition {
 export interface PositionQuery {
   /** The `place` that may have a batch which it has not confirmed. */
   readonly unsettledPlace?: string | undefined
-  readonly formerStreams?: readonly string[] | undefined
+  readonly previousStreams?: readonly string[] | undefined
 }
 
 export type OpenResult = ({ readonly type: 'open' } & FoundPosition) | Retry | Blocked

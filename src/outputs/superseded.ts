@@ -61,8 +61,8 @@ export class RetainedOrigins {
     const topic = message.topic.name
     this.#lacksDeletions ??= state.get(hasDeletedKey) === true
     if (origin.isReplay && !this.#isLatest(topic, origin, retained)) return false
-    const hasRoom = this.#latest.size < maxTopics && topic.length <= maxTopicLength
-    if (hasRoom || this.#latest.has(topic)) this.#latest.set(ownText(topic), origin)
+    const fits = this.#latest.size < maxTopics && topic.length <= maxTopicLength
+    if (fits || this.#latest.has(topic)) this.#latest.set(ownText(topic), origin)
     if (message.payloadLength > 0) return true
     this.#lacksDeletions ||= !this.#latest.has(topic)
     if (state.get(hasDeletedKey) !== true) state.set(hasDeletedKey, true)

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { proofs, Suspect } from '../../src/outputs/bad-message.ts'
 import type { SendResult } from '../../src/outputs/sink.ts'
 import { searchSeeds } from '../support/search.ts'
 import { type Content, World } from './reader-kit.ts'
@@ -28,6 +29,31 @@ function expectDone(world: World): void {
   expect(source.progress).toMatchObject({ offset: source.end, rejected: [] })
   expect(reader.attempts.failure).toBeUndefined()
 }
+
+// `x`: the message fails. `o`: the target accepts another one. `.`: a second passes.
+test.each([
+  ['refusal', 'xxxx', 'tryOther'],
+  ['refusal', 'ox', 'tryOther'],
+  ['refusal', 'xox', 'bad'],
+  ['disconnect', 'xox', 'repeat'],
+  ['disconnect', 'xxox', 'tryOther'],
+  ['disconnect', 'xxxox', 'bad'],
+  ['failedRequest', 'xoxoxx.x', 'repeat'],
+  ['failedRequest', 'xox..ox', 'repeat'],
+  ['failedRequest', 'xox..oxx', 'bad'],
+  ['failedRequest', 'xoxx.........x', 'repeat'],
+  ['failedRequest', 'xoxx..........x', 'tryOther'],
+] as const)('with the proof for a %s, the verdict after %s is %s', (kind, events, expected) => {
+  const suspect = new Suspect()
+  let nowMs = 0
+  let verdict
+  for (const event of events) {
+    if (event === 'x') verdict = suspect.failed(proofs[kind], nowMs)
+    else if (event === 'o') suspect.otherAccepted()
+    else nowMs += 1000
+  }
+  expect(verdict).toBe(expected)
+})
 
 describe.each(['webhook', 'batches', 'database'] as const)('%s', (kind) => {
   test.each([1, 2, 30])('%d bad messages in a row become dead letters, with one good message after them', (count) => {

@@ -91,7 +91,7 @@ class Story {
       this.#step(...(step.split(':') as [string, string?]))
       if (/^(flow|only|boot):/.test(step)) continue
       this.cluster.run(this.cluster.machines.size > 1 && step.includes(':') ? 3000 : 250)
-      this.#onOutput((output) => output.buffer.isPaused || output.resume())
+      this.#onOutput((output) => output.source.isPaused || output.resume())
       this.cluster.run(100)
     }
     this.cluster.run(500)
@@ -268,13 +268,13 @@ class Story {
     return {
       window: 1,
       ...(name !== 'W' && { fence }),
-      open: (done, lost, stream, { unsettledPlace = to, formerStreams = [] } = {}) => {
+      open: (done, lost, stream, { unsettledPlace = to, previousStreams = [] } = {}) => {
         this.#connections.add((onLost = (why) => process.enter(() => lost(why))))
         const isUnsettled = [unsettledPlace, to].sort().join() === 'A,S'
         const place = isUnsettled ? unsettledPlace : to
         seen = { place, position: at(place, stream) }
-        const formerPositions = formerStreams.flatMap((one) => at(place, one) ?? [])
-        const stored = name === 'W' ? {} : { ...seen, isUnsettled, formerPositions }
+        const previousPositions = previousStreams.flatMap((one) => at(place, one) ?? [])
+        const stored = name === 'W' ? {} : { ...seen, isUnsettled, previousPositions }
         answer(isDown() ? down : ({ type: 'open', ...stored } as const), done)
       },
       close: () => void this.#connections.delete(onLost),

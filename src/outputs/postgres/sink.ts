@@ -65,8 +65,8 @@ interface SinkSession {
   table: TargetTable | undefined
   position: Position | undefined
   /** A dump from before a change of the source differs only in these, until the new source has sent a batch. */
-  readonly formerStreams: readonly string[]
-  formerPositions: readonly Position[]
+  readonly previousStreams: readonly string[]
+  previousPositions: readonly Position[]
   /** Settles when all batches are answered. */
   answered: Promise<void>
   unanswered: number
@@ -123,7 +123,7 @@ export class PostgresSink implements Sink {
     stream: string,
     query: PositionQuery = {},
   ): void {
-    const { unsettledPlace, formerStreams = [] } = query
+    const { unsettledPlace, previousStreams = [] } = query
     let connection: PooledConnection
     try {
       connection = this.#pool.acquire(() => {
@@ -143,8 +143,8 @@ export class PostgresSink implements Sink {
       answered: Promise.resolve(),
       unanswered: 0,
       failures: 0,
-      formerStreams,
-      formerPositions: [],
+      previousStreams,
+      previousPositions: [],
       stopChecks: this.#clock.every(checkMs, () => this.#check(session, lost)),
     }
     this.#session = session
@@ -233,8 +233,8 @@ export class PostgresSink implements Sink {
     if (table === undefined || session.unanswered > 0) return
     const isUnchanged = async (client: pg.Client): Promise<boolean> => {
       if (this.#keyWarning !== undefined) await this.#checkKey(client, table)
-      const { position, formerPositions } = await this.#positions(client, table, session)
-      const isSamePrevious = JSON.stringify(formerPositions) === JSON.stringify(session.formerPositions)
+      const { position, previousPositions } = await this.#positions(client, table, session)
+      const isSamePrevious = JSON.stringify(previousPositions) === JSON.stringify(session.previousPositions)
       return isSamePrevious && isSamePosition(position, session.position)
     }
     void connection
@@ -362,12 +362,12 @@ export class PostgresSink implements Sink {
   async #positions(
     client: pg.Client,
     { positions }: TargetTable,
-    { stream, formerStreams }: SinkSession,
-  ): Promise<Pick<SinkSession, 'position' | 'formerPositions'>> {
-    const all = await readPositions(client, positions, this.#settings.name, [stream, ...formerStreams])
+    { stream, previousStreams }: SinkSession,
+  ): Promise<Pick<SinkSession, 'position' | 'previousPositions'>> {
+    const all = await readPositions(client, positions, this.#settings.name, [stream, ...previousStreams])
     return {
       position: all.find((one) => one.stream === stream),
-      formerPositions: all.filter((one) => one.stream !== stream),
+      previousPositions: all.filter((one) => one.stream !== stream),
     }
   }
 }

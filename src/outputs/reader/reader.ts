@@ -177,7 +177,7 @@ export class OutputReader {
     this.#connection = connection
     connection.open(
       progress.stream,
-      { unsettledPlace: this.#unconfirmed.place, formerStreams: losses?.formerStreams },
+      { unsettledPlace: this.#unconfirmed.place, previousStreams: losses?.previousStreams },
       (result) => this.#opened(connection, result),
       (why) => this.#lost(why),
     )

@@ -23,15 +23,16 @@ export class LetterOffsets {
 
   /**
    * @param first the oldest offset that is still stored
-   * @param formerStreams their letters stay, for a refill from them
+   * @param previousStreams their letters stay, for a refill from them
    */
-  add(offsets: readonly number[], first: number, formerStreams: readonly string[]): void {
+  add(offsets: readonly number[], first: number, previousStreams: readonly string[]): void {
     const blocks = new Map<number, bigint>()
     for (const offset of offsets) {
       const block = blockOf(offset)
       blocks.set(block, (blocks.get(block) ?? this.#bits(block)) | bitOf(offset))
     }
-    if ([...blocks.keys()].some((block) => this.#bits(block) === 0n)) this.#removeBefore(blockOf(first), formerStreams)
+    if ([...blocks.keys()].some((block) => this.#bits(block) === 0n))
+      this.#removeBefore(blockOf(first), previousStreams)
     for (const [block, bits] of blocks) this.#state.set(lettersKey + this.#prefix + block, bits.toString(16))
   }
 
@@ -39,11 +40,11 @@ export class LetterOffsets {
     return BigInt(`0x${this.#state.get<string>(lettersKey + this.#prefix + block) ?? 0}`)
   }
 
-  #removeBefore(block: number, formerStreams: readonly string[]): void {
+  #removeBefore(block: number, previousStreams: readonly string[]): void {
     for (const [key] of this.#state.under(lettersKey)) {
       const isNeeded = key.startsWith(this.#prefix)
         ? Number(key.slice(this.#prefix.length)) >= block
-        : formerStreams.some((stream) => key.startsWith(`${stream}/`))
+        : previousStreams.some((stream) => key.startsWith(`${stream}/`))
       if (!isNeeded) this.#state.set(lettersKey + key, undefined)
     }
   }

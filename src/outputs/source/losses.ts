@@ -28,7 +28,7 @@ export class SourceLosses implements OutputLosses {
     this.#context = context
   }
 
-  get formerStreams(): string[] {
+  get previousStreams(): string[] {
     return this.#intervals.flatMap(({ stream, sent }) => (sent && stream !== this.#context.stream ? [stream] : []))
   }
 
@@ -55,9 +55,9 @@ export class SourceLosses implements OutputLosses {
     const context = this.#context
     // Its own reader has just compared the position.
     if (stream === context.stream) return sent.isDue === true ? { ...sent, isDue: false } : sent
-    const { place, formerPositions } = found
-    const position = formerPositions?.find((one) => one.stream === stream)
-    const resumed = formerPositions && resumedWithout(sent.progress, { place, position })
+    const { place, previousPositions } = found
+    const position = previousPositions?.find((one) => one.stream === stream)
+    const resumed = previousPositions && resumedWithout(sent.progress, { place, position })
     if (resumed === undefined) return sent
     if (sent.isGone !== true && context.exists(address)) {
       const dueFor = JSON.stringify([place, position])

@@ -16,7 +16,7 @@ export type { Rejection }
 /** What a target has lost of the messages of an output. */
 export interface OutputLosses {
   /** The identities of the sources from which the output has read before. */
-  readonly formerStreams: readonly string[]
+  readonly previousStreams: readonly string[]
   /** Compares the positions of those sources. True: one of them continues first, with what the target has lost. */
   checkPrevious(found: FoundPosition): boolean
   /** So many of the lost messages are no longer stored. */

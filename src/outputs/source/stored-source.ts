@@ -159,7 +159,7 @@ export class StoredSource implements OutputSource, PositionHolder {
       }
       const offsets = rejections.map(({ offset }) => offset)
       if (periodStart(progress) !== undefined)
-        this.#letters?.add(offsets, this.#log.seek(0), this.losses?.formerStreams ?? [])
+        this.#letters?.add(offsets, this.#log.seek(0), this.losses?.previousStreams ?? [])
       this.save(progress)
     })
   }
