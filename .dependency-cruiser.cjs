@@ -1,5 +1,5 @@
 // A folder of src may import only from lower layers, and from itself.
-// Only src/platform, src/cli and src/main.ts may touch Node's I/O, clock or randomness.
+// Only src/platform, src/cli, src/main.ts and the reader of LMDB may touch Node's I/O, clock or randomness.
 
 // These folders are divided by subject, and may import from each other: a rate can cause a ban, which is an event.
 const services = [
@@ -100,7 +100,7 @@ module.exports = {
     {
       name: 'only-the-platform-touches-node',
       severity: 'error',
-      from: { path: '^src/', pathNot: ['^src/platform/', '^src/cli/', '^src/main\\.ts$'] },
+      from: { path: '^src/', pathNot: ['^src/platform/', '^src/older-formats/lmdb/', '^src/cli/', '^src/main\\.ts$'] },
       to: { dependencyTypes: ['core'], pathNot: ['^(node:)?(buffer|url)$'] },
     },
   ],

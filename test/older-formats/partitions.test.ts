@@ -5,7 +5,7 @@ import { convertUnroutedFilters } from '../../src/older-formats/partitions.ts'
 
 test('the public filters that partition 0 has subscribed to keep applying to waiting messages', () => {
   const state = { definition: { ...streamDefaults, filter: 't/#', partitions: 2 } } as DestinationState
-  const states = new Map([
+  const states = new Map<string, object>([
     ['$stream/old', { ...state, takesUnrouted: true }],
     ['$stream/new', state],
   ])

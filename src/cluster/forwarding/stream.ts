@@ -15,12 +15,8 @@ import {
 } from './publish-frame.ts'
 import { packetIdCount, seqOfPacketId } from '../../sessions/ring.ts'
 
-/**
- * Messages that may be sent after `resendFrom`. Plus `epochMessages` this is less than there are packet ids, which receivers with
- * store format 4 rely on: they store the packet ids of the messages that they have received.
- */
+/** Messages that may be sent after `resendFrom`. They are fewer than the packet ids, so each of them has its own. */
 const maxAhead = 32_768
-export const epochMessages = 16_384
 
 const plainBit = 4
 const splitBit = 8

@@ -1,19 +1,18 @@
 import { parseJson } from '../../util/attempt.ts'
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { DamagedIndexError, type Disk } from '../../host.ts'
-import { createFolder, namesIn, rename, sync, writeAtomically } from './file-system.ts'
+import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
-import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { restoreMarkName } from './restore-mark.ts'
 import { readOnlyCause } from './read-only.ts'
+import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
+import { openLmdbIndex } from '../../older-formats/lmdb/folder.ts'
 
 /** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
 const dataFormat = 10
-/** The first format without LMDB. */
-const ownIndexFormat = 4
 
 /** Content of `store.json`. */
 export interface FolderIdentity {
@@ -22,14 +21,11 @@ export interface FolderIdentity {
   readonly id: number
 }
 
-/** Entries of an index of format 1 to 3, ordered by key. */
-export type LmdbEntries = Iterable<readonly [key: string, value: Uint8Array]>
-
 /** The data directory of a broker, locked for this process. */
 export interface DataFolder {
   readonly disk: Disk
   /** The LMDB index of an older version, if there is one. Can be iterated once. */
-  readonly lmdb: LmdbEntries | undefined
+  readonly lmdb: Iterable<LmdbEntry> | undefined
   /** Random 32 bits that identify the store, so that files copied from another one are detected. */
   readonly storeId: number
   /** Identifies the folder of the log in its file system. A copy has another one. */
@@ -74,6 +70,7 @@ export async function openDataFolder(path: string, create: boolean): Promise<Dat
     return await open(root, create)
   } catch (error) {
     if (error instanceof DataFolderError) throw error
+    if (error instanceof DamagedIndexError) throw damaged(root, error)
     if (error instanceof LockedError) {
       const who = error.pid === undefined ? 'another broker' : `another broker (process ${error.pid})`
       throw new DataFolderError('locked', `${root} is in use by ${who}; stop it, or use another data directory`, error)
@@ -94,7 +91,7 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
   try {
     // Checked again, because another process may have changed it before this one had the lock.
     const found = identityOf(root)
-    const lmdb = found && (await lmdbOf(root, found.format))
+    const lmdb = found && (await openLmdbIndex(root, found.format))
     const storeId = found?.id ?? randomBytes(4).readUInt32LE()
     // Before anything else, so that an older version refuses the new format.
     if (found === undefined || found.format < dataFormat) writeIdentity(root, storeId)
@@ -166,38 +163,6 @@ function parseIdentity(root: string, text: string): FolderIdentity {
 export function writeIdentity(root: string, id: number): void {
   writeAtomically(join(root, identityName), `${JSON.stringify({ store: 'godwit', format: dataFormat, id })}\n`, true)
   sync(root)
-}
-
-/** The LMDB index of an older version. @throws DataFolderError when it is damaged, or missing in an old format */
-async function lmdbOf(root: string, format: number): Promise<LmdbEntries | undefined> {
-  const path = join(root, 'index')
-  const isOld = format < ownIndexFormat
-  // An interrupted first start may have left the index under its temporary name.
-  if (isOld && !existsSync(path) && existsSync(`${path}.new`)) {
-    rename(`${path}.new`, path)
-    sync(root)
-  }
-  const file = join(path, lmdbFile)
-  const isThere = existsSync(file)
-  if (isOld)
-    try {
-      if (!isThere) throw new DamagedIndexError(`the index has no ${lmdbFile}`)
-      checkIndexFile(file)
-    } catch (error) {
-      throw error instanceof DamagedIndexError ? damaged(root, error) : error
-    }
-  return isThere ? readLmdb(path, false) : undefined
-}
-
-/** The entries of the LMDB index in the folder `path`. @throws DataFolderError if the optional package cannot be loaded */
-export async function readLmdb(path: string, isReadOnly: boolean): Promise<LmdbEntries> {
-  const { lmdbEntries } = await import('./lmdb.ts').catch((error: unknown) => {
-    const [why] = (error as Error).message.split('\n')
-    const advice = 'install it with "npm install lmdb@3" where godwit is installed'
-    const message = `${path} is an index of an earlier version, which needs the optional package lmdb; ${advice} (${why})`
-    throw new DataFolderError('unusable', message, error)
-  })
-  return lmdbEntries(path, isReadOnly)
 }
 
 function damaged(root: string, cause: DamagedIndexError): DataFolderError {

@@ -1,10 +1,10 @@
-import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Disk } from '../../host.ts'
-import { DataFolderError, identityOf, type LmdbEntries, readLmdb } from './data-folder.ts'
+import { DataFolderError, identityOf } from './data-folder.ts'
 import { NodeDisk } from './node-disk.ts'
-import { lmdbFile } from './lmdb-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
+import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
+import { readLmdbIndex } from '../../older-formats/lmdb/folder.ts'
 
 /** A data directory that no broker is using, opened read-only. */
 export interface ReadableFolder {
@@ -14,7 +14,7 @@ export interface ReadableFolder {
   readonly storeId: number
   readonly format: number
   /** The LMDB index of an older version, if there is one. Can be iterated once. */
-  readonly lmdb: LmdbEntries | undefined
+  readonly lmdb: Iterable<LmdbEntry> | undefined
   /** @throws DataFolderError when a broker has started in the folder meanwhile, as the data may be inconsistent then */
   close(): Promise<void>
 }
@@ -29,7 +29,7 @@ export async function readDataFolder(path: string): Promise<ReadableFolder> {
     const identity = identityOf(root)
     if (identity === undefined) throw new DataFolderError('missing', `${root} contains no store; check the name`)
     await FolderLock.assertFree(join(root, 'lock'))
-    const lmdb = await lmdbIn(join(root, 'index'))
+    const lmdb = await readLmdbIndex(root)
     const close = async (): Promise<void> => {
       await FolderLock.assertFree(join(root, 'lock')).catch((error: unknown) => {
         throw reasonOf(root, error)
@@ -39,12 +39,6 @@ export async function readDataFolder(path: string): Promise<ReadableFolder> {
   } catch (error) {
     throw reasonOf(root, error)
   }
-}
-
-async function lmdbIn(path: string): Promise<LmdbEntries | undefined> {
-  // An interrupted first start may have left the index under its temporary name.
-  const named = !existsSync(path) && existsSync(`${path}.new`) ? `${path}.new` : path
-  return existsSync(join(named, lmdbFile)) ? readLmdb(named, true) : undefined
 }
 
 function reasonOf(root: string, error: unknown): unknown {

@@ -3,7 +3,7 @@ import type { DiskStoreOptions } from '../disk-options.ts'
 import { type FrameKey, segmentHead } from '../wal/frame-format.ts'
 import type { RecordReplay } from '../recovery/replay-records.ts'
 import { Segments } from '../wal/segments.ts'
-import { type LmdbEntry, loadEntry } from './lmdb-entries.ts'
+import { type LmdbEntry, loadEntry } from '../../older-formats/lmdb/entries.ts'
 import { type IndexEnd, IndexReader } from './reader.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { convertClusterState } from '../../src/cluster/format-4.ts'
+import { convertClusterState } from '../../src/older-formats/cluster-state.ts'
 import { encodeRuns } from '../../src/cluster/handover/serial-set.ts'
 import { ReceivedMessages } from '../../src/cluster/handover/received-messages.ts'
 import { NoteTable } from '../../src/cluster/handover/session-notes.ts'

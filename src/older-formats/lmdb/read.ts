@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { open } from 'lmdb'
 import { DamagedIndexError } from '../../host.ts'
-import { checkIndexFile, lmdbFile } from './lmdb-file.ts'
+import { checkIndexFile, lmdbFile } from './file-check.ts'
 
 /**
  * All entries of the LMDB index in the folder `path`, ordered by key. No process may be writing to it.

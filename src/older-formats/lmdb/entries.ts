@@ -1,6 +1,6 @@
-import type { RecordReplay } from '../recovery/replay-records.ts'
-import { CorruptRecordError, RecordReader } from '../records/codec.ts'
-import { readMeta } from './format.ts'
+import type { RecordReplay } from '../../store/recovery/replay-records.ts'
+import { CorruptRecordError, RecordReader } from '../../store/records/codec.ts'
+import { readMeta } from '../../store/index/format.ts'
 
 // The index of formats 1 to 3 in LMDB. In keys, `n` is a session's number in 14 hexadecimal digits, and `c` a chunk's
 // number in 12.

@@ -1,9 +1,11 @@
 import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import type { Table } from '../store/tables/table.ts'
-import { epochMessages } from './forwarding/stream.ts'
-import { type ClusterTables, type ExportNote, type ReceivedNote, rowKey } from './tables.ts'
+import { type ClusterTables, type ExportNote, type ReceivedNote, rowKey } from '../cluster/tables.ts'
 import { seqOfPacketId } from '../sessions/ring.ts'
+
+/** The messages of a stream between nodes that format 4 counts as one epoch. */
+const epochMessages = 16_384
 
 /** Moves the state that format 4 kept in internal sessions into tables. A crash leaves each session in one of the two forms. */
 export function convertClusterState(store: Store, tables: ClusterTables, sessions: readonly RecoveredSession[]): void {

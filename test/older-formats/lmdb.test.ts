@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { DamagedIndexError } from '../../../src/host.ts'
-import { lmdbEntries } from '../../../src/platform/files/lmdb.ts'
+import { DamagedIndexError } from '../../src/host.ts'
+import { lmdbEntries } from '../../src/older-formats/lmdb/read.ts'
 
 // The index of a data directory of format 3.
 
@@ -13,7 +13,7 @@ let index: string
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'godwit-lmdb-'))
   index = join(folder, 'index')
-  cpSync(fileURLToPath(new URL('../../store/golden/format-3/index', import.meta.url)), index, { recursive: true })
+  cpSync(fileURLToPath(new URL('../store/golden/format-3/index', import.meta.url)), index, { recursive: true })
 })
 afterEach(() => rmSync(folder, { recursive: true }))
 
