@@ -33,9 +33,6 @@ export class FullQueues {
   smallBytes = Infinity
   /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */
   readonly localShares = new Map<string, LocalShares>()
-  /** The previous names of `smallBytes` and `shareRefusal`. */
-  readonly rooms = this
-  readonly refusal = this.shareRefusal
   readonly reservations = new Reservations()
   readonly #queues = new Map<string, FullFilter>()
   /** The buffers in which a user has used up its share, by user. */

@@ -79,7 +79,7 @@ export const remedies = {
 export const raiseLimit = raise
 
 /** @param remedy default: to raise the limit that `why` names */
-export function noRoom(why: string, remedy?: string): Refusal {
+export function noCapacity(why: string, remedy?: string): Refusal {
   return { reason: Reason.quotaExceeded, message: why, facts: { remedy } }
 }
 

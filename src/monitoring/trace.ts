@@ -100,7 +100,7 @@ export class Tracing {
   #last: number
   /** Topics of messages that were sent during a trace, by client and packet id. */
   readonly #sent = new Map<string, string>()
-  /** The message that is being delivered. `route` records its losses, so `lost` ignores them. */
+  /** The message that is being delivered. `beginRoute` records its losses, so `lost` ignores them. */
   #routed: Message | undefined = undefined
 
   constructor(parts: TraceParts) {
@@ -194,10 +194,10 @@ export class Tracing {
   // ── the path of a message ───────────────────────────────────────────────────────────────────────────────────────
 
   /**
-   * Runs `route`, and records what happens to each recipient.
+   * Call it before a message is routed, and call its result afterwards, which records what has happened to each recipient.
    * @param from undefined: the broker itself or another node
    */
-  route<T>(message: Message, from: PeerSession | undefined, match: Match<LocalSubscriber>, route: () => T): T {
+  beginRoute(message: Message, from: PeerSession | undefined, match: Match<LocalSubscriber>): () => void {
     const { topic, qos, retain, payloadLength, firstNode } = message
     const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
@@ -222,18 +222,19 @@ export class Tracing {
       step: 'PUBLISH',
       detail: `${payloadLength} bytes${retain ? ', retain' : ''}${firstNode === undefined ? '' : `, from node ${firstNode}`}`,
     })
+    const outer = this.#routed
     this.#routed = message
-    const result = route()
-    this.#routed = undefined
-    const count = match.deliveries.length + match.groups.length
-    add(from, { step: 'routed', detail: `${count} ${count === 1 ? 'recipient' : 'recipients'} on this node` })
-    for (const recipient of recipients) {
-      // Another node may serve the shared subscription.
-      if (recipient.session.copies === recipient.copies) continue
-      add(recipient.session, outcomeOf(recipient))
-      if (traces.length > 0 && recipient.qos > 0) this.#remember(recipient.session, topic.shown)
+    return () => {
+      this.#routed = outer
+      const count = match.deliveries.length + match.groups.length
+      add(from, { step: 'routed', detail: `${count} ${count === 1 ? 'recipient' : 'recipients'} on this node` })
+      for (const recipient of recipients) {
+        // Another node may serve the shared subscription.
+        if (recipient.session.copies === recipient.copies) continue
+        add(recipient.session, outcomeOf(recipient))
+        if (traces.length > 0 && recipient.qos > 0) this.#remember(recipient.session, topic.shown)
+      }
     }
-    return result
   }
 
   /** Gives a retained message to a new subscription, and records what happens to it. See `Session.deliver`. */

@@ -7,6 +7,7 @@ import type { Topic } from '../message/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Durability, Lsn } from '../store/port.ts'
+import type { LocalDelivery } from './local-delivery.ts'
 import type { AwaitedStorage, RouterParts } from './message-router.ts'
 
 /** Takes the copies of a message to its partitions. Each has records of its own. */
@@ -14,50 +15,55 @@ export class PartitionCopies {
   /** Copies for other nodes since the start. */
   forwarded = 0
   readonly #parts: RouterParts
+  readonly #delivery: LocalDelivery
 
-  constructor(parts: RouterParts) {
+  constructor(parts: RouterParts, delivery: LocalDelivery) {
     this.#parts = parts
+    this.#delivery = delivery
   }
 
-  /** @param route takes the message to all its other recipients */
+  /** Call it before the message goes to its other recipients. */
+  addToOrigin(message: Message, targets: readonly PartitionTarget[]): void {
+    const { cluster, senders } = this.#parts
+    senders.setOrigin(message)
+    // Partition 0 may still get the message itself, by the filters that it had without partitions.
+    if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
+  }
+
+  /** @param awaited what the receipt waits for because of the other recipients */
   route(
     message: Message,
     targets: readonly PartitionTarget[],
     durability: Durability,
     repeatedBy: RepeatedBy,
-    route: () => AwaitedStorage,
+    awaited: AwaitedStorage,
   ): AwaitedStorage {
-    const { cluster, store, senders, tree, absentDestinations } = this.#parts
-    senders.setOrigin(message)
-    // Partition 0 may still get the message itself, by the filters that it had without partitions.
-    if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
-    return store.atomically(() => {
-      const awaited = route()
-      let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
-      let lsn = typeof awaited === 'number' ? awaited : 0
-      for (const target of targets) {
-        const { address, topic } = target
-        const local = this.#subscriptionOf(address, topic)
-        if (cluster.alone) {
-          if (local !== undefined) lsn = Math.max(lsn, this.#store(message, local, durability))
-          continue
-        }
-        const copy = wrap(message, target)
-        cluster.forwarding.assignSerial(copy)
-        if (repeatedBy !== 'publisher' && copy.qos > 0 && absentDestinations.awaitsDeletion(address)) {
-          if (absentDestinations.keepPublished(copy, false)) lsn = Math.max(lsn, store.endMessage(copy, durability))
-          continue
-        }
-        if (local !== undefined) lsn = Math.max(lsn, this.#store(unwrap(copy, this.#parts.topics), local, durability))
-        const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
-        // A receipt waits for one counter, so further copies are stored here.
-        const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
-        this.forwarded += sent.nodes
-        wait ??= sent.wait
-        if (isKept || sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
+    const { cluster, store, tree, absentDestinations } = this.#parts
+    let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
+    let lsn = typeof awaited === 'number' ? awaited : 0
+    for (const target of targets) {
+      const { address, topic } = target
+      const local = this.#subscriptionOf(address, topic)
+      if (cluster.alone) {
+        if (local !== undefined) lsn = Math.max(lsn, this.#delivery.inOwnRecord(message, local, durability))
+        continue
       }
-      return wait?.including(lsn) ?? lsn
-    })
+      const copy = wrap(message, target)
+      cluster.forwarding.assignSerial(copy)
+      if (repeatedBy !== 'publisher' && copy.qos > 0 && absentDestinations.awaitsDeletion(address)) {
+        if (absentDestinations.keepPublished(copy, false)) lsn = Math.max(lsn, store.endMessage(copy, durability))
+        continue
+      }
+      if (local !== undefined)
+        lsn = Math.max(lsn, this.#delivery.inOwnRecord(unwrap(copy, this.#parts.topics), local, durability))
+      const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
+      // A receipt waits for one counter, so further copies are stored here.
+      const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
+      this.forwarded += sent.nodes
+      wait ??= sent.wait
+      if (isKept || sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
+    }
+    return wait?.including(lsn) ?? lsn
   }
 
   /** As `MessageRouter.deliverForwarded`, for a message that is wrapped for this partition. */
@@ -72,7 +78,7 @@ export class PartitionCopies {
     // After a crash, partition 0 may not know of its layout yet.
     const local = (plain ? this.#subscriptionOf(address, message.topic) : undefined) ?? absentDestinations.hosted(key)
     let lsn = 0
-    if (local !== undefined) lsn = this.#store(unwrap(message, topics), local, durability, forwarded)
+    if (local !== undefined) lsn = this.#delivery.inOwnRecord(unwrap(message, topics), local, durability, forwarded)
     else if (!plain) unserved(key)
     else if (absentDestinations.keepForwarded(message, awaited)) {
       forwarded.enters()
@@ -85,20 +91,5 @@ export class PartitionCopies {
   #subscriptionOf(address: string, topic: Topic): Delivery<LocalSubscriber> | undefined {
     const key = destinationKey(address)
     return this.#parts.tree.match(topic).deliveries.find(({ subscriber }) => subscriber.clientId === key)
-  }
-
-  #store(
-    message: Message,
-    delivery: Delivery<LocalSubscriber>,
-    durability: Durability,
-    forwarded?: ForwardedMessage,
-  ): Lsn {
-    const { ledger, store } = this.#parts
-    const before = ledger.copies
-    const isRecorded = delivery.subscriber.deliver(message, delivery, false)
-    ledger.topics.of(message.topic).copies += ledger.copies - before
-    if (!isRecorded) return 0
-    forwarded?.enters()
-    return store.endMessage(message, durability)
   }
 }

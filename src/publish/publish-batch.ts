@@ -9,10 +9,11 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { fullStore } from '../store/port.ts'
 import { inOrder } from '../util/in-order.ts'
 import type { Admission } from './admission/admission.ts'
+import type { LocalDelivery } from './local-delivery.ts'
 import type { Receipts } from './receipts.ts'
-import { remedies, noRoom } from '../message/remedies.ts'
+import { remedies, noCapacity } from '../message/remedies.ts'
 
-type BatchParts = Pick<BrokerServices, 'hooks' | 'limits' | 'store' | 'ledger' | 'observer' | 'activity'>
+type BatchParts = Pick<BrokerServices, 'hooks' | 'limits' | 'store' | 'observer'>
 
 /** Messages that enter one stream of this node and nothing else: all of them with consecutive offsets, or none. */
 export interface Batch {
@@ -33,11 +34,13 @@ export class PublishBatch {
   readonly #parts: BatchParts
   readonly #admission: Admission
   readonly #receipts: Receipts
+  readonly #delivery: LocalDelivery
 
-  constructor(parts: BatchParts, admission: Admission, receipts: Receipts) {
+  constructor(parts: BatchParts, admission: Admission, receipts: Receipts, delivery: LocalDelivery) {
     this.#parts = parts
     this.#admission = admission
     this.#receipts = receipts
+    this.#delivery = delivery
   }
 
   /** The peer is held until `then` is called, which does not happen if it closes before. */
@@ -81,12 +84,12 @@ export class PublishBatch {
     }
     const offset = stream.log.end
     store.atomically(() => {
-      stream.log.appendBatch(messages, stream.arrivals.next())
+      this.#delivery.toStream(messages, stream)
       if (sequence) stream.producers.add(owner, sequence, messages.length, offset)
     })
     hosted.checkFull()
     this.#receipts.pace(from, store.next)
-    this.#count(from, messages)
+    this.#countForPeer(from, messages)
     return { offset, stream }
   }
 
@@ -100,27 +103,17 @@ export class PublishBatch {
     if (messages.some(({ payloadLength }) => payloadLength > limits.payloadBytes)) return payloadTooLarge
     if (store.full) return fullStore(store)
     const full = hosted.refusalOf(messages)
-    if (full !== undefined) return noRoom(full, remedies.streamFull)
+    if (full !== undefined) return noCapacity(full, remedies.streamFull)
     const why = sequence && hosted.destination.producers!.makeRoom(owner, sequence)
-    return why === undefined ? undefined : noRoom(why)
+    return why === undefined ? undefined : noCapacity(why)
   }
 
-  #count(from: Peer, messages: readonly Message[]): void {
-    const { ledger, observer, activity } = this.#parts
+  #countForPeer(from: Peer, messages: readonly Message[]): void {
+    const { observer } = this.#parts
     const session = from.session!
-    const { length } = messages
-    const account = ledger.topics.of(messages[0]!.topic)
-    session.published += length
-    if (from.output.traffic) from.output.traffic.messagesIn += length
-    account.published += length
-    account.copies += length
-    ledger.matched += length
-    ledger.copies += length
-    ledger.delivered += length
-    for (const message of messages) {
-      if (activity.active) activity.record(message)
-      observer.published?.(message, clientIdOf(session.clientId))
-    }
+    session.published += messages.length
+    if (from.output.traffic) from.output.traffic.messagesIn += messages.length
+    for (const message of messages) observer.published?.(message, clientIdOf(session.clientId))
   }
 }
 

@@ -6,9 +6,11 @@ import { type Durability, type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
 import { publishActions } from './admission/permission-checks.ts'
+import { Capacity } from './capacity.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
+import { LocalDelivery } from './local-delivery.ts'
 import { MessageRouter, type RouterParts } from './message-router.ts'
 import { payloadTooLarge, PublishBatch } from './publish-batch.ts'
 import { Receipts } from './receipts.ts'
@@ -21,7 +23,7 @@ import { StateTransfer } from '../cluster-port/transfer/state-transfer.ts'
 import type { StoredPublisher } from '../access/authorization/stored-publisher.ts'
 import { type Origin, origins } from './admission/origins.ts'
 import type { BrokerServices } from '../broker-services.ts'
-import { noRoom } from '../message/remedies.ts'
+import { noCapacity } from '../message/remedies.ts'
 
 type PublishParts = BrokerServices & RouterParts & PublishDelayedParts
 
@@ -31,7 +33,7 @@ export interface PublishRules extends AdmissionRules {
 }
 
 /** What delayed, deduplicated and transactional messages and wills use. */
-export type PublishSteps = Pick<PublishPort, 'admission' | 'router' | 'receipts' | 'publish' | 'submit'>
+export type PublishSteps = Pick<PublishPort, 'admission' | 'capacity' | 'router' | 'receipts' | 'publish' | 'submit'>
 
 interface SubmitOptions {
   /** For a message that is delayed; undefined: it is not checked again. */
@@ -43,12 +45,13 @@ interface SubmitOptions {
 /**
  * Where the messages of all producers enter the broker.
  *
- *   publish: a peer of any protocol ─▶ rate ─▶ address ─▶ allowed? ─┬─▶ room? ─▶ route, or keep it for later ─▶ receipt
+ *   publish: a peer of any protocol ─▶ rate ─▶ address ─▶ allowed? ─┬─▶ fits? ─▶ route, or keep it for later ─▶ receipt
  *   submit: bridges, outputs, admin API, library ─▶ address ────────┘
  */
 export class PublishPort {
   readonly router: MessageRouter
   readonly admission: Admission
+  readonly capacity: Capacity
   readonly receipts: Receipts
   readonly batches: PublishBatch
   readonly delayed: PublishDelayed
@@ -63,7 +66,9 @@ export class PublishPort {
   constructor(parts: PublishParts, rules: PublishRules) {
     this.#parts = parts
     this.#rules = rules
-    this.router = new MessageRouter(parts)
+    const delivery = new LocalDelivery(parts)
+    this.router = new MessageRouter(parts, delivery)
+    this.capacity = new Capacity(parts)
     this.#full = parts.store.full
     this.#clustered = !parts.cluster.alone
     this.receipts = new Receipts(parts)
@@ -73,7 +78,7 @@ export class PublishPort {
       this.receipts.releaseSlowed()
     })
     this.admission = new Admission(parts, rules, this.receipts)
-    this.batches = new PublishBatch(parts, this.admission, this.receipts)
+    this.batches = new PublishBatch(parts, this.admission, this.receipts, delivery)
     this.#once = new PublishOnce(parts, this)
     this.delayed = new PublishDelayed(parts, this, this.#once)
     const transfer = new StateTransfer(parts)
@@ -130,8 +135,8 @@ export class PublishPort {
     if (origins[origin].whenFull === 'skip') return this.#routePastFull(message, durability)
     // All overdue messages arrive at the start, and they can wait.
     if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
-      return errorOf(noRoom('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
-    const why = router.refusal(message, undefined, durability, true, options?.ignoresShares)
+      return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
+    const why = this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares)
     if (why !== undefined) {
       if (origin !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
@@ -193,10 +198,10 @@ export class PublishPort {
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
     const durability = isStored ? this.router.durabilityOf(message.topic, from.durability) : 'memory'
-    const { smallBytes } = fullQueues.rooms
-    const mayLackRoom = this.#full || fullQueues.any || (smallBytes !== Infinity && message.bytes > smallBytes)
-    if (mayLackRoom || limits.overflow === 'reject' || this.#clustered || message.retain) {
-      const why = this.router.refusal(message, session, durability)
+    const { smallBytes } = fullQueues
+    const mayBeFull = this.#full || fullQueues.any || (smallBytes !== Infinity && message.bytes > smallBytes)
+    if (mayBeFull || limits.overflow === 'reject' || this.#clustered || message.retain) {
+      const why = this.capacity.refusal(message, session, durability)
       if (why !== undefined) return this.receipts.reject(from, message, id, why)
     }
     observer.published?.(message, clientIdOf(session.clientId))

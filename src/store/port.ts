@@ -4,7 +4,7 @@ import type { PackedRetained } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'
 import type { TableName } from './tables/names.ts'
 import type { Codec, Table } from './tables/table.ts'
-import { remedies, noRoom } from '../message/remedies.ts'
+import { remedies, noCapacity } from '../message/remedies.ts'
 import type { Refusal } from '../message/reason.ts'
 
 /**
@@ -175,8 +175,8 @@ export interface StoreReplica {
   }): void
 }
 
-const diskFull = noRoom('the disk is full', remedies.diskFull)
-const replicaUnreachable = noRoom('the replica is not reachable', remedies.replicaUnreachable)
+const diskFull = noCapacity('the disk is full', remedies.diskFull)
+const replicaUnreachable = noCapacity('the replica is not reachable', remedies.replicaUnreachable)
 
 /** The refusal of what a full store cannot take. */
 export function fullStore({ replica }: Pick<Store, 'replica'>): Refusal {

@@ -143,7 +143,7 @@ function* roomChecks(broker: Broker, publisher: Session, message: Message): Gene
   const { tree } = broker.parts
   const { router } = broker.publishing
   const durability = router.durabilityOf(message.topic, publisher.connection?.durability)
-  const why = router.refusal(message, publisher, durability, false)?.message
+  const why = broker.publishing.capacity.refusal(message, publisher, durability, false)?.message
   if (why === undefined) return
   const { deliveries, groups } = tree.match(message.topic)
   const recipients = [...deliveries, ...groups.flatMap((group) => group.peek(message.topic) ?? [])]

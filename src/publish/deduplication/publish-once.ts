@@ -10,14 +10,14 @@ import { type Peer, holdWhileConnected } from '../../connections/peer.ts'
 import { RemoteAckCounter } from '../../cluster-port/cluster-port.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { remedies, noRoom } from '../../message/remedies.ts'
+import { remedies, noCapacity } from '../../message/remedies.ts'
 
 type PublishOnceParts = Pick<
   BrokerServices,
   'clock' | 'store' | 'cluster' | 'observer' | 'limits' | 'sessions' | 'stored' | 'wheel' | 'identities' | 'accounts'
 > & { readonly mesh: BridgeMesh }
 
-const afterRefusal = noRoom('an earlier message was refused', remedies.earlierRefusal)
+const afterRefusal = noCapacity('an earlier message was refused', remedies.earlierRefusal)
 const invalidOffset = new MqttError(Reason.protocolError, 'godwit', 'the user property producer-offset is not valid')
 
 /** Handles PUBLISH packets with the user properties `producer-id` and `message-id`, or `producer-offset`. */
@@ -106,7 +106,7 @@ export class PublishOnce {
   #admit(from: Peer, message: Message, id: number): boolean {
     const { store, observer } = this.#parts
     const session = from.session!
-    const why = store.full ? fullStore(store) : this.#steps.router.refusal(message, session, this.#durability)
+    const why = store.full ? fullStore(store) : this.#steps.capacity.refusal(message, session, this.#durability)
     if (why !== undefined) {
       this.#steps.receipts.reject(from, message, id, why)
       return false

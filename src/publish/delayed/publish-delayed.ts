@@ -11,7 +11,7 @@ import type { DelayedMessages } from './delayed.ts'
 import type { StoredPublisher, PublishVerdict } from '../../access/authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../util/steps.ts'
-import { noRoom } from '../../message/remedies.ts'
+import { noCapacity } from '../../message/remedies.ts'
 
 export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections'> {
   readonly delayed: DelayedMessages
@@ -69,7 +69,7 @@ export class PublishDelayed implements DueTarget {
     stored.persistent = store.hasDisk && durability !== 'memory'
     if (stored.persistent && store.full) return errorOf(fullStore(store), 'MQTT-4.3.2')
     const why = delayed.refusal(stored, publisher)
-    return why === undefined ? stored : errorOf(noRoom(why), 'MQTT-4.3.2')
+    return why === undefined ? stored : errorOf(noCapacity(why), 'MQTT-4.3.2')
   }
 
   /** Removes the messages of deleted users and banned clients. */

@@ -316,7 +316,7 @@ export class LocalTransactions {
       if (!copy || copy.message.expiresAtMs <= clock.now())
         return this.#abort(transaction, TransactionOutcome.incomplete)
       const message = this.#sentBy(copy.message, transaction.current, copy.note)
-      if (store.full || steps.router.refusal(message, undefined, store.highestDurability) !== undefined)
+      if (store.full || steps.capacity.refusal(message, undefined, store.highestDurability) !== undefined)
         return TransactionOutcome.noRoom
       const key = deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
       if (!distinct.has(key)) distinct.set(key, withCopies(this.#context, message))

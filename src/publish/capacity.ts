@@ -1,0 +1,143 @@
+import type { BrokerServices } from '../broker-services.ts'
+import type { PeerSession } from '../connections/peer.ts'
+import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
+import type { FullQueues } from '../destinations/full-queues.ts'
+import type { Senders } from '../destinations/output/senders.ts'
+import { wrap } from '../destinations/partitions/envelope.ts'
+import type { PartitionRoutes } from '../destinations/partitions/routes.ts'
+import type { Message } from '../message/message.ts'
+import type { Refusal } from '../message/reason.ts'
+import { noCapacity, remedies } from '../message/remedies.ts'
+import type { Match } from '../routing/delivery.ts'
+import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
+import type { Session } from '../sessions/session.ts'
+import { type Durability, fullStore, takesDeletions } from '../store/port.ts'
+
+export interface CapacityParts extends Pick<
+  BrokerServices,
+  'store' | 'cluster' | 'limits' | 'tree' | 'retained' | 'warnings'
+> {
+  readonly fullQueues: FullQueues
+  readonly senders: Senders
+  readonly partitionRoutes: PartitionRoutes
+  readonly absentDestinations: AbsentDestinations
+}
+
+const subscriberFull = noCapacity('the queue of a subscriber is full', remedies.subscriberFull)
+
+/** Decides before a message is routed whether all of its recipients can take it, because routing cannot be undone. */
+export class Capacity {
+  readonly #parts: CapacityParts
+  readonly #clustered: boolean
+
+  constructor(parts: CapacityParts) {
+    this.#parts = parts
+    this.#clustered = !parts.cluster.alone
+  }
+
+  /**
+   * Why a message cannot be stored for all its recipients: the disk is full, a queue is full and rejects messages or does not
+   * exist yet, or too many wait for another node.
+   * @param isPublished false: only to explain, without a log line and without asking the cluster, which counts refusals
+   */
+  refusal(
+    message: Message,
+    publisher: PeerSession | undefined,
+    durability: Durability,
+    isPublished = true,
+    ignoresShares = false,
+  ): Refusal | undefined {
+    const { partitionRoutes } = this.#parts
+    let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)
+    if (partitionRoutes.any)
+      for (const target of partitionRoutes.targetsOf(message) ?? [])
+        why ??= this.#refusalByTopic(wrap(message, target), publisher, durability, isPublished, ignoresShares)
+    return why
+  }
+
+  #refusalByTopic(
+    message: Message,
+    publisher: PeerSession | undefined,
+    durability: Durability,
+    isPublished: boolean,
+    ignoresShares: boolean,
+  ): Refusal | undefined {
+    const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
+    if (fullQueues.any) this.#parts.senders.setOrigin(message, publisher)
+    const queue =
+      fullQueues.any && message.qos > 0
+        ? fullQueues.matching(message.topic.name, message.origin, ignoresShares)
+        : undefined
+    if (queue !== undefined) return noCapacity(`${queue} is full`, remedies.destinationFull)
+    if (message.bytes > fullQueues.smallBytes && message.qos > 0 && !ignoresShares) {
+      this.#parts.senders.setOrigin(message, publisher)
+      const lack = fullQueues.shareRefusal(message, publisher === undefined, fullQueues.reservations.ahead)
+      if (lack !== undefined) return noCapacity(lack, remedies.destinationFull)
+    }
+    const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
+    if (absence !== undefined) return this.#clusterRefusal(absence, remedies.nodeUnreachable)
+    const share =
+      message.retain && message.qos > 0
+        ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
+        : undefined
+    if (share !== undefined) return noCapacity(share)
+    let match = tree.match(message.topic)
+    if (this.#clustered && match.groups.length > 0) match = withoutFullGroups(this.#parts, match, message, durability)
+    const why = this.#clustered && isPublished ? cluster.forwarding.refusal(message, durability, match) : undefined
+    if (why !== undefined) return this.#clusterRefusal(why, remedies.nodeQueueFull)
+    if (!store.full && limits.overflow !== 'reject') return undefined
+    const needsDisk = store.full && durability !== 'memory'
+    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) {
+      const deletes = message.retain && message.payloadLength === 0 && retained.get(message.topic.name) !== undefined
+      if (!deletes || !takesDeletions(store)) return fullStore(store)
+    }
+    const { deliveries, groups } = match
+    const refusedBy = ({ subscriber, qos }: Match<LocalSubscriber>['deliveries'][number]): Refusal | undefined => {
+      const copyQos = Math.min(message.qos, qos)
+      // QoS 2 messages are stored whatever their durability: see `Outbox.push`.
+      if ((needsDisk ? copyQos > 0 : store.full && copyQos === 2) && subscriber.persistent) return fullStore(store)
+      if (!subscriber.rejectsOverflow(copyQos, store.hasDisk && durability !== 'memory')) return undefined
+      if (isPublished) warnings.queueFull(subscriber.clientId, message)
+      return subscriberFull
+    }
+    for (const delivery of deliveries) {
+      const own = delivery.subscriber === (publisher as object | undefined) ? delivery.own : delivery
+      const why = own && refusedBy(own)
+      if (why !== undefined) return why
+    }
+    for (const group of groups) {
+      const member = group.peek(message.topic)
+      const why = member && refusedBy(member)
+      if (why !== undefined) return why
+    }
+    return undefined
+  }
+
+  /** Messages for other nodes wait in the store, so a full store is the first thing to repair. */
+  #clusterRefusal(why: string, remedy: string): Refusal {
+    const { store } = this.#parts
+    return noCapacity(why, store.full ? fullStore(store).facts?.remedy : remedy)
+  }
+}
+
+/** Leaves out the shared subscriptions whose member here is full while that of another node is not, so that they are forwarded. */
+export function withoutFullGroups(
+  { cluster, limits, store }: Pick<BrokerServices, 'cluster' | 'limits' | 'store'>,
+  match: Match<LocalSubscriber>,
+  message: Message,
+  durability: Durability,
+): Match<LocalSubscriber> {
+  const isPersistent = store.hasDisk && durability !== 'memory'
+  let { groups } = match
+  for (let i = groups.length - 1; i >= 0 && message.qos > 0; i--) {
+    const group = groups[i]!
+    const member = cluster.forwarding.sharesWith(group.name) ? group.peek(message.topic) : undefined
+    if (member === undefined || member.qos === 0) continue
+    const { online, outbox } = member.subscriber as Session
+    // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
+    if (online && limits.overflow !== 'reject') continue
+    const isFull = outbox?.isFullFor(Math.min(message.qos, member.qos), isPersistent) === true
+    if (isFull && cluster.forwarding.hasRoomIn(group.name, durability)) groups = groups.toSpliced(i, 1)
+  }
+  return groups === match.groups ? match : { ...match, groups }
+}
