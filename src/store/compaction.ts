@@ -3,7 +3,8 @@ import type { WriteAheadLog, SegmentInfo } from './wal/wal.ts'
 import { MiB } from '../util/units.ts'
 import type { DiskStoreOptions, StoreSizes } from './disk-options.ts'
 import type { LogSegments } from './log-segments.ts'
-import { MessageReader, RecipientWriter } from './records/message.ts'
+import { MessageReader } from './records/message.ts'
+import { RecipientWriter } from './records/recipients.ts'
 import { Entry, isAlive, type Lsn, type StateSource } from './port.ts'
 import { RecordType } from './records/records.ts'
 import type { DirtySessions } from './index/dirty-sessions.ts'
@@ -218,15 +219,16 @@ export class SegmentCompaction {
     const { type, bytes, start, end } = log.found
     if (type !== RecordType.message && type !== RecordType.moved) return this.#skipDamaged(lsn)
     const message = this.#message.over(bytes, start, end)
-    const recipients = this.#takeRecipients(lsn).filter(({ session, seq }) => message.find(session, seq, 0) >= 0)
+    const stored = message.recipients
+    const recipients = this.#takeRecipients(lsn).filter(({ session, seq }) => stored.find(session, seq, 0) >= 0)
     if (recipients.length === 0) return
     const writer = log.begin(RecordType.moved)
     message.copyBody(writer, start)
     this.#recipients.reset()
     for (const { session, seq } of recipients) {
-      message.find(session, seq, 0)
-      this.#recipients.write(writer, session, seq, message.flags, true, message.ids(), message.filter())
-      this.#recipients.addDetails(writer, message.arrivalMs, message.note())
+      stored.find(session, seq, 0)
+      this.#recipients.write(writer, session, seq, stored.flags, true, stored.ids(), stored.filter())
+      this.#recipients.addDetails(writer, stored.arrivalMs, stored.annotation())
     }
     this.#recipients.trailer(writer, false, 0, 0)
     const { length } = writer

@@ -39,16 +39,17 @@ export class CopyReader {
       this.#lastStart = start
     }
     const tracked = this.#dirtySessions.byNumber.get(session)
-    const block = reader.find(session, seq, tracked?.recipientBlock ?? 0)
+    const { recipients } = reader
+    const block = recipients.find(session, seq, tracked?.recipientBlock ?? 0)
     if (block < 0) return undefined
     if (tracked) tracked.recipientBlock = block
-    const { arrivalMs } = reader
+    const { arrivalMs } = recipients
     return {
       message: this.#lastMessage,
-      subscriptionIds: reader.ids(),
-      shared: reader.filter(),
+      subscriptionIds: recipients.ids(),
+      shared: recipients.filter(),
       arrivalMs,
-      note: reader.note(),
+      note: recipients.annotation(),
     }
   }
 

@@ -20,7 +20,8 @@ import {
   type StoreReplica,
 } from './port.ts'
 import { RecordWriter } from './records/codec.ts'
-import { RecipientWriter, writeBody } from './records/message.ts'
+import { writeBody } from './records/message.ts'
+import { RecipientWriter } from './records/recipients.ts'
 import { RecordType, writeHead, writeSettled, writeSubscription } from './records/records.ts'
 import { copiesOf, type LogLoss, report } from './recovery/loss.ts'
 import { type RecoveredStore, recover } from './recovery/recover.ts'

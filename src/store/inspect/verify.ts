@@ -138,7 +138,8 @@ class StoreVerification {
   #copies(lsn: Lsn, bytes: Buffer, start: number, end: number): void {
     const message = this.#message.over(bytes, start, end)
     message.topic(this.#topics)
-    while (message.next()) this.#queues.get(message.session)?.see(lsn, message.seq, message.wide)
+    const { recipients } = message
+    while (recipients.next()) this.#queues.get(recipients.session)?.see(lsn, recipients.seq, recipients.wide)
   }
 
   /** After the scan: adds the queued messages that were not found. */

@@ -8,8 +8,9 @@ import { takesSenderNotes, writePublisherText } from '../../previous-release/sen
 import { endOfClientId, parsePublisherText } from '../../older-formats/sender-note.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
 import { type MessagePacker, PackedRetained } from './packed-message.ts'
-import { publisherOf, recipientFlags } from './records.ts'
-import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
+import { RecipientReader } from './recipients.ts'
+import { publisherOf } from './records.ts'
+import { RecordReader, type RecordWriter } from './codec.ts'
 
 // The format of messages in the log. The index contains only the bodies of retained messages.
 //
@@ -19,7 +20,7 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 //   publisher   [origin] · the client id, if the message is retained    the origin from format 10 on, see `origin.ts`
 //   source      first node ('': this one) · serial varint               from format 2 on
 //   recipients  blocks of 64: ( session: zigzag varint from the one before, from 0 at the start of a block · flags u8
-//               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [note] )…   the last two from format 5 on
+//               · seq u16 · [seq >> 16 varint] · [ids] · [filter] · [arrival varint] · [annotation] )…   the last two from format 5 on
 //   trailer     [where blocks 1 … n begin u32 · n u32] · [publishing session f64 · packet id u16] · flags u8
 //
 // The trailer is at the end because its content is known only after the last recipient. `seq` has the low 16 bits of
@@ -27,9 +28,6 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from './codec.ts'
 // messages lost by damage. Blocks make it fast to find one recipient among thousands.
 
 const Body = { qos: 3, retain: 4, expires: 8, properties: 16, publisher: 32, stamp: 64, source: 128 } as const
-const Recipient = { ids: 1, filter: 2, wide: 32, arrival: 64, note: 128 } as const
-const Trailer = { retains: 1, publisher: 2, blocks: 4 } as const
-const blockRecipients = 64
 
 /** Writes a message without its recipients. */
 export function writeBody(writer: RecordWriter, message: Message, offsetMs: number): void {
@@ -77,86 +75,6 @@ export function readStamp(reader: RecordReader): Stamp {
   return { ms: reader.varint(), count: reader.varint(), node: reader.text() }
 }
 
-/** Writes the recipients of a message, and then the trailer of its record. */
-export class RecipientWriter {
-  /** Recipients of the current record. */
-  count = 0
-  /** Session number of the previous recipient in the block. */
-  #before = 0
-  /** Recipients in the current block. */
-  #inBlock = 0
-  /** Offset of the last recipient's flags in the record. */
-  #flagsAt = 0
-  /** Offsets of all blocks except the first. */
-  readonly #blocks: number[] = []
-
-  /** Begins a new record. */
-  reset(): void {
-    this.count = this.#before = this.#inBlock = 0
-    // Setting the length is slow, and most messages have one block.
-    if (this.#blocks.length > 0) this.#blocks.length = 0
-  }
-
-  /** @param wide writes all bits of `seq`, because they do not follow from the previous message of the queue */
-  write(
-    writer: RecordWriter,
-    session: number,
-    seq: number,
-    flags: number,
-    wide: boolean,
-    ids: readonly number[] | undefined,
-    filter: string | undefined,
-  ): void {
-    if (this.#inBlock === blockRecipients) {
-      this.#blocks.push(writer.length)
-      this.#before = this.#inBlock = 0
-    }
-    this.#inBlock++
-    this.count++
-    const delta = session - this.#before
-    this.#before = session
-    writer.varint(delta >= 0 ? delta * 2 : delta * -2 - 1)
-    this.#flagsAt = writer.length
-    writer.u8(
-      (flags & recipientFlags) |
-        (ids === undefined ? 0 : Recipient.ids) |
-        (filter === undefined ? 0 : Recipient.filter) |
-        (wide ? Recipient.wide : 0),
-    )
-    writer.u16(seq % 0x1_0000)
-    if (wide) writer.varint(Math.floor(seq / 0x1_0000))
-    if (ids !== undefined) {
-      writer.varint(ids.length)
-      for (let i = 0; i < ids.length; i++) writer.varint(ids[i]!)
-    }
-    if (filter !== undefined) writer.text(filter)
-  }
-
-  /** Adds to the last recipient. @param arrivalMs 0: none */
-  addDetails(writer: RecordWriter, arrivalMs: number, note: string | undefined): void {
-    const flags = (arrivalMs > 0 ? Recipient.arrival : 0) | (note === undefined ? 0 : Recipient.note)
-    writer.buffer[writer.start + this.#flagsAt]! |= flags
-    if (arrivalMs > 0) writer.varint(arrivalMs)
-    if (note !== undefined) writer.text(note)
-  }
-
-  /** @param publisher 0: there is no QoS 2 packet id */
-  trailer(writer: RecordWriter, retains: boolean, publisher: number, packetId: number): void {
-    const blocks = this.#blocks
-    for (let i = 0; i < blocks.length; i++) writer.u32(blocks[i]!)
-    if (blocks.length > 0) writer.u32(blocks.length)
-    if (publisher !== 0) {
-      writer.f64(publisher)
-      writer.u16(packetId)
-    }
-    writer.u8(
-      (retains ? Trailer.retains : 0) |
-        (publisher === 0 ? 0 : Trailer.publisher) |
-        (blocks.length === 0 ? 0 : Trailer.blocks),
-    )
-  }
-}
-
 /** Reads one message record at a time. Results are views of the record's buffer unless stated otherwise. */
 export class MessageReader {
   qos: QoS = 0
@@ -167,20 +85,10 @@ export class MessageReader {
   expiryStoreMs = Infinity
   payloadStart = 0
   payloadEnd = 0
-  /** It replaces the retained message of its topic. */
-  retains = false
-  /** Session of the publisher, which used the QoS 2 `packetId`; 0: none. */
-  publisher = 0
-  packetId = 0
-  // The recipient that `next` has read.
-  session = 0
-  flags = 0
-  /** The low 16 bits of its number in the queue, or all bits if `wide` is set. */
-  seq = 0
-  wide = false
-  arrivalMs = 0
+  /** The recipients and the trailer of the record that `over` has read. */
+  readonly recipients = new RecipientReader()
   readonly #reader = new RecordReader()
-  /** Reads single fields, so that `#reader` stays at the next recipient. */
+  /** Reads single fields, after `#reader` has found them. */
   readonly #fields = new RecordReader()
   #topicStart = 0
   #topicEnd = 0
@@ -195,25 +103,14 @@ export class MessageReader {
   #sourceAt = -1
   /** Names of nodes. All stamps of a node share one string. */
   readonly #nodes = new Map<string, string>()
-  #start = 0
-  #recipientsEnd = 0
-  /** Position of the list of blocks in the trailer, and its length. */
-  #blocksAt = 0
-  #blocks = 0
-  #inBlock = 0
-  /** The block in which `find` was successful last. */
-  #lastBlock = 0
-  #idsAt = -1
-  #filterAt = -1
-  #noteAt = -1
 
   /**
-   * Reads a record's body and trailer; `next` then goes through its recipients.
+   * Reads a record's body and trailer; `recipients.next` then goes through its recipients.
    * @throws CorruptRecordError
    */
   over(bytes: Uint8Array, start: number, end: number): this {
-    this.#readTrailer(bytes, start, end)
-    this.#readBody(bytes, start, this.#recipientsEnd)
+    this.#readBody(bytes, start, this.recipients.readTrailer(bytes, start, end))
+    this.recipients.startAt(this.payloadEnd)
     return this
   }
 
@@ -222,67 +119,8 @@ export class MessageReader {
    * @throws CorruptRecordError
    */
   overBody(bytes: Uint8Array, start: number, end: number): this {
-    this.retains = false
-    this.publisher = this.packetId = this.#blocks = 0
-    this.#recipientsEnd = end
     this.#readBody(bytes, start, end)
     return this
-  }
-
-  /** Reads the next recipient; false: there is none. @throws CorruptRecordError */
-  next(): boolean {
-    const reader = this.#reader
-    if (reader.at >= this.#recipientsEnd) return false
-    if (this.#inBlock === blockRecipients) this.session = this.#inBlock = 0
-    this.#inBlock++
-    const delta = reader.varint()
-    this.session += delta % 2 === 0 ? delta / 2 : (delta + 1) / -2
-    const flags = reader.u8()
-    this.flags = flags & recipientFlags
-    this.wide = (flags & Recipient.wide) !== 0
-    this.seq = reader.u16()
-    if (this.wide) this.seq += reader.varint() * 0x1_0000
-    this.#idsAt = flags & Recipient.ids ? reader.at : -1
-    if (flags & Recipient.ids) for (let left = reader.varint(); left > 0; left--) reader.varint()
-    this.#filterAt = flags & Recipient.filter ? this.#skipText() : -1
-    this.arrivalMs = flags & Recipient.arrival ? reader.varint() : 0
-    this.#noteAt = flags & Recipient.note ? this.#skipText() : -1
-    return true
-  }
-
-  /**
-   * Reads the recipient that is message `seq` of a session's queue.
-   * @param hint the block that is tried first
-   * @returns its block; -1: there is no such recipient
-   * @throws CorruptRecordError
-   */
-  find(session: number, seq: number, hint: number): number {
-    const count = this.#blocks + 1
-    if (hint < count && this.#findIn(hint, session, seq)) return hint
-    // The recipients of a message often read it one after the other, in the order of the record.
-    for (let i = 0, block = this.#lastBlock; i < count; i++, block++) {
-      if (block >= count) block = 0
-      if (this.#findIn(block, session, seq)) return (this.#lastBlock = block)
-    }
-    return -1
-  }
-
-  /** Subscription ids of the recipient, in a new array. */
-  ids(): number[] | undefined {
-    if (this.#idsAt < 0) return undefined
-    const reader = this.#fieldAt(this.#idsAt)
-    const ids = new Array<number>(reader.varint())
-    for (let i = 0; i < ids.length; i++) ids[i] = reader.varint()
-    return ids
-  }
-
-  /** The shared subscription of the recipient. */
-  filter(): string | undefined {
-    return this.#filterAt < 0 ? undefined : this.#fieldAt(this.#filterAt).text()
-  }
-
-  note(): string | undefined {
-    return this.#noteAt < 0 ? undefined : this.#fieldAt(this.#noteAt).text()
   }
 
   /** @throws MqttError when the topic name is not valid */
@@ -381,41 +219,6 @@ export class MessageReader {
     return this.#originAt < 0 ? noOrigin : readOrigin(this.#fieldAt(this.#originAt), parsePublisherText)
   }
 
-  #findIn(block: number, session: number, seq: number): boolean {
-    this.#reader.at = block === 0 ? this.payloadEnd : this.#start + this.#blockStart(block)
-    this.session = this.#inBlock = 0
-    for (let left = blockRecipients; left > 0 && this.next(); left--)
-      if (this.session === session && this.seq % 0x1_0000 === seq % 0x1_0000) return true
-    return false
-  }
-
-  #blockStart(block: number): number {
-    return this.#reader.buffer.readUInt32LE(this.#blocksAt + (block - 1) * 4)
-  }
-
-  #readTrailer(bytes: Uint8Array, start: number, end: number): void {
-    let at = end - 1
-    const back = (count: number) => {
-      at -= count
-      if (at < start) throw new CorruptRecordError('a message record has no room for its trailer')
-      return this.#reader.over(bytes, at, end)
-    }
-    const flags = back(0).u8()
-    this.#start = start
-    this.retains = (flags & Trailer.retains) !== 0
-    this.publisher = this.packetId = this.#blocks = this.#lastBlock = 0
-    if (flags & Trailer.publisher) {
-      const reader = back(10)
-      this.publisher = reader.f64()
-      this.packetId = reader.u16()
-    }
-    if (flags & Trailer.blocks) {
-      this.#blocks = back(4).u32()
-      back(this.#blocks * 4)
-    }
-    this.#blocksAt = this.#recipientsEnd = at
-  }
-
   #readBody(bytes: Uint8Array, start: number, end: number): void {
     const reader = this.#reader.over(bytes, start, end)
     const flags = reader.u8()
@@ -433,7 +236,6 @@ export class MessageReader {
     this.#sourceAt = flags & Body.source ? this.#skipSource() : -1
     this.payloadStart = reader.skipBlock()
     this.payloadEnd = reader.at
-    this.session = this.#inBlock = 0
   }
 
   /** Finds the origin and the client id. Beside an origin, an empty client id stands for none. */

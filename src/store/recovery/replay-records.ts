@@ -272,27 +272,27 @@ export class RecordReplay implements WalVisitor {
 
   #applyMessage(lsn: Lsn, bytes: Uint8Array, start: number, end: number): void {
     const message = this.#message.over(bytes, start, end)
-    const { expiryStoreMs } = message
+    const { expiryStoreMs, recipients } = message
     const expirySeconds = dropSeconds(expiryStoreMs)
     const first = Entry.waiting | (Math.min(message.countedBytes, Entry.maxBytes) << Entry.bytesShift)
     let count = 0
-    for (; message.next(); count++) {
-      const restored = this.#sessionForQueue(message.session, lsn)
+    for (; recipients.next(); count++) {
+      const restored = this.#sessionForQueue(recipients.session, lsn)
       if (restored === undefined) continue
       const { queue } = restored
-      const seq = message.wide ? message.seq : queue.numberOf(message.seq)
+      const seq = recipients.wide ? recipients.seq : queue.numberOf(recipients.seq)
       if (seq < queue.next) {
-        if (message.wide) queue.fill(seq, first | message.flags, lsn, expirySeconds)
+        if (recipients.wide) queue.fill(seq, first | recipients.flags, lsn, expirySeconds)
         continue
       }
       if (restored.damagesBefore < this.losses.count) {
         restored.damagesBefore = this.losses.count
         this.losses.addGap(restored.head.clientId, seq - queue.next)
       }
-      queue.append(seq, first | message.flags, lsn, expirySeconds)
+      queue.append(seq, first | recipients.flags, lsn, expirySeconds)
     }
-    if (message.publisher !== 0) this.#sessionForQueue(message.publisher, lsn)?.holdPacketId(message.packetId)
-    if (message.retains) this.#retain(message)
+    if (recipients.publisher !== 0) this.#sessionForQueue(recipients.publisher, lsn)?.holdPacketId(recipients.packetId)
+    if (recipients.retains) this.#retain(message)
     this.#segmentReferences += count
   }
 
@@ -303,9 +303,9 @@ export class RecordReplay implements WalVisitor {
   }
 
   #applyMoved(lsn: Lsn, bytes: Uint8Array, start: number, end: number): void {
-    const message = this.#message.over(bytes, start, end)
+    const { recipients } = this.#message.over(bytes, start, end)
     let count = 0
-    for (; message.next(); count++) this.#sessionForQueue(message.session, lsn)?.queue.moved(message.seq, lsn)
+    for (; recipients.next(); count++) this.#sessionForQueue(recipients.session, lsn)?.queue.moved(recipients.seq, lsn)
     this.#segmentReferences += count
   }
 

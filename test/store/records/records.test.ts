@@ -2,7 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { Message } from '../../../src/message/message.ts'
 import type { WillPacket } from '../../../src/mqtt/packets.ts'
 import { type QoS, TopicTable } from '../../../src/message/topic.ts'
-import { MessageReader, RecipientWriter, writeBody } from '../../../src/store/records/message.ts'
+import { MessageReader, writeBody } from '../../../src/store/records/message.ts'
+import { RecipientWriter } from '../../../src/store/records/recipients.ts'
 import { Entry, type SessionHead } from '../../../src/store/port.ts'
 import { readHead, writeHead, writeSettled } from '../../../src/store/records/records.ts'
 import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
@@ -142,7 +143,7 @@ describe('a message record is read as it was written', () => {
       const bytes = record(message, all, round % 2 === 0, publisher, 65_535)
       const framed = Uint8Array.of(7, 7, ...bytes, 7)
       reader.over(framed, 2, framed.length - 1)
-      expect([reader.retains, reader.publisher, reader.packetId]).toEqual([
+      expect([reader.recipients.retains, reader.recipients.publisher, reader.recipients.packetId]).toEqual([
         round % 2 === 0,
         publisher,
         publisher === 0 ? 0 : 65_535,
@@ -152,14 +153,25 @@ describe('a message record is read as it was written', () => {
         return [session, wide ? seq : seq % 0x1_0000, flags, wide, ids, filter]
       }
       const back: unknown[] = []
-      while (reader.next())
-        back.push([reader.session, reader.seq, reader.flags, reader.wide, reader.ids(), reader.filter()])
+      while (reader.recipients.next())
+        back.push([
+          reader.recipients.session,
+          reader.recipients.seq,
+          reader.recipients.flags,
+          reader.recipients.wide,
+          reader.recipients.ids(),
+          reader.recipients.filter(),
+        ])
       expect(back).toEqual(all.map(face))
       for (const one of all.slice(-70)) {
-        expect(reader.find(one.session, one.seq, random.below(20))).toBeGreaterThanOrEqual(0)
-        expect([reader.session, reader.ids(), reader.filter()]).toEqual([one.session, one.ids, one.filter])
+        expect(reader.recipients.find(one.session, one.seq, random.below(20))).toBeGreaterThanOrEqual(0)
+        expect([reader.recipients.session, reader.recipients.ids(), reader.recipients.filter()]).toEqual([
+          one.session,
+          one.ids,
+          one.filter,
+        ])
       }
-      expect(reader.find(6000, 0, 0)).toBe(-1)
+      expect(reader.recipients.find(6000, 0, 0)).toBe(-1)
       for (const copy of [reader.message(topics, offsetMs), reader.retained(topics, offsetMs)]) {
         expect(copy.topic).toBe(message.topic)
         expect(Buffer.from(copy.payload())).toEqual(Buffer.from(message.payload()))
@@ -181,8 +193,8 @@ describe('a message record is read as it was written', () => {
       try {
         reader.over(bytes, 0, end)
         let count = 0
-        while (reader.next() && ++count <= end) void [reader.ids(), reader.filter()]
-        reader.find(1, 1, 0)
+        while (reader.recipients.next() && ++count <= end) void [reader.recipients.ids(), reader.recipients.filter()]
+        reader.recipients.find(1, 1, 0)
       } catch (fault) {
         expect(fault).toBeInstanceOf(CorruptRecordError)
       }
