@@ -137,10 +137,10 @@ export interface ProducerRow {
 /** The offsets [from, to). */
 export type OffsetRange = readonly [from: number, to: number]
 
-/** A time in which an output has written to one destination that stores the position. */
+/** A time in which an output has written to one target that stores the position. */
 export interface OutputPeriod {
   readonly generation: number
-  /** Names the destination. */
+  /** Names the target. */
   readonly place: string
   /** It got the offsets [from, to). `to` is undefined while the period lasts. */
   readonly from: number
@@ -154,7 +154,7 @@ export interface OutputRow {
   readonly offset: number
   /** Arrival time of the last of them; 0: not known. */
   readonly atMs: number
-  /** The end of the last batch that the destination has confirmed. */
+  /** The end of the last batch that the target has confirmed. */
   readonly sent: number
   /** Grows with each rewind and each period. */
   readonly generation: number
@@ -162,7 +162,7 @@ export interface OutputRow {
   readonly periods?: readonly OutputPeriod[] | undefined
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
   readonly rewind?: { readonly generation: number; readonly from?: number; readonly end: number } | undefined
-  /** The destination of the last period may have messages from `offset` on. It is durable before a batch is sent. */
+  /** The target of the last period may have messages from `offset` on. It is durable before a batch is sent. */
   readonly isSending?: boolean | undefined
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
