@@ -46,6 +46,9 @@ const versionKey = ''
  *
  * A move needs no step of its own: its frames follow these on the same link. Nothing is sent before it is durable, because a copy must
  * not name a message that a crash can still remove.
+ *
+ * It is no `ReplicatedTable`, because the rows of a state cannot be merged one by one. They are only valid together, and a bridge
+ * deletes rows for its messages so often that the deletions cannot be kept.
  */
 export class OutputStates {
   /** Another node has written a later version. The output must start again from it. */
