@@ -212,13 +212,13 @@ export class Bridge implements Sink {
 }
 
 /**
- * The stored id, or else one from the id of the cluster, which all nodes know also when their disks are empty. A single broker and
- * earlier releases take it from the random identity of the buffer.
+ * The stored id, or else one from the id of the cluster, which all nodes know also when their disks are empty. A single broker, and a
+ * bridge that has run before its id was stored, take it from the random identity of the buffer.
  */
 function idOf(name: string, { broker, buffer }: SinkContext): string {
   const stored = buffer?.state.get<string>(BridgeKey.id)
   if (stored !== undefined) return stored
-  const origin = (buffer?.isOnlyOfThisRelease === true && broker!.parts.cluster.id) || buffer?.progress.stream
+  const origin = (buffer?.isFirstRun === true && broker!.parts.cluster.id) || buffer?.progress.stream
   const id = Buffer.from(fingerprint(`${name}/${origin}`), 'base64url').toString('hex', 0, 6)
   buffer?.state.set(BridgeKey.id, id)
   return id

@@ -151,7 +151,7 @@ function keyOf(topic: string, payload: Uint8Array): string {
   return `${checksum(payload, 0, payload.length, 0)}-${payload.length} ${topicKey(topic)}`
 }
 
-/** No topic has a "#". Earlier releases have stored long topics as they are. */
+/** No topic has a "#", so the key of a long topic equals no topic. */
 function topicKey(topic: string): string {
   return topic.length <= 128 ? topic : `#${fingerprint(topic)}`
 }

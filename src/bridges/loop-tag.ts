@@ -25,7 +25,7 @@ export class LoopTag {
   /** The size of the tag as an encoded property. */
   readonly bytes: number
   readonly #start: Uint8Array
-  /** Earlier releases have `ID-PAYLOAD`, with the stored id. */
+  /** A remote broker can retain a message with the older tag `ID-PAYLOAD`, which has the stored id. */
   readonly #earlierStart: Uint8Array
 
   /** @param clientId tells apart the brokers from one disk image, which have the same `id` */
@@ -69,7 +69,7 @@ export class LoopTag {
     return rounds >= 2 * maxRounds
   }
 
-  /** For retained messages, which an earlier release may have tagged. */
+  /** For retained messages, which may have the older tag. */
   wasEverOn(message: TaggedContent): boolean {
     const start = this.#earlierStart
     const block = blockWith(start, message)

@@ -1,9 +1,7 @@
-import { isTenantTopic } from '../message/tenant-name.ts'
 import { parseFilter } from '../message/topic.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
-import { clientIdOf } from '../sessions/client-key.ts'
-import { convertPropertyEntry } from '../sessions/format-4.ts'
+import { convertSubscription } from '../older-formats/subscriptions.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Recovered, RecoveredSession, StateSource } from '../store/port.ts'
@@ -59,15 +57,6 @@ function keepForCluster(parts: BrokerParts, sessions: readonly RecoveredSession[
 }
 
 function resubscribe(parts: BrokerParts, session: Session, filter: string, packed: number): void {
-  if (convertPropertyEntry(session, filter, parts.sessions)) return
-  const parsed = parseFilter(filter)
-  // Older releases accepted subscriptions to topics of tenants.
-  if (session.tenant !== undefined || !isTenantTopic(parsed.filter))
-    return void parts.tree.subscribe(session, parsed, unpackGrant(packed))
-  session.unsubscribe(filter)
-  parts.store.unsubscribed(session.number, filter)
-  parts.host.log.warn(
-    { client: clientIdOf(session.clientId), filter },
-    'a subscription to topics of tenants is dropped',
-  )
+  if (convertSubscription(session, filter, parts.sessions, parts.host.log)) return
+  parts.tree.subscribe(session, parseFilter(filter), unpackGrant(packed))
 }

@@ -1,6 +1,6 @@
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
-/** Features that exchange data between nodes. The numbers, up to 35, are on the wire and on disk, and are never reused. */
+/** Features that exchange data between nodes. The numbers, up to 35, are on the wire and on disk, and are never reused, like 26. */
 export const ChannelKind = {
   queues: 0,
   deduplication: 1,
@@ -23,7 +23,6 @@ export const ChannelKind = {
   clocks: 22,
   replicas: 23,
   storedOutputs: 25,
-  commits: 26,
   deletions: 27,
   sharedCommits: 29,
   absentSubscriptions: 30,
@@ -37,7 +36,7 @@ export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 export interface ChannelMember {
   readonly node: string
   readonly isReachable: boolean
-  /** False: its release lacks the feature, or its table is not known here. */
+  /** False: the node has not opened this channel, or its table is not known here. */
   readonly hasFeature: boolean
 }
 

@@ -23,7 +23,7 @@ export interface MergeRules {
 }
 
 export interface Incarnation {
-  /** Begins with the stamp of its creation. Empty: an earlier release has created it. */
+  /** Begins with the stamp of its creation. Empty: it is from a row without a history. */
   readonly id: string
   readonly value: object
   /** The stamp of the last change of each field. Empty or missing: it has not changed. */

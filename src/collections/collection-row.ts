@@ -1,21 +1,19 @@
 import type { Stamp } from '../message/stamp.ts'
 import { attempt } from '../util/attempt.ts'
 import type { CollectionEntry, EndNote, Incarnation, MergeRules } from './collection-entry.ts'
-import { joinEntries, noEntry, withoutValue, withValue } from './collection-entry.ts'
+import { joinEntries, noEntry } from './collection-entry.ts'
+import { changedWithoutHistory, entryWithoutHistory } from '../older-formats/collection-rows.ts'
 
 // An entry as one text: a stamp of milliseconds (10 digits of base 36) and a counter (4 digits), then
 //
 //   {"password":HISTORY\n,"password":"…","groups":[…]}      the value that applies, as JSON
 //   ~:HISTORY\n                                              after a deletion
 //
-// Earlier releases write no history, and keep the greater of two texts. They do not see the history, because `JSON.parse` keeps
-// the last of two equal keys.
+// Parsing the value skips the history, because `JSON.parse` keeps the last of two equal keys.
 
 const msDigits = 10
 const stampDigits = msDigits + 4
 const deleted = '~'
-/** Follows the stamp in the id of an incarnation that an earlier release has created after a deletion. */
-const earlierMark = '!'
 const rowStart = /^[0-9a-z]{14}[{~]/
 
 /** Empty lists at the end are left out. The first incarnation has no value here. */
@@ -54,13 +52,10 @@ export function rowOf(stamp: string, { incarnations, ended, notes }: CollectionE
   return [stamp, json.split(':', 1)[0], ':', history, '\n,', json.slice(1)].join('')
 }
 
-export function entryOf(row: string | undefined, { fields = [] }: MergeRules): CollectionEntry {
+export function entryOf(row: string | undefined, rules: MergeRules): CollectionEntry {
   if (!row) return noEntry
   const value = valueOfRow(row)
-  if (!hasHistory(row)) {
-    const stamps = fields.map(() => row.slice(0, stampDigits))
-    return value ? { ...noEntry, incarnations: [{ id: '', value, stamps, removals: [] }] } : { ...noEntry, ended: [''] }
-  }
+  if (!hasHistory(row)) return entryWithoutHistory(row.slice(0, stampDigits), value, rules)
   const [all, ended = [], notes = []] = JSON.parse(row.slice(row.indexOf(':') + 1, row.indexOf('\n'))) as History
   const incarnations = all.map(([id, stamps = [], removals = [], own = value!]) => ({
     id,
@@ -84,24 +79,16 @@ export function isValidRow(row: string, rules: MergeRules): boolean {
   return rowStart.test(row) && attempt(isConsistent) === true
 }
 
-/** The row with the changes of both. Unless it is the greater of them it has a later stamp, so earlier releases take it. */
+/** The row with the changes of both. Unless it is the greater of them, it has a later stamp. */
 export function joinRows(a: string, b: string, rules: MergeRules): string {
   const [later, earlier] = a > b ? [a, b] : [b, a]
   if (!hasHistory(earlier)) return later
   const stamp = later.slice(0, stampDigits)
   const next = stampText(successorOf(stampOf(later)))
   const [first, second] = [entryOf(earlier, rules), entryOf(later, rules)]
-  // An earlier release does not say what it has changed, so its row counts as a change of the other one.
-  if (!hasHistory(later)) {
-    const marked = hasValue(earlier) ? stamp : stamp + earlierMark
-    return rowOf(next, hasValue(later) ? withValue(first, valueOfRow(later)!, marked, rules) : withoutValue(first))
-  }
+  if (!hasHistory(later)) return rowOf(next, changedWithoutHistory(first, stamp, valueOfRow(later), rules))
   const joined = joinEntries(first, second, rules)
   return rowOf('', joined) === rowOf('', joinEntries(second, second, rules)) ? later : rowOf(next, joined)
-}
-
-export function isOfEarlierRelease(incarnation: string | undefined): boolean {
-  return incarnation?.[stampDigits] === earlierMark
 }
 
 function hasHistory(row: string): boolean {

@@ -28,7 +28,7 @@ import { attachReader } from './stream/identity.ts'
 import { previousReaders } from '../previous-release/replicated-tables.ts'
 import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
-import { convertSession } from './format-4.ts'
+import { convertSession } from '../older-formats/destination-rows.ts'
 import {
   addressOfKey,
   keyOfSession,
@@ -484,7 +484,7 @@ export class Destinations {
     return definition?.node !== this.self && !this.#channel.knowsAll()
   }
 
-  /** Two nodes have a destination after an evicted node has returned with it, or an earlier release has created a second part. */
+  /** Two nodes have a destination after an evicted node has returned with it, or if its store is from before format 7. */
   #resolveRank(hosted: HostedDestination): void {
     const { destination, state } = hosted
     const isOutranked = this.directory.isOutranked(destination.address, state)

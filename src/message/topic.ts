@@ -295,7 +295,7 @@ export class TopicTable {
   }
 }
 
-/** Stores and nodes of 0.2.0 can have names above the limit, which no packet can carry. They are cut between two characters. */
+/** Stores of format 6 can have names above the limit, which no packet can carry. They are cut between two characters. */
 export function topicEndWithinLimit(bytes: Uint8Array, start: number, end: number): number {
   let at = Math.min(end, start + maxTopicBytes)
   while (at < end && at > start && (bytes[at]! & 0xc0) === 0x80) at--

@@ -37,7 +37,7 @@ export interface WillPacket {
   readonly expirySeconds: number
   /** Encoded MQTT 5 properties that are forwarded unchanged. */
   readonly properties: Uint8Array | undefined
-  /** From where and when it was left, for bans. The broker adds it to an accepted will; earlier releases did not. */
+  /** From where and when it was left, for bans. The broker adds it to an accepted will. A will from before format 7 has none. */
   readonly left?: { readonly remote: string; readonly atMs: number } | undefined
 }
 

@@ -128,7 +128,7 @@ function* permissionRows({ permissions }: Config, entrances: readonly Entrance[]
 
 function meaningOf({ effect, who, actions, topics, priority = 0, filters }: Rule): unknown {
   const clients = Object.entries(who).flatMap(([kind, names]) => [names].flat().map((name: unknown) => [kind, name]))
-  // Without the optional fields, the value equals that of earlier versions.
+  // The optional fields are left out if they are not set. Another form needs another `digestVersion`.
   return [effect, setOf(clients), setOf(actions), setOf(topics), ...(priority || filters ? [priority, filters] : [])]
 }
 

@@ -1,5 +1,5 @@
-import { isOfEarlierRelease } from '../collections/collection-row.ts'
 import type { Collection } from '../collections/collections.ts'
+import { isReusedWithoutHistory } from './collection-rows.ts'
 
 /**
  * Before format 7, sessions and messages were stored without the account of their user. Whether that user was deleted since. If a node
@@ -13,5 +13,5 @@ export function hasEndedWithoutAccount(
   isInFiles: boolean | undefined,
 ): boolean {
   if (removal && !('duringUpgrade' in removal && (isInFiles || storedUsers.has(user)))) return true
-  return !isInFiles && storedUsers.wasDeleted(user) && !isOfEarlierRelease(storedUsers.incarnationOf(user))
+  return !isInFiles && storedUsers.wasDeleted(user) && !isReusedWithoutHistory(storedUsers.incarnationOf(user))
 }

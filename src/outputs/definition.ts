@@ -36,7 +36,7 @@ type SinkSourceMembers =
   | 'state'
   | 'shared'
   | 'isPartitioned'
-  | 'isOnlyOfThisRelease'
+  | 'isFirstRun'
 
 export interface SinkContext {
   /** The log of this host adds the name of the output to each line. */

@@ -421,7 +421,7 @@ export class OutputScheduler {
   #start(source: StoredSource): void {
     const { name } = source
     const { outputs } = source.hosted.destination
-    const { outputNodes, directory } = this.#destinations
+    const { directory } = this.#destinations
     this.#running.set(name, source)
     const second = instanceName(source.output, 1)
     source.isPartitioned = () => this.#definitions.has(second)
@@ -437,7 +437,7 @@ export class OutputScheduler {
       exists: (address) => directory.nodesOf(address).length > 0,
     })
     const isNew = !outputs.names.includes(name)
-    source.isOnlyOfThisRelease = isNew && this.#states.areCopiedTo(outputNodes.reachable(outputNodes.nodesOf(name)))
+    source.isFirstRun = isNew
     // The row tells moves and retention that the stream has this output.
     if (isNew) source.save(source.progress)
     this.#inheritPause(source, isNew)

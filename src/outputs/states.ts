@@ -77,12 +77,6 @@ export class OutputStates {
     })
   }
 
-  /** Whether these nodes are this one, or have a release that keeps copies. */
-  areCopiedTo(nodes: readonly string[]): boolean {
-    const { self } = this.#channel
-    return nodes.every((node) => node === self || this.#channel.nodes().includes(node))
-  }
-
   /** The outputs of which this node has a copy. */
   names(): string[] {
     return [...this.#rows.keys()].filter((key) => key.indexOf('/') === key.length - 1).map((key) => key.slice(0, -1))

@@ -27,7 +27,7 @@ export function relayedOwner(message: Message, verifiesUsers: () => boolean): st
   return tenant === undefined ? address : ownerOf(tenant, address)
 }
 
-/** For a message of the operator or of an earlier release: the anonymous clients of its tenant. */
+/** For a message of the operator, or from before format 7: the anonymous clients of its tenant. */
 export function defaultOwner(topicName: string): string {
   return ownerOf(tenantNameOf(topicName), undefined)
 }

@@ -160,18 +160,14 @@ test('a node that has forgotten an expired ban does not make another one send it
   expect(b.rows()).toEqual(a.rows())
 })
 
-test('an earlier release reads the same values, and its changes are taken', () => {
+test('the changes of rows without a history are taken', () => {
   const [a, b] = [replicaOf(), replicaOf(yearMs)]
   a.users.set('ann', ann)
   exchange([a, b])
   const incarnation = a.users.incarnationOf('ann')
   a.update({ password: 'new' })
   join(b)
-  const apart = [a, b].map(({ users }) => users.rows.get('ann')!)
   exchange([a, b])
-  // It keeps the greatest text, and parses what follows the stamp.
-  const kept = [...apart, a.users.rows.get('ann')!].sort().at(-1)!
-  expect(JSON.parse(kept.slice(14))).toEqual({ password: 'new', groups: ['admins', 'lamps', 'staff'] })
   a.users.rows.receive('ann', 'y0000000000000{"password":"third"}')
   expect([userOf(a), a.users.incarnationOf('ann')]).toEqual([{ password: 'third' }, incarnation])
   a.users.rows.receive('ann', 'z0000000000000~')

@@ -15,7 +15,7 @@ export interface StoredPublisher {
   readonly remote: string
   /** The address of the connection that has left the will. */
   readonly willRemote?: string | undefined
-  /** See `PastBans.leftMs`. Undefined: an earlier release has stored it. */
+  /** See `PastBans.leftMs`. Undefined: it was stored before format 7. */
   readonly leftMs?: number | undefined
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
@@ -43,14 +43,9 @@ export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its us
 /** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 
-/** Undefined: an operator or an earlier release has stored the message. */
+/** Undefined: an operator has stored the message, or its format had no publishers. */
 export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
   return text ? (JSON.parse(text) as StoredPublisher) : undefined
-}
-
-/** A node of an earlier release sends no time with a message, so its arrival counts. */
-export function dated(publisher: StoredPublisher, wallMs: number): StoredPublisher {
-  return publisher.leftMs === undefined ? { ...publisher, leftMs: wallMs } : publisher
 }
 
 /** Whose share of a quota the message uses. */

@@ -62,7 +62,7 @@ export class ClientBans {
     for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
     this.stored.onChange((key, ban, before) => {
       this.index.set(key, ban)
-      // Earlier releases do not record their bans.
+      // A ban from before format 7 is not recorded yet.
       for (const one of [before, ban]) if (one) parts.pastBans.note(one)
       if (!ban) return
       if (!ban.automatic && isActiveBan(ban, parts.clock.wall()))

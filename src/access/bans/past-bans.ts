@@ -15,7 +15,7 @@ export class PastBans {
   readonly #index = new BanIndex()
   readonly #clock: Clock
   #latestMs = 0
-  /** What an earlier release has stored has no time, but is older than the last stop. */
+  /** What was stored before format 7 has no time, but is older than the last stop. */
   #undatedMs = Infinity
 
   constructor(collections: Collections, clock: Clock) {

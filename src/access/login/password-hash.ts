@@ -84,7 +84,7 @@ const hashBytes = 32
 
 /**
  * The cost of a hash protects passwords that can be guessed, and 128 random bits cannot. So a fleet is imported, and logs in after a
- * restart, in seconds instead of minutes. Unlike a new kind of hash, this one also works on nodes of earlier releases.
+ * restart, in seconds instead of minutes.
  */
 const generatedCost = { memoryKiB: 8, passes: 1, lanes: 1 }
 

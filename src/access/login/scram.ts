@@ -24,7 +24,7 @@ export interface ScramVerifier extends ScramKeys {
   readonly salt: Bytes
   /**
    * Of the password as it was given, if SASLprep changes it: Kafka's clients do not apply that. In the text, each key follows the
-   * padding of the normal one, where earlier releases stop decoding.
+   * padding of the normal one.
    */
   readonly unprepared?: ScramKeys | undefined
 }

@@ -71,7 +71,7 @@ export class DestinationAlarms {
           alarm: 'no-node',
           names: { source, node },
           text: `node ${node} has an earlier part of ${source}, which is not yet copied for its Kafka consumers`,
-          remedy: 'if the stream does not grow, start or upgrade that node, or give this one more disk space or memory',
+          remedy: 'if the stream does not grow, start that node, or give this one more disk space or memory',
         }
   }
 

@@ -231,7 +231,7 @@ function summaryOf(stats: OutputStats, node: string): OutputSummary {
   const { name, kind, to, stream, state, offset, lagMessages, lagBytes, maxBytes, isFull } = stats
   const { sent, skipped, undecided, retries, deadLetters, expired, dropped } = stats
   const warning = [stats.warning, absentWarning(name, stats.missingFields)].filter(Boolean).join('; ') || undefined
-  // Without the suggestions: a node of an earlier release would pass these parts of payloads on to the scope `read`.
+  // Without the suggestions, which are parts of payloads: the scope `read` gets this summary.
   const missingFields = (stats.missingFields ?? []).map(({ path, messages, isAbsent }) => ({
     path,
     messages,

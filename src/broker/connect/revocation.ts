@@ -131,7 +131,7 @@ export class Revocation {
     return true
   }
 
-  /** A session of an earlier release does not say that its user has logged in by a file. */
+  /** A session from before format 7 does not say that its user has logged in by a file. */
   #endsUnknownUser({ username, account }: Session): boolean {
     const { accounts } = this.#parts
     if (!this.#isFirst || account !== undefined || username === undefined || !accounts.isUnknown(username)) return false

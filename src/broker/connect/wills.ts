@@ -141,7 +141,7 @@ export class Wills {
 
   #leftBy({ clientId: client, username, account, endDueMs, expirySeconds }: Session, { left }: WillPacket): LeftBy {
     const { clock } = this.#parts
-    // Of a will from an earlier release, at most the end of its connection is known.
+    // Of a will from before format 7, at most the end of its connection is known.
     const endedMs = endDueMs - expirySeconds * 1000 + clock.wall() - clock.now()
     const leftMs = left?.atMs ?? (Number.isFinite(endedMs) ? endedMs : clock.wall())
     return { client, username, account, remote: '', willRemote: left?.remote, leftMs }

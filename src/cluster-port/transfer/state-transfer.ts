@@ -219,7 +219,7 @@ export class StateTransfer implements Drainable {
     )
   }
 
-  /** Earlier releases answer `unreadable`. Without an answer, the receiver asks by itself. */
+  /** Without an answer, the receiver asks by itself. */
   #close({ id, to }: TransferBatch): void {
     const { store } = this.#parts
     const write = (writer: RecordWriter): void => {

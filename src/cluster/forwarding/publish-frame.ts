@@ -65,7 +65,6 @@ export interface StreamPosition {
 
 /**
  * In place of a shared subscription, whose names begin with `$`: the sessions that have moved and lack the message (`LostRelays`).
- * Earlier releases answer `unserved`, so the sender counts the copy as lost.
  */
 export const movedSessions = 'moved'
 
@@ -78,7 +77,7 @@ export interface PublishRecipients {
   readonly groups: readonly string[]
   /**
    * It is one of two copies of a QoS 0 message. That with QoS 1 is only for subscribers that await QoS 0 (`awaitsQos0`), and that with
-   * QoS 0 is for the others. Earlier releases do not announce such subscribers, so they get no such copies.
+   * QoS 0 is for the others.
    */
   readonly isSplit?: boolean
 }

@@ -32,7 +32,7 @@ const countedFrom = 1 / 32
 const leastSmallBytes = 2048
 /** Other nodes learn what is left for the users that have at least this part of the largest share. */
 const announcedFrom = 1 / 8
-/** A node of an earlier release refuses nobody, so the excess needs an end. */
+/** A node that does not know yet that a share is full refuses nobody, so the excess needs an end. */
 const maxExcessBytes = 256 * 1024 * 1024
 
 /**

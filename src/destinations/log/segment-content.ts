@@ -4,7 +4,7 @@ import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../mess
 import { noOrigin, type Origin } from '../../message/origin.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { withShortenedTopic } from './long-topics.ts'
+import { withShortenedTopic } from '../../older-formats/long-topics.ts'
 import { timestampOf } from '../../formats/kafka-record.ts'
 import { readOrigin, writeOrigin } from '../../store/records/origin.ts'
 import { parseSenderNote, parseStreamNote } from '../../older-formats/sender-note.ts'

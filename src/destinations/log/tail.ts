@@ -2,6 +2,7 @@ import { type Message, overheadBytes } from '../../message/message.ts'
 import { Entry, type Lsn } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { type KeptCopy, StoredMessages } from '../../sessions/stored/stored-messages.ts'
+import { arrivalOfCopy } from '../../older-formats/recipient-fields.ts'
 
 /** A message with its place in a log. */
 export interface LogEntry {
@@ -62,7 +63,6 @@ export class Tail extends StoredMessages {
       return { offset: seq, atMs: (options as KeptCopy).arrivalMs, message }
     }
     const copy = blocks ? store.readNow(lsn, this.number, seq) : store.read(lsn, this.number, seq)
-    // A record of format 4 has the time as a subscription id.
-    return copy && { offset: seq, atMs: copy.subscriptionIds?.[0] ?? copy.arrivalMs, message: copy.message }
+    return copy && { offset: seq, atMs: arrivalOfCopy(copy), message: copy.message }
   }
 }

@@ -7,14 +7,14 @@ import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { ClientDefinition } from '../definition.ts'
 import { noteAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
-import { withoutImpliedSize } from './implied-size.ts'
+import { convertTopicSize } from '../../older-formats/kafka-topic-sizes.ts'
 
 type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'replicatedTables' | 'limits' | 'host'>
 
 /** What all nodes know of a partitioned queue or stream. */
 export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
   readonly definition: ClientDefinition
-  /** So many partitions are to exist. It stays below that of the definition while a node of an earlier release is in the cluster. */
+  /** So many partitions are to exist. */
   readonly count: number
   /** Keys are spread over so many. It follows `count` when the new partitions exist. */
   readonly active: number
@@ -144,21 +144,9 @@ export class Layouts {
     }
   }
 
-  /**
-   * Corrects a Kafka topic of 0.4.0. With the next revision, the result replaces the row on all nodes, also on those of 0.4.0, but never
-   * a later change or deletion that this node has missed.
-   */
   #upgrade(base: string, row: LayoutRow): void {
-    const { layout, revision } = row
-    if (layout?.origin !== 'client') return
-    const { limits, host } = this.#parts
-    const definition = withoutImpliedSize(layout.definition, limits.clientQueueBytes)
-    if (definition === undefined) return
-    host.log.info(
-      { address: base, maxBytes: layout.definition.maxBytes },
-      'the default size limit of a Kafka topic is removed: it now uses the share of its user',
-    )
-    this.#rows.replace(base, { ...row, revision: revision + 1, layout: { ...layout, definition } })
+    const converted = convertTopicSize(base, row, this.#parts)
+    if (converted) this.#rows.replace(base, converted)
   }
 
   #announce(base: string, row: LayoutRow | undefined, value: 0 | 1): void {

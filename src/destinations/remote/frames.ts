@@ -20,7 +20,7 @@ export const Frame = {
   extend: 5,
   /** the client has an earlier message of another subscription u8 */
   behind: 6,
-  /** tag of a large message that no longer waits at the consumer's node varint. Older releases only settle it */
+  /** tag of a large message that no longer waits at the consumer's node varint */
   taken: 8,
   /** tag of the last message that the consumer has taken varint. It gives back the later ones, and wants none until `resume` */
   pause: 10,

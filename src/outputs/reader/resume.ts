@@ -210,7 +210,7 @@ function currentPeriod({ generation, periods }: Omit<OutputProgress, 'stream'>):
   return last?.generation === generation && last.to === undefined ? last : undefined
 }
 
-/** An open period of another generation was ended by a node of an earlier release, at an unknown offset. */
+/** An open period of another generation was ended before periods were stored, at an unknown offset. */
 function endedPeriods({ generation, sent, periods = [] }: OutputProgress): EndedPeriod[] {
   return periods.map((one) => ({ ...one, to: one.to ?? Math.max(one.from, one.generation === generation ? sent : 0) }))
 }

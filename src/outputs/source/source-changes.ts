@@ -57,7 +57,7 @@ export class SourceChanges {
     const intervals = this.intervalsOf(name)
     const unfinished = intervals.find((interval) => this.#isUnfinished(name, interval))
     if (unfinished !== undefined) return this.#sourceOf(unfinished)
-    // An earlier release has recorded no interval for it.
+    // A buffer from an older format has no interval.
     const buffer = address === bufferAddress(name) ? undefined : hosted.get(bufferAddress(name))
     if (buffer !== undefined && this.hasUnsent(name, buffer)) return buffer
     const last = intervals.at(-1)
@@ -107,8 +107,7 @@ export class SourceChanges {
     if (this.#sourceOf(last) !== undefined) return self
     // A buffer moves to a node that has the output.
     const mayEnd = (node: string): boolean =>
-      (last.address === bufferAddress(name) || outputNodes.nodesOf(name).includes(node)) &&
-      (this.#states.areCopiedTo([node]) || outputNodes.reachable([node]).length === 0)
+      last.address === bufferAddress(name) || outputNodes.nodesOf(name).includes(node)
     return directory.nodesOf(last.address).find((node) => node !== self && mayEnd(node))
   }
 

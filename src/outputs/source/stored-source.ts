@@ -72,8 +72,8 @@ export class StoredSource implements OutputSource, PositionHolder {
   state!: OutputState
   losses: OutputLosses | undefined = undefined
   readonly others: OtherSources
-  /** The output has never run from this buffer, and no node with an earlier release has it. Set when it starts. */
-  isOnlyOfThisRelease = false
+  /** The output has never run from this buffer. Set when it starts. */
+  isFirstRun = false
   readonly #stream: OutputBuffer | MessageStream
   readonly #log: MessageLog
   readonly #idPrefix: string

@@ -2,7 +2,7 @@ import type { Accounts } from '../../access/authorization/accounts.ts'
 
 const maxCached = 1024
 
-/** A name that a deleted user had is followed by its generation; other scopes are those of earlier releases. */
+/** A name that a deleted user had is followed by its generation. */
 export function formatScope(
   tenant: string | undefined,
   user: string | undefined,

@@ -11,12 +11,8 @@ import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './d
 import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
-import {
-  dated,
-  ownerOfPublisher,
-  parsePublisher,
-  type StoredPublisher,
-} from '../../access/authorization/stored-publisher.ts'
+import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../access/authorization/stored-publisher.ts'
+import { dated, isStoredAsUnixTime } from '../../older-formats/stored-messages.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
 const ownersPerTurn = 1000
@@ -198,11 +194,10 @@ export class DelayedMessages extends StoredMessages {
     return this.#noteOf(seq).unixSeconds || this.expiryOf(seq) + Math.round(this.#leadMs / 1000)
   }
 
-  /** Earlier releases stored a Unix time as the expiry. It is recognised if it is further away than the longest delay. */
   #noteOf(seq: number): ScheduleNote {
     const note = this.#notes.get(seq)
     const nowSeconds = (this.#context.clock.now() + this.context.store.offsetMs) / 1000
-    const isUnixTime = note.unixSeconds === 0 && this.expiryOf(seq) > nowSeconds + firstTimestamp
+    const isUnixTime = note.unixSeconds === 0 && isStoredAsUnixTime(this.expiryOf(seq), nowSeconds)
     return isUnixTime ? { ...note, unixSeconds: this.expiryOf(seq) } : note
   }
 

@@ -3,7 +3,6 @@ import type { RecordWriter } from '../../store/records/codec.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import type { LocalTransactions } from './local-transactions.ts'
-import { RemoteCommits } from './remote-commits.ts'
 import { Action, TransactionOutcome, readRequest, type TransactionRequest, writeRequest } from './requests.ts'
 
 type OutcomeCallback = (outcome: TransactionOutcome) => void
@@ -27,16 +26,14 @@ export class ClusterTransactions {
   readonly #local: LocalTransactions
   readonly #context: NodeCallsContext
   readonly #calls: NodeCalls
-  readonly #commits: RemoteCommits
   /** Other nodes that may have transactions, including those that are down. */
   readonly #members = new Set<string>()
 
   constructor(local: LocalTransactions, context: NodeCallsContext & { readonly topics: TopicTable }) {
     this.#local = local
     this.#context = context
-    this.#commits = new RemoteCommits(context)
     this.#calls = new NodeCalls(ChannelKind.transactions, context, {
-      called: (reader, answer) => this.#handle(readRequest(reader, context.topics, context.clock.now()), answer),
+      called: (reader, answer) => this.#local.handle(readRequest(reader, context.topics, context.clock.now()), answer),
       announced: (node, key, value) => {
         if (key !== memberKey) return
         if (value === 0) this.#members.delete(node)
@@ -64,7 +61,7 @@ export class ClusterTransactions {
   }
 
   send(node: string, request: TransactionRequest, then: OutcomeCallback): void {
-    if (node === this.#self) return this.#handle(request, then)
+    if (node === this.#self) return this.#local.handle(request, then)
     this.#calls.call(node, requestMs, this.#writer(request), (code) =>
       then((code ?? TransactionOutcome.unavailable) as TransactionOutcome),
     )
@@ -105,14 +102,6 @@ export class ClusterTransactions {
     return this.#calls.channel.self
   }
 
-  #handle(request: TransactionRequest, then: OutcomeCallback): void {
-    if (this.#commits.isByFormerMember(request)) return then(TransactionOutcome.committed)
-    this.#local.handle(request, (outcome) => {
-      if (request.action === Action.commit && outcome === TransactionOutcome.committed) this.#commits.tell(request)
-      then(outcome)
-    })
-  }
-
   #abortParts(
     [first, ...others]: ClusterTransactionStatus['holders'],
     abort: TransactionRequest,
@@ -131,8 +120,7 @@ export class ClusterTransactions {
     const asksAll = this.#calls.channel.knowsAll() && [...this.#members].every((node) => nodes.includes(node))
     this.#calls.callAll(nodes, statusMs, this.#writer({ ...request, action: Action.status }), (codes) => {
       const others = nodes.map((node, at) => ({ node, status: codes[at] ?? TransactionOutcome.unknown }))
-      const own = this.#commits.isByFormerMember(request) ? TransactionOutcome.committed : this.#local.status(request)
-      const all = [{ node: this.#self, status: own }, ...others]
+      const all = [{ node: this.#self, status: this.#local.status(request) }, ...others]
       const known = all.filter(({ status }) => status !== TransactionOutcome.unknown)
       const holders = known.filter(({ status }) => status !== TransactionOutcome.moved)
       const isMoving = holders.length === 0 && known.length > 0

@@ -12,12 +12,11 @@ import type { Quota } from '../../store/quotas.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
-import { convertTransactions } from '../format-4.ts'
+import { convertTransactions } from '../../older-formats/message-ids-and-transactions.ts'
 import { OwnerCounts } from '../../util/owner-counts.ts'
 import { type RecentKey, RecentKeys } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import {
-  dated,
   parsePublisher,
   type StoredPublisher,
   type PublishVerdict,
@@ -38,6 +37,7 @@ import {
 } from './transaction.ts'
 import { assert } from '../../message/reason.ts'
 import type { SparkplugBirths } from '../../sparkplug/births.ts'
+import { datedText } from '../../older-formats/stored-messages.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
@@ -100,12 +100,6 @@ export class LocalTransactions {
       else if (verdict === 'unknown') then(TransactionOutcome.unavailable)
       else this.#answer(request, this.#abort(transaction, TransactionOutcome.forbidden), then)
     })
-  }
-
-  #dated(note: string | undefined): string | undefined {
-    // Only the note of an earlier release needs to be parsed.
-    if (!note || note.includes('"leftMs":')) return note
-    return JSON.stringify(dated(parsePublisher(note)!, this.#context.clock.wall()))
   }
 
   #isOpen(transaction: Transaction): boolean {
@@ -173,7 +167,7 @@ export class LocalTransactions {
     if (current.isRelayed && message.qos === 2 && transaction.endsWith(message))
       transaction.change({ needsCount: true })
     if (isRelayed && !current.isRelayed) transaction.change({ isRelayed })
-    if (transaction.add(message, this.#dated(request.publisher))) this.#lsn = record(message)
+    if (transaction.add(message, request.publisher)) this.#lsn = record(message)
     this.#count(transaction)
     this.#wait(transaction)
     return TransactionOutcome.open
@@ -190,7 +184,8 @@ export class LocalTransactions {
     if (!isComplete) return void this.#abort(transaction)
     this.#lsn = transaction.change({})
     for (const { message, note } of halves)
-      if (transaction.add(message, this.#dated(note))) this.#lsn = this.#context.store.endMessage(message)
+      if (transaction.add(message, datedText(note, this.#context.clock.wall())))
+        this.#lsn = this.#context.store.endMessage(message)
     this.#count(transaction)
     this.#wait(transaction)
   }

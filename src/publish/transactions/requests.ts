@@ -52,7 +52,7 @@ export interface TransactionRequest {
   readonly checkTopic: string
   /** For `add`. */
   readonly message: Message | undefined
-  /** For `add`: a `StoredPublisher` as JSON, for the message and for the checks. Earlier releases do not send them. */
+  /** For `add`: a `StoredPublisher` as JSON, for the message and for the checks. */
   readonly publisher?: string | undefined
   readonly checkPublisher?: string | undefined
 }
@@ -61,8 +61,6 @@ export function writeRequest(writer: RecordWriter, request: TransactionRequest, 
   writer.u8(request.action)
   for (const text of [request.scope, request.id, request.client, request.checkTopic]) writer.text(text)
   writer.varint(request.count)
-  // Without this byte, release 0.2.0 does not answer for a transaction that is being moved.
-  if (request.action === Action.status) writer.u8(1)
   if (request.action !== Action.add) return
   // The expiry is relative, because the clocks of nodes differ.
   writeBody(writer, request.message!, -nowMs)
@@ -77,7 +75,7 @@ export function readRequest(reader: RecordReader, topics: TopicTable, nowMs: num
   const count = reader.varint()
   const body = action === Action.add ? new MessageReader().overBody(reader.buffer, reader.at, reader.end) : undefined
   const request = { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
-  if (body === undefined || body.payloadEnd === reader.end) return request
+  if (body === undefined) return request
   reader.at = body.payloadEnd
   return { ...request, publisher: reader.text() || undefined, checkPublisher: reader.text() || undefined }
 }

@@ -4,6 +4,7 @@ import type { DeliveryOptions, OutboxContext } from '../outbox-context.ts'
 import { Ring } from '../ring.ts'
 import { Entry, isAlive, type Lsn, type RecoveredSession, type SessionState } from '../../store/port.ts'
 import type { StoredSessions } from './stored-sessions.ts'
+import { noteOfCopy } from '../../older-formats/recipient-fields.ts'
 
 export interface StoredContext {
   readonly queues: OutboxContext
@@ -144,8 +145,7 @@ export class StoredMessages extends Ring implements SessionState {
       return kept && { message: kept.message, note: (kept.options as KeptCopy).note }
     }
     const copy = store.read(lsn, this.number, seq) ?? (blocks ? store.readNow(lsn, this.number, seq) : undefined)
-    // A record of format 4 has the note as the name of a shared subscription.
-    return copy && { message: copy.message, note: copy.note ?? copy.shared }
+    return copy && { message: copy.message, note: noteOfCopy(copy) }
   }
 
   /** The size of a message, as limits count it. */

@@ -11,6 +11,7 @@ import { type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { defaultsFrom } from '../config/location.ts'
 import { loadAsStart } from '../config/load.ts'
+import { withListedClients } from '../../../previous-release/listed-rules.ts'
 
 // Gathers what a review of rules needs from files and from a running broker.
 
@@ -68,8 +69,7 @@ export async function warnOfFileRule(
 /** Warns of the mistakes in a rule that a running broker is about to store. @param replaces the id of a stored rule */
 export async function warnOfStoredRule(rule: Rule, replaces: string | undefined, call: ApiCall, io: Io): Promise<void> {
   const [users, listed] = await Promise.all([usersIn(call, false), rulesIn(call, false)])
-  // Release 0.4.0 does not list the clients of a rule in a file.
-  const rules = listed.items.filter(({ clients }) => clients !== undefined)
+  const rules = withListedClients(listed.items)
   const stored = rules.filter(({ id }) => id !== undefined && id !== replaces)
   const inFile = rules.filter(({ number }) => number !== null)
   const lines = rules.filter(({ id, number }) => id === undefined && number === null)

@@ -1,17 +1,13 @@
 import { api, type ApiCall } from '../../../api/index.ts'
 import type { StoredDefinition } from '../../../api/stored-outputs.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
-/** An empty section is left out, so that earlier releases can import the file. */
+/** An empty section is left out. */
 export async function readOutputs(call: ApiCall): Promise<DefinitionsFile> {
-  const { items } = await call(api.storedOutputs.list, {}).catch((error: unknown) => {
-    // The broker has an earlier release.
-    if (error instanceof CliError && error.exit === Exit.notFound) return { items: [] }
-    throw error
-  })
+  const { items } = await call(api.storedOutputs.list, {})
   return items.length === 0 ? {} : { storedOutputs: Object.fromEntries(items.map((one) => [one.name, one.definition])) }
 }
 

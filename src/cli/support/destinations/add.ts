@@ -93,7 +93,7 @@ function optionsOf(key: string, field: z.ZodType): readonly Option[] {
   return [choices ? option.choices(choices.map(String)) : option]
 }
 
-/** One filter stays a text, which earlier releases accept. */
+/** One filter stays a text, because a list gives the destination partitions. */
 function withFilter(text: string, before: unknown): unknown {
   const isObject = text.startsWith('{"')
   return before === undefined && !isObject ? text : [before ?? [], isObject ? parseJson(text) : text].flat()

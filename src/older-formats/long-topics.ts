@@ -1,6 +1,6 @@
-import { decodeMessageProperties } from '../../message/message-properties.ts'
-import { maxTopicBytes, topicEndWithinLimit } from '../../message/topic.ts'
-import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { decodeMessageProperties } from '../message/message-properties.ts'
+import { maxTopicBytes, topicEndWithinLimit } from '../message/topic.ts'
+import { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
 /**
  * 0.2.0 could build a topic above the limit, and stored only the low 16 bits of its length.

@@ -7,7 +7,7 @@ import type { Store } from '../../src/store/port.ts'
 import { RecordWriter } from '../../src/store/records/codec.ts'
 import { numberCodec } from '../../src/store/tables/codecs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
-import { offlineSubscriber, powerCut, Producer, runEvents, withId } from './producer.ts'
+import { offlineSubscriber, powerCut, Producer, runEvents, withId } from '../publish/producer.ts'
 
 const scope = '[null,null]'
 const idKey = (id: string): string => fingerprint(`${scope}\0p\0${id}`)

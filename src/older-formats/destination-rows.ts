@@ -6,7 +6,7 @@ import {
   type DestinationState,
   type DestinationTables,
   type StoredOffset,
-} from './tables.ts'
+} from '../destinations/tables.ts'
 
 /**
  * Up to format 4, each row was JSON in the user name of an internal session. Converts one session atomically.

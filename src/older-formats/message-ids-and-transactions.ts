@@ -2,8 +2,8 @@ import { type StoredContext, StoredMessages } from '../sessions/stored/stored-me
 import type { RecoveredSession } from '../store/port.ts'
 import { RecordReader } from '../store/records/codec.ts'
 import type { Table } from '../store/tables/table.ts'
-import type { RecentKeys } from './deduplication/recent-keys.ts'
-import { outcomeSeconds, sessionPrefix, type TransactionState } from './transactions/transaction.ts'
+import type { RecentKeys } from '../publish/deduplication/recent-keys.ts'
+import { outcomeSeconds, sessionPrefix, type TransactionState } from '../publish/transactions/transaction.ts'
 
 // Format 4 has message ids and transactions in internal sessions:
 //
