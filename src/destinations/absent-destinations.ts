@@ -54,8 +54,6 @@ const retryMs = 5000
  *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
  */
 export class AbsentDestinations implements DestinationBacklog {
-  /** Counts the copies that `keepPublished` has kept. The ledger counts them only when their destination gets them. */
-  keptCopies = 0
   readonly #broker: { readonly destinations: Destinations }
   readonly #context: AbsenceContext
   /** By address. */
@@ -144,7 +142,7 @@ export class AbsentDestinations implements DestinationBacklog {
       if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
       else this.#context.queues.ledger.loseUncounted('queue-full', { clientId: destinationKey(address) }, message)
     }
-    this.keptCopies += backlogs.length
+    this.#context.queues.ledger.copiesElsewhere += backlogs.length
     let isRecorded = false
     for (const backlog of backlogs) {
       if (backlog.add(message)) isRecorded = true

@@ -55,7 +55,6 @@ export class MessageRouter {
   /** False: the store keeps nothing. */
   readonly #stores: boolean
   readonly #clustered: boolean
-  #forwardedCopies = 0
 
   constructor(parts: RouterParts, delivery: LocalDelivery) {
     this.#parts = parts
@@ -63,13 +62,6 @@ export class MessageRouter {
     this.#partitionCopies = new PartitionCopies(parts, delivery)
     this.#stores = parts.store.hasDisk
     this.#clustered = !parts.cluster.alone
-  }
-
-  /** Copies since the start: for recipients here, for other nodes, and for destinations that no node has. */
-  get copies(): number {
-    const local = this.#parts.ledger.copies
-    if (!this.#clustered) return local
-    return local + this.#forwardedCopies + this.#partitionCopies.forwarded + this.#parts.absentDestinations.keptCopies
   }
 
   /** The durability of the rule for the topic, if there is one. @param otherwise that of the listener */
@@ -171,7 +163,7 @@ export class MessageRouter {
       const sent = parts.cluster.forward(message, durability, match, repeatedBy)
       if (sent.nodes > 0) outcome |= matched
       if (sent.recorded) outcome |= recorded
-      this.#forwardedCopies += sent.nodes
+      ledger.copiesElsewhere += sent.nodes
       wait = sent.wait
     }
 

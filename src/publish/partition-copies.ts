@@ -12,8 +12,6 @@ import type { AwaitedStorage, RouterParts } from './message-router.ts'
 
 /** Takes the copies of a message to its partitions. Each has records of its own. */
 export class PartitionCopies {
-  /** Copies for other nodes since the start. */
-  forwarded = 0
   readonly #parts: RouterParts
   readonly #delivery: LocalDelivery
 
@@ -38,7 +36,7 @@ export class PartitionCopies {
     repeatedBy: RepeatedBy,
     awaited: AwaitedStorage,
   ): AwaitedStorage {
-    const { cluster, store, tree, absentDestinations } = this.#parts
+    const { cluster, store, tree, ledger, absentDestinations } = this.#parts
     let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
     let lsn = typeof awaited === 'number' ? awaited : 0
     for (const target of targets) {
@@ -59,7 +57,7 @@ export class PartitionCopies {
       const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
       // A receipt waits for one counter, so further copies are stored here.
       const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
-      this.forwarded += sent.nodes
+      ledger.copiesElsewhere += sent.nodes
       wait ??= sent.wait
       if (isKept || sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
     }

@@ -193,7 +193,7 @@ export class PublishPort {
     if (from.producer?.isNumbered === true) return this.#once.publishNumbered(from, message, id)
     const key = message.properties && this.#once.keyOf(from, message)
     if (key !== undefined) return this.#once.publish(from, message, id, key)
-    const { observer, limits, fullQueues } = this.#parts
+    const { observer, limits, fullQueues, ledger } = this.#parts
     const session = from.session!
     // A QoS 0 message that is not retained is never stored, so its topic need not be looked up.
     const isStored = message.qos > 0 || message.retain
@@ -207,10 +207,11 @@ export class PublishPort {
     observer.published?.(message, clientIdOf(session.clientId))
     session.published++
     const { router, receipts } = this
-    // Only a receipt tells whether there were recipients.
-    const copies = message.qos === 0 ? 0 : router.copies
+    const copiesBefore = ledger.copies + ledger.copiesElsewhere
     const awaited = router.route(message, session, id, durability, 'publisher')
-    const reason = message.qos === 0 || router.copies > copies ? Reason.success : Reason.noMatchingSubscribers
+    // Only a receipt tells whether there were recipients.
+    const isSuccess = message.qos === 0 || ledger.copies + ledger.copiesElsewhere > copiesBefore
+    const reason = isSuccess ? Reason.success : Reason.noMatchingSubscribers
     receipts.accept(from, message, id, durability, awaited, reason)
   }
 }

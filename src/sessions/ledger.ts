@@ -64,6 +64,8 @@ export class Ledger {
   notRetained = 0
   /** Copies for subscribers, including retained messages. */
   copies = 0
+  /** Copies for other nodes, and for destinations that no node has. They are not in `copies`. */
+  copiesElsewhere = 0
   /** Copies that were sent (QoS 0) or acknowledged (QoS 1 and 2). */
   delivered = 0
   readonly lost: LossCounts = lossCounts()
