@@ -7,6 +7,7 @@ import type { Match } from '../../routing/delivery.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import type { OutboxContext } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
 import { type Durability, type Lsn, type RecoveredSession, type Store } from '../../store/port.ts'
@@ -64,12 +65,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   readonly deliverToMoved: StreamReceiverContext['deliverToMoved']
   readonly subscriptions: RemoteSubscriptions<NodeQueue>
   readonly ledger = new Ledger()
-  readonly slab = new Slab()
-  readonly entryPages = new QueueEntryPages()
-  readonly queued = { bytes: 0 }
-  readsLost = false
-  /** Outboxes have no limits here: `refusal` applies those of the configuration before a message is queued. */
-  readonly limits = { queueMessages: Infinity, queueBytes: Infinity, overflow: 'drop-newest' } as const
+  readonly outboxes: OutboxContext
   /** Messages for shared subscriptions that had no member left on any node. */
   unserved = 0
   /** Messages that were dropped when their node was evicted. */
@@ -98,6 +94,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const { clock, incarnation } = parts
     this.peers = parts.peers
     this.store = parts.store
+    this.outboxes = outboxContext(parts.store, this.ledger)
     this.storedTables = parts.storedTables
     this.topics = parts.topics
     this.incarnation = incarnation
@@ -551,6 +548,20 @@ interface SelectedGroups {
 
 const noGroups: readonly string[] = []
 const noNodes: readonly NodeId[] = []
+
+/** The outboxes have no limits, because `Forwarding.refusal` applies those of the configuration before a message is queued. */
+function outboxContext(store: Store, ledger: Ledger): OutboxContext {
+  const limits = { queueMessages: Infinity, queueBytes: Infinity, overflow: 'drop-newest' } as const
+  return {
+    limits,
+    ledger,
+    slab: new Slab(),
+    store,
+    entryPages: new QueueEntryPages(),
+    readsLost: false,
+    queued: { bytes: 0 },
+  }
+}
 
 function subscriberIsFull(queue: NodeQueue): string {
   queue.refused++

@@ -14,7 +14,9 @@ import { OutgoingStream, type StreamLink, StreamDeliveryOptions } from './stream
 import { FrameType } from '../transport/wire.ts'
 
 /** Shared by the queues to all nodes. */
-export interface NodeQueueContext extends OutboxContext {
+export interface NodeQueueContext extends Pick<OutboxContext, 'store' | 'ledger'> {
+  /** What the outboxes of all streams to other nodes share. */
+  readonly outboxes: OutboxContext
   readonly peers: Peers
   readonly broker: Pick<BrokerSide, 'stored' | 'sessions'>
   readonly incarnation: number
@@ -109,7 +111,11 @@ export class NodeQueue implements StreamLink {
   }
 
   #add(id: number, number: number): OutgoingStream {
-    const stream = new OutgoingStream({ id, number, clientId: `${prefix}${this.node}/${id}` }, this, this.#context)
+    const stream = new OutgoingStream(
+      { id, number, clientId: `${prefix}${this.node}/${id}` },
+      this,
+      this.#context.outboxes,
+    )
     this.streams.push(stream)
     this.#context.broker.stored.add(stream)
     return stream
