@@ -169,9 +169,10 @@ function forget({ path, inode, from, to }: Cached): void {
   closeSync(file)
 }
 
-/** After the first few calls of a kind, only one in this many fails. */
+/** Only one in this many calls of a kind fails. */
 const stride = bySize(29, 29, 1)
-const callsBeforeStride = 3
+/** The first call that fails, if the broker must make that many. */
+const firstCall = bySize(3, 3, 1)
 
 /**
  * Runs attempts in parallel, each with its own folder. Two of them use one core. Each lane ends with an attempt without a fault, so a
@@ -181,16 +182,17 @@ export class ParallelAttempts {
   readonly #lanes = Array.from({ length: bySize(1, 1, 2) }, () => new Attempts())
 
   /**
-   * Calls `attempt` with 1, 2, 3 … until it reports that the fault did not occur.
+   * Calls `attempt` with rising numbers of a call until it reports that the fault did not occur.
+   * @param least how many of these calls the broker must make
    * @returns how often it occurred; with a stride, an upper bound of the number of calls
    */
-  async each(attempt: (attempts: Attempts, count: number) => Promise<boolean>): Promise<number> {
-    let next = 1
+  async each(least: number, attempt: (attempts: Attempts, count: number) => Promise<boolean>): Promise<number> {
+    let next = Math.min(least, firstCall)
     let missed = Infinity
     const run = async (lane: Attempts): Promise<void> => {
       while (missed === Infinity) {
         const count = next
-        next += count < callsBeforeStride ? 1 : stride
+        next += stride
         if (!(await attempt(lane, count))) missed = Math.min(missed, count)
       }
     }

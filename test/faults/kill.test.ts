@@ -19,7 +19,7 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
       test(
         call,
         async () => {
-          const count = await lanes.each(async (attempts, count) => {
+          const count = await lanes.each(least, async (attempts, count) => {
             const code = await attempts.create({ call, effect, when: String(count) })
             expect.soft(await attempts.restart(), `${call} ${count}`).toBe('')
             return code === 'SIGKILL'
@@ -41,7 +41,7 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
       ['unlink', 'anywhere', 1],
     ] as const)
       test(`${call} (${where})`, async () => {
-        const count = await lanes.each(async (attempts, count) => {
+        const count = await lanes.each(least, async (attempts, count) => {
           const fault = { call, effect, when: String(count), ...attempts.paths(where) }
           const { code, err, told, acknowledged, restart, findings } = await attempts.run(fault)
           const at = `${call} ${count}, after ${acknowledged} acknowledgements`

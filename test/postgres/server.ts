@@ -7,16 +7,17 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
 import type { Certificates } from '../support/certificates.ts'
-import { freePort, Program } from '../support/program.ts'
+import { freePort, Program, root } from '../support/program.ts'
 
 const versions = '/usr/lib/postgresql'
 export const binaries = join(versions, String(Math.max(...readdirSync(versions).map(Number))), 'bin')
@@ -82,11 +83,31 @@ function enableTls(data: string, { cert, key }: Certificates): string[] {
   return ['-c', 'ssl=on']
 }
 
+const initOptions = ['-D', 'data', '-U', 'godwit', '-A', 'trust', '-E', 'UTF8', '--no-locale', '--no-sync']
+const templates = join(root, 'node_modules/.cache/postgres')
+
+/** Creates `data` in the folder. A copy is much faster than initdb, so the result of initdb is kept. */
+async function createData(folder: string): Promise<void> {
+  const initdb = join(binaries, 'initdb')
+  const template = join(templates, [process.getuid!(), statSync(initdb).mtimeMs, ...initOptions].join('_'))
+  const data = join(folder, 'data')
+  if (existsSync(template)) return void execFileSync('cp', ['-a', template, data])
+  expect(await unprivileged(initdb, initOptions, folder).ended()).toMatchObject({ code: 0, err: '' })
+  mkdirSync(templates, { recursive: true })
+  const partial = join(templates, basename(folder))
+  execFileSync('cp', ['-a', data, partial])
+  try {
+    renameSync(partial, template)
+  } catch {
+    // Another process was faster.
+    rmSync(partial, { recursive: true })
+  }
+}
+
 /** Starts an empty PostgreSQL on loopback, which ends with the test. */
 export async function startPostgres(certificates?: Certificates): Promise<Postgres> {
   const folder = databaseFolder()
-  const options = ['-D', 'data', '-U', 'godwit', '-A', 'trust', '-E', 'UTF8', '--no-locale', '--no-sync']
-  expect(await unprivileged(join(binaries, 'initdb'), options, folder).ended()).toMatchObject({ code: 0, err: '' })
+  await createData(folder)
   writeFileSync(join(folder, 'data/pg_hba.conf'), accessRules)
   const port = await freePort()
   const listen = ['-h', '127.0.0.1', '-p', String(port), '-k', folder]

@@ -179,6 +179,8 @@ export async function readListeners(program: Program): Promise<{ urls: string[];
   return { urls, port: Number(new URL(urls[0]!).port) }
 }
 
+/** Workers count from 1. A Vitest that runs beside another one needs a block that no worker of the other has. */
+const portBlock = Number(process.env.TEST_PORT_BLOCK ?? process.env.VITEST_POOL_ID ?? 0)
 let lastPort = Math.floor(Math.random() * 1000)
 
 /**
@@ -188,7 +190,7 @@ let lastPort = Math.floor(Math.random() * 1000)
 export async function freePort(): Promise<number> {
   for (;;) {
     // A port is not bound until its program has started, so each worker takes its own ports, in turn.
-    const port = 20_000 + (Number(process.env.VITEST_POOL_ID ?? 0) % 12) * 1000 + (lastPort = (lastPort + 1) % 1000)
+    const port = 20_000 + (portBlock % 12) * 1000 + (lastPort = (lastPort + 1) % 1000)
     const server = createServer()
     const isFree = await new Promise<boolean>((resolve) =>
       server.once('error', () => resolve(false)).listen(port, '127.0.0.1', () => resolve(true)),

@@ -26,6 +26,8 @@ const views = [
   ['light', 'wide', true],
 ] as const
 const hasAllViews = bySize(false, false, true)
+/** No test reads them, and CI discards its files. */
+const savesScreenshots = process.env.CI === undefined
 
 let browser: Browser
 
@@ -113,11 +115,14 @@ export class Dashboard {
       const view = `${name}-${colorScheme}-${width}`
       await page.emulateMedia({ colorScheme })
       await page.setViewportSize({ wide, narrow }[width])
-      await page.screenshot({
-        path: join(root, 'test/ui/screenshots', `${view}.png`),
-        fullPage: true,
-        caret: 'initial',
-      })
+      // Charts take the new width in the next frame.
+      await page.evaluate('new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))')
+      if (savesScreenshots)
+        await page.screenshot({
+          path: join(root, 'test/ui/screenshots', `${view}.png`),
+          fullPage: true,
+          caret: 'initial',
+        })
       expect.soft(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), view).toBe(0)
       if (runsAxe) expect.soft(await this.violations(), view).toEqual([])
     }
