@@ -1,5 +1,6 @@
 // npm run soak -- --minutes N [--workers N] [FILTER …]: runs new seeds of all simulations. A filter is a part of the path of a test file.
-// Prints each failing seed with the command that replays it. The exit code is 1 after a failure, and 2 for wrong arguments.
+// Each simulation, which is a call of `searchSeeds`, gets the same time. Prints each failing seed with the command that replays it, and
+// at the end the time and the number of seeds of each simulation. The exit code is 1 after a failure, and 2 for wrong arguments.
 import { spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
@@ -12,6 +13,8 @@ import { parseArgs } from 'node:util'
 const root = fileURLToPath(new URL('..', import.meta.url))
 /** The longest time of one search in one process. */
 const longestTurnMs = 60_000
+/** The part of the remaining time that a round plans for. The rest covers the starts of the processes. */
+const roundShare = 0.8
 /** A process that exceeds its time by this much hangs. */
 const graceMs = 300_000
 
@@ -31,7 +34,7 @@ function readArguments() {
   return { minutes, workers: Math.min(workers, 256), files }
 }
 
-/** The test files that call `searchSeeds`, with the number of calls. */
+/** The test files that call `searchSeeds`, with the number of calls. The variants of a call in a loop share its time. */
 function simulationFiles() {
   return readdirSync(join(root, 'test'), { recursive: true })
     .filter((name) => name.endsWith('.test.ts'))
@@ -62,7 +65,7 @@ async function runTurn({ file, searches }, ms, results) {
   const seed = randomInt(1_000_000, 2_000_000_000)
   const child = spawn(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', file, '-t', ': soak$'], {
     cwd: root,
-    env: { ...process.env, TEST_SEED: String(seed), TEST_SOAK: JSON.stringify({ ms, results }) },
+    env: { ...process.env, TEST_SEED: String(seed), TEST_SOAK: JSON.stringify({ ms: ms * searches, results }) },
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   })
@@ -80,28 +83,54 @@ async function runTurn({ file, searches }, ms, results) {
   const failures = records.filter(({ failure }) => failure !== undefined)
   if (!isInterrupted && (code !== 0 || records.length === 0))
     failures.push({ title: file, seed, ...records.at(-1), failure: `the process failed or did not end\n${output}` })
-  return { seeds: records.filter(({ ended }) => ended).length, failures }
+  return { seeds: records.filter(({ tookMs }) => tookMs !== undefined), failures }
+}
+
+/** Rounds in which each file runs once, and each search for the same time. A round that has begun is completed. */
+function* turnsUntil(endMs, files, workers) {
+  do {
+    const searches = files.reduce((sum, one) => sum + one.searches, 0)
+    const leftMs = Math.max(0, endMs - performance.now())
+    const ms = Math.min(longestTurnMs, leftMs, (roundShare * leftMs * workers) / searches)
+    for (const file of files) yield { file, ms }
+  } while (performance.now() < endMs)
+}
+
+function printTotals(totals) {
+  const row = (numbers, name) => console.log(`${numbers.map((one) => String(one).padStart(8)).join('')}  ${name}`)
+  row(['seconds', 'seeds', 'failed'], 'simulation')
+  for (const name of [...totals.keys()].sort()) {
+    const { ms, seeds, failed } = totals.get(name)
+    row([(ms / 1000).toFixed(1), seeds, failed], name)
+  }
 }
 
 async function soak({ minutes, workers, files }) {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-soak-'))
-  const endMs = performance.now() + minutes * 60_000
-  const searches = files.reduce((sum, one) => sum + one.searches, 0)
-  const turnMs = Math.min(longestTurnMs, (minutes * 60_000 * Math.min(workers, files.length)) / searches / 2)
-  const totals = new Map(files.map(({ file }) => [file, { seeds: 0, failed: 0 }]))
-  let turns = 0
+  const turns = turnsUntil(performance.now() + minutes * 60_000, files, workers)
+  const totals = new Map()
+  let failed = 0
+
+  function totalOf({ file }, title) {
+    const name = `${file}: ${title}`
+    if (!totals.has(name)) totals.set(name, { ms: 0, seeds: 0, failed: 0 })
+    return totals.get(name)
+  }
 
   async function work(worker) {
-    // Each file runs at least once, also when that takes longer than the given time.
-    while (!isInterrupted && (turns < files.length || performance.now() < endMs)) {
-      const next = files[turns++ % files.length]
-      const ms = Math.max(0, Math.min(turnMs, (endMs - performance.now()) / next.searches))
-      const { seeds, failures } = await runTurn(next, ms, join(folder, `${worker}.jsonl`))
-      const total = totals.get(next.file)
-      total.seeds += seeds
-      total.failed += failures.length
-      for (const { title, seed, failure } of failures)
-        console.log(`FAILED ${title}: ${failure.slice(0, 4100)}\n  TEST_SEED=${seed} npx vitest run ${next.file}`)
+    for (const { file, ms } of turns) {
+      if (isInterrupted) return
+      const { seeds, failures } = await runTurn(file, ms, join(folder, `${worker}.jsonl`))
+      for (const { title, tookMs } of seeds) {
+        const total = totalOf(file, title)
+        total.ms += tookMs
+        total.seeds++
+      }
+      for (const { title, seed, failure } of failures) {
+        failed++
+        totalOf(file, title).failed++
+        console.log(`FAILED ${title}: ${failure.slice(0, 4100)}\n  TEST_SEED=${seed} npx vitest run ${file.file}`)
+      }
     }
   }
 
@@ -111,8 +140,9 @@ async function soak({ minutes, workers, files }) {
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }
-  for (const [file, { seeds, failed }] of totals) console.log(`${file}: ${seeds} seeds, ${failed} failed`)
-  if ([...totals.values()].some(({ failed }) => failed > 0)) return 1
+  printTotals(totals)
+  console.log(`${failed} seeds failed`)
+  if (failed > 0) return 1
   return isInterrupted ? 130 : 0
 }
 

@@ -1,5 +1,8 @@
 import { SimDisk } from './disk.ts'
 
+/** A search of this length needs no better first seed. */
+const quickSeeds = 10
+
 /** Replaces a method with `make(original)`. Returns a function that restores it. */
 export function patch<T extends object, K extends keyof T>(
   prototype: T,
@@ -11,14 +14,20 @@ export function patch<T extends object, K extends keyof T>(
   return () => void (prototype[name] = original)
 }
 
-/** Runs seeds until one fails with a message that matches `rule`. Returns the last failure. */
-export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) => unknown): string {
+/**
+ * Runs seeds until one fails with a message that matches `rule`. Returns the last failure.
+ * @param firstSeed a seed that is known to find the bug. If it no longer does, the search continues and prints the next one.
+ */
+export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) => unknown, firstSeed = 0): string {
   let last = `nothing in ${seeds} seeds`
-  for (let seed = 0; seed < seeds && !rule.test(last); seed++)
+  for (let seed = firstSeed; seed < firstSeed + seeds; seed++)
     try {
       run(seed)
     } catch (fault) {
       last = `seed ${seed}: ${String(fault)}`
+      if (!rule.test(last)) continue
+      if (seed >= firstSeed + quickSeeds) console.log(`This search is faster with the first seed ${seed}.`)
+      break
     }
   return last
 }

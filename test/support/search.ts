@@ -5,12 +5,14 @@ import { type BySize, caseCount, givenCases, givenSeed } from './size.ts'
 /** Runs one seed, and throws if it fails. `print` is defined when the seed is replayed. */
 type SeedRun = (seed: number, print?: (line: string) => void) => unknown
 
-/** Set by scripts/soak.mjs: how long each search runs, and the file that receives its results. */
+/** Set by scripts/soak.mjs: how long the searches of this file run together, and the file that receives its results. */
 const soak = JSON.parse(process.env.TEST_SOAK ?? 'null') as { readonly ms: number; readonly results: string } | null
 
 const isReplay = givenSeed !== undefined && givenCases === undefined && soak === null
 const print = isReplay ? (line: string) => void process.stdout.write(`${line.slice(0, 300)}\n`) : undefined
 const mostTests = 50
+/** In a soak, a process runs only one file. */
+let soakSearches = 0
 
 /**
  * Declares tests that run a simulation with consecutive seeds. `npm run soak` finds the calls of this function.
@@ -20,15 +22,17 @@ export function searchSeeds(title: string, counts: BySize<number>, run: SeedRun,
   const first = givenSeed ?? firstSeed
   if (soak !== null) {
     const { ms, results } = soak
+    soakSearches++
     return test(`${title}: soak`, { timeout: 0 }, async ({ task }) => {
-      const endMs = performance.now() + ms
+      const endMs = performance.now() + ms / soakSearches
       const record = (result: object) =>
         appendFileSync(results, `${JSON.stringify({ file: task.file.name, ...result })}\n`)
       for (let seed = first; seed === first || performance.now() < endMs; seed++) {
-        // A seed that ends the process or never returns has a start and no end.
+        // A seed that ends the process or never returns has only the first record.
         record({ title, seed })
+        const startMs = performance.now()
         const failure = await failureOf(run, seed)
-        record({ title, seed, ended: true, failure: failure?.message })
+        record({ title, seed, tookMs: performance.now() - startMs, failure: failure?.message })
       }
     })
   }
