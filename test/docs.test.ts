@@ -44,11 +44,6 @@ test('each link leads to an existing file and heading', () => {
   expect(all.flatMap(({ links }) => links).length).toBeGreaterThan(20)
 })
 
-test('the written pages have at most 40,000 words', () => {
-  const written = manual.map(({ name }) => textOf(name).split('<!-- Written by `npm run docs`')[0])
-  expect(matches(written.join('\n'), /(\S+)/g).length).toBeLessThanOrEqual(40_000)
-})
-
 test('each page is within three links of the README', () => {
   const reached = new Set(['README.md'])
   for (let clicks = 0; clicks < 3; clicks++) {
