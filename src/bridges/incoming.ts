@@ -300,7 +300,7 @@ export class BridgeIncoming {
     if (fault !== undefined)
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
     const form = imported.formOf(message, kind)
-    if (isRepeated) this.#broker.parts.births.markDuplicate(form)
+    if (isRepeated) this.#broker.parts.births.setDuplicate(form)
     return kind === 'repeated' && !imported.hasCapacityFor(form) ? undefined : form
   }
 

@@ -1,4 +1,4 @@
-import { hasCopyMark, isCopyOf, retainedCopiesProperty } from '../routing/bridge-id.ts'
+import { isRetainedCopy, isCopyOf, retainedCopiesProperty } from '../routing/bridge-id.ts'
 import { Message } from '../message/message.ts'
 import type { TopicFilter } from '../message/topic.ts'
 import type { BridgeParts } from './connection.ts'
@@ -221,7 +221,7 @@ export class RetainedSync implements SubscriptionEvents {
   /** Whether a subscription of the connection before has caused the message, and it changes nothing. */
   #isLeftOver(message: Message, { remoteTopic, packetId, isRepeated }: IncomingPacket): boolean {
     const replay = this.#interrupted
-    if (this.#flagsCopies ? !hasCopyMark(message) : replay === undefined || packetId === 0) return false
+    if (this.#flagsCopies ? !isRetainedCopy(message) : replay === undefined || packetId === 0) return false
     const local = this.#retained(message.topic.name)
     const isEqual = (local !== undefined && isCopyOf(local, message)) || this.#isUnretained(message)
     if (this.#flagsCopies || (isRepeated && replay!.packetIds.get(remoteTopic) === packetId)) return isEqual
@@ -250,7 +250,7 @@ export class RetainedSync implements SubscriptionEvents {
     const isUnretained = this.#isUnretained(message)
     const isCounted =
       replay.take(remoteTopic, isEqual || isTagged || isUnretained, message.qos > 0, this.#nowMs) && !isTooLate
-    if (!(this.#flagsCopies ? hasCopyMark(message) : isCounted)) return isTagged ? 'known' : 'live'
+    if (!(this.#flagsCopies ? isRetainedCopy(message) : isCounted)) return isTagged ? 'known' : 'live'
     if (replay.has(remoteTopic)) replay.packetIds.set(remoteTopic, packetId)
     if (isOwn && (isEqual || isTagged)) this.#hasShownOwn(name)
     if (isEqual) this.#recordRemote(message)

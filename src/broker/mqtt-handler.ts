@@ -112,7 +112,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
-    if (isRepeated) this.parts.births.markDuplicate(message)
+    if (isRepeated) this.parts.births.setDuplicate(message)
     this.#publishing.publish(from, message, packetId)
   }
 

@@ -277,7 +277,7 @@ export interface Cluster {
     /** Whether another node has members of this shared subscription (`$share/group/filter`). */
     sharesWith(group: string): boolean
     /** Whether a reachable node has members of this shared subscription that are not known to be full. */
-    hasRoomIn(group: string, durability: Durability): boolean
+    hasCapacityIn(group: string, durability: Durability): boolean
     /**
      * Moves a message of a shared subscription to another node. False: no other node has a member.
      * @param group may be a `destinationKey`: only that queue or stream gets the message. False: its node is not reachable

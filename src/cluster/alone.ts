@@ -45,7 +45,7 @@ export const alone: Cluster = {
     assignSerial() {},
     refusal: () => undefined,
     sharesWith: () => false,
-    hasRoomIn: () => false,
+    hasCapacityIn: () => false,
     move: () => false,
   },
 }

@@ -370,9 +370,15 @@ export class DeadLetters extends StoredMessages {
 }
 
 /** @param copy a result of `DeadLetters.copyOf`, here or on another node */
-export function letterDetailsOf({ message, note }: { message: Message; note: string | undefined }): LetterDetails {
-  if (note?.startsWith('{') !== true) return parseLetterNote(note)
-  const { owner, seconds } = JSON.parse(note) as Omit<LetterDetails, 'origin'>
+export function letterDetailsOf({
+  message,
+  annotation,
+}: {
+  message: Message
+  annotation: string | undefined
+}): LetterDetails {
+  if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
+  const { owner, seconds } = JSON.parse(annotation) as Omit<LetterDetails, 'origin'>
   return { owner, seconds, origin: message.origin }
 }
 

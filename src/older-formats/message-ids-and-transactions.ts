@@ -30,7 +30,7 @@ export function convertMessageIds(
   if (newer === undefined) return
   const queue = queueOf(newer, context)
   for (const seq of queue.numbers()) {
-    const [key, expirySeconds, ...owner] = queue.copyOf(seq, true)?.note?.split(' ') ?? []
+    const [key, expirySeconds, ...owner] = queue.copyOf(seq, true)?.annotation?.split(' ') ?? []
     if (key !== undefined) ids.add(key, Number(expirySeconds), owner.join(' '))
   }
   queue.delete()

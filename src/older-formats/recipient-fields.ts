@@ -1,8 +1,8 @@
-// A record of format 4 has no fields for the arrival time and the note of a recipient, and uses other ones.
+// A record of format 4 has no fields for the arrival time and the annotation of a recipient, and uses other ones.
 
 interface StoredCopy {
   readonly arrivalMs: number
-  readonly note?: string | undefined
+  readonly annotation?: string | undefined
   readonly subscriptionIds?: readonly number[] | undefined
   readonly shared?: string | undefined
 }
@@ -12,7 +12,7 @@ export function arrivalOfCopy({ subscriptionIds, arrivalMs }: StoredCopy): numbe
   return subscriptionIds?.[0] ?? arrivalMs
 }
 
-/** For a message of an internal queue. Format 4 has the note as the name of a shared subscription. */
-export function noteOfCopy({ note, shared }: StoredCopy): string | undefined {
-  return note ?? shared
+/** For a message of an internal queue. Format 4 has the annotation as the name of a shared subscription. */
+export function annotationOfCopy({ annotation, shared }: StoredCopy): string | undefined {
+  return annotation ?? shared
 }

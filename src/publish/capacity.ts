@@ -137,7 +137,7 @@ export function withoutFullGroups(
     // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
     if (online && limits.overflow !== 'reject') continue
     const isFull = outbox?.isFullFor(Math.min(message.qos, member.qos), isPersistent) === true
-    if (isFull && cluster.forwarding.hasRoomIn(group.name, durability)) groups = groups.toSpliced(i, 1)
+    if (isFull && cluster.forwarding.hasCapacityIn(group.name, durability)) groups = groups.toSpliced(i, 1)
   }
   return groups === match.groups ? match : { ...match, groups }
 }

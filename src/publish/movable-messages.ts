@@ -8,10 +8,10 @@ import {
   type ArrivingItems,
   type MovableState,
   type MovableItem,
-  type NotedMessage,
-  readNoted,
+  type AnnotatedMessage,
+  readAnnotated,
   readToEnd,
-  writeNoted,
+  writeAnnotated,
 } from '../cluster-port/transfer/movable.ts'
 import { letterNoteOf, takesSenderNotes } from '../previous-release/sender-note.ts'
 
@@ -49,16 +49,16 @@ export class MovableDelayed implements MovableState {
       const seq = this.#plan[at]!
       if (!delayed.has(seq)) continue
       const copy = delayed.portable(seq)
-      const noted = copy && { message: copy.message, note: copy.publisher && JSON.stringify(copy.publisher) }
-      yield messageItem(this.#parts, delayed, seq, noted)
+      const annotated = copy && { message: copy.message, annotation: copy.publisher && JSON.stringify(copy.publisher) }
+      yield messageItem(this.#parts, delayed, seq, annotated)
     }
   }
 
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
     const { delayed, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
-      const { message, note } = readNoted(reader, topics, store.offsetMs - shiftMs)
-      const publisher = parsePublisher(note)
+      const { message, annotation } = readAnnotated(reader, topics, store.offsetMs - shiftMs)
+      const publisher = parsePublisher(annotation)
       return { message, publisher, owner: ownerOfPublisher(publisher), bytes: message.bytes }
     })
     const add = (): void => {
@@ -74,7 +74,7 @@ export class MovableDelayed implements MovableState {
     const { delayed, clock } = this.#parts
     const nowMs = clock.now()
     if (nowMs - this.#planned.atMs < planMs) return
-    // Due messages that are not published wait for a hook or for room, which they can also do on another node.
+    // Due messages that are not published wait for a hook or for a full recipient, which they can also do on another node.
     const isBlocked = delayed.size === this.#planned.size
     this.#planned = { atMs: nowMs, size: delayed.size }
     this.#plan = delayed
@@ -107,7 +107,7 @@ export class MovableDeadLetters implements MovableState {
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
     const { deadLetters, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
-      const copy = readNoted(reader, topics, store.offsetMs - shiftMs)
+      const copy = readAnnotated(reader, topics, store.offsetMs - shiftMs)
       return { message: copy.message, ...letterDetailsOf(copy), bytes: copy.message.bytes }
     })
     const add = (): void => {
@@ -117,9 +117,9 @@ export class MovableDeadLetters implements MovableState {
   }
 }
 
-function writeLetter(writer: RecordWriter, { message, note }: NotedMessage, offsetMs: number): void {
-  if (takesSenderNotes(writer)) note = letterNoteOf(letterDetailsOf({ message, note }))
-  writeNoted(writer, { message, note }, offsetMs)
+function writeLetter(writer: RecordWriter, { message, annotation }: AnnotatedMessage, offsetMs: number): void {
+  if (takesSenderNotes(writer)) annotation = letterNoteOf(letterDetailsOf({ message, annotation }))
+  writeAnnotated(writer, { message, annotation }, offsetMs)
 }
 
 /** @param copy undefined: it is damaged */
@@ -127,8 +127,8 @@ function messageItem(
   { store, ledger }: MovableMessagesParts,
   messages: DelayedMessages | DeadLetters,
   seq: number,
-  copy: NotedMessage | undefined,
-  write = writeNoted,
+  copy: AnnotatedMessage | undefined,
+  write = writeAnnotated,
 ): MovableItem {
   return {
     write: (writer) => copy && write(writer, copy, store.offsetMs),

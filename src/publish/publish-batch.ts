@@ -27,7 +27,7 @@ export interface Batch {
 export type BatchResult =
   /** The protocol confirms it in `stream.log.whenDurable`, also if it is a repetition. */
   | { readonly offset: number; readonly stream: MessageStream }
-  | { readonly refusal: SequenceRefusal | 'not-here' | 'denied' | 'too-large' | 'no-room'; readonly why?: string }
+  | { readonly refusal: SequenceRefusal | 'not-here' | 'denied' | 'too-large' | 'full'; readonly why?: string }
 
 /** The part of `PublishPort` for producers that choose the partition and are told the offset. */
 export class PublishBatch {
@@ -80,7 +80,7 @@ export class PublishBatch {
     const error = this.#overLimit(hosted, messages, owner, sequence)
     if (error !== undefined) {
       this.#receipts.refuseBatch(from, messages, error, false)
-      return { refusal: error === payloadTooLarge ? 'too-large' : 'no-room', why: error.message }
+      return { refusal: error === payloadTooLarge ? 'too-large' : 'full', why: error.message }
     }
     const offset = stream.log.end
     store.atomically(() => {
@@ -104,7 +104,7 @@ export class PublishBatch {
     if (store.full) return fullStore(store)
     const full = hosted.refusalOf(messages)
     if (full !== undefined) return noCapacity(full, remedies.streamFull)
-    const why = sequence && hosted.destination.producers!.makeRoom(owner, sequence)
+    const why = sequence && hosted.destination.producers!.reserve(owner, sequence)
     return why === undefined ? undefined : noCapacity(why)
   }
 

@@ -21,7 +21,7 @@ import { MovableKind } from '../cluster-port/transfer/movable.ts'
 import { MovableDeadLetters, MovableDelayed } from './movable-messages.ts'
 import { StateTransfer } from '../cluster-port/transfer/state-transfer.ts'
 import type { StoredPublisher } from '../access/authorization/stored-publisher.ts'
-import { type Origin, origins } from './admission/origins.ts'
+import { type Ingress, ingresses } from './admission/ingresses.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { noCapacity } from '../message/remedies.ts'
 
@@ -119,29 +119,29 @@ export class PublishPort {
    * own progress atomically with the message. A message that a client has left must be authorized.
    * @returns why it is refused, or as its receipt the lsn of its record, which includes the copies for other nodes; 0: it needs none
    */
-  submit(origin: Exclude<Origin, 'publish'>, sent: Message, options?: SubmitOptions): Lsn | MqttError {
+  submit(ingress: Exclude<Ingress, 'publish'>, sent: Message, options?: SubmitOptions): Lsn | MqttError {
     const { admission, router } = this
-    const address = admission.address(origin, sent.topic)
+    const address = admission.address(ingress, sent.topic)
     if (address instanceof MqttError) return address
     const missing = admission.missingDestination(address)
     if (missing !== undefined) return missing
     const message =
-      origin === 'dead-letter' || origin === 'tx-check' || origin === 'output' ? sent : withoutBrokerProperties(sent)
+      ingress === 'dead-letter' || ingress === 'tx-check' || ingress === 'output' ? sent : withoutBrokerProperties(sent)
     const durability = router.durabilityOf(address.topic)
-    if (origin === 'delayed' || origin === 'will') this.#parts.births.markLate(message)
-    if (address.kind === 'delayed' && origin !== 'will') this.#parts.births.withheld(undefined, address.topic)
+    if (ingress === 'delayed' || ingress === 'will') this.#parts.births.setLate(message)
+    if (address.kind === 'delayed' && ingress !== 'will') this.#parts.births.withheld(undefined, address.topic)
     if (address.kind === 'delayed') return this.delayed.submit(message, options?.publisher, durability)
     assert(address.kind === 'plain', 'only peers have transactions')
-    if (origins[origin].whenFull === 'skip') return this.#routePastFull(message, durability)
+    if (ingresses[ingress].whenFull === 'skip') return this.#routePastFull(message, durability)
     // All overdue messages arrive at the start, and they can wait.
-    if (origin === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
+    if (ingress === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
       return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
     const why = this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares)
     if (why !== undefined) {
-      if (origin !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
+      if (ingress !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
     }
-    const isOnce = origin === 'delayed' || origin === 'output' || (origin === 'bridge' && message.qos === 2)
+    const isOnce = ingress === 'delayed' || ingress === 'output' || (ingress === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
   }
 

@@ -3,7 +3,7 @@ import type { Message } from '../message/message.ts'
 import { allowedReason, MqttError, publishReasons, Reason, assert, type Refusal } from '../message/reason.ts'
 import type { StoredPublisher } from '../access/authorization/stored-publisher.ts'
 import type { MessageProblem } from '../sessions/ledger.ts'
-import type { Origin } from './admission/origins.ts'
+import type { Ingress } from './admission/ingresses.ts'
 import type { Peer } from '../connections/peer.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Durability, Lsn } from '../store/port.ts'
@@ -106,7 +106,7 @@ export class Receipts {
 
   /** A will or a stored message is refused when it is to be published. */
   refuseLater(
-    origin: Origin,
+    ingress: Ingress,
     { client, username }: Pick<StoredPublisher, 'client' | 'username'>,
     message: Message,
     refusal: Refusal,
@@ -114,11 +114,11 @@ export class Receipts {
     const { ledger, audit, refusals } = this.#parts
     const { reason, message: why } = refusal
     const cause = reason === Reason.topicNameInvalid ? 'invalid-topic' : problemOfDenial(reason)
-    const problem = origin === 'delayed' ? 'withdrawn' : cause
+    const problem = ingress === 'delayed' ? 'withdrawn' : cause
     // A commit is counted when its client gets the answer.
-    if (origin !== 'commit') ledger.refuse(reason, client, message, problem)
-    if (client !== '') audit.refusedLater(origin, client, username, message.topic.shown, why)
-    const detail = `a message is not published (${origin}): ${why}`
+    if (ingress !== 'commit') ledger.refuse(reason, client, message, problem)
+    if (client !== '') audit.refusedLater(ingress, client, username, message.topic.shown, why)
+    const detail = `a message is not published (${ingress}): ${why}`
     refusals.storedMessage(
       client,
       username,

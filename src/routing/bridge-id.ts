@@ -28,7 +28,10 @@ export const retainedCopiesProperty = 'retained-copies'
  * filter, the subscriptions of the connection get them, so that the bridge can compare them. To other brokers it means nothing.
  */
 export const hideOwnRetainedFilter = '$godwit/hide-own-retained'
-const copyMark = encodeMessageProperties({ userProperties: [[property, retainedCopyId]] }, noPropertyLimits)!
+const retainedCopyProperty = encodeMessageProperties(
+  { userProperties: [[property, retainedCopyId]] },
+  noPropertyLimits,
+)!
 
 /** The id of a message. Undefined: it has none, or that of another message. */
 export function bridgeIdOf(message: Message): string | undefined {
@@ -47,16 +50,16 @@ export function withBridgeId(message: Message, id: string | undefined): Uint8Arr
 }
 
 /** A retained message as the subscription of a bridge gets it. */
-export function withCopyMark(message: Message): Message {
+export function asRetainedCopy(message: Message): Message {
   const { properties } = message
-  return hasCopyMark(message)
+  return isRetainedCopy(message)
     ? message
-    : withProperties(message, properties ? Buffer.concat([properties, copyMark]) : copyMark)
+    : withProperties(message, properties ? Buffer.concat([properties, retainedCopyProperty]) : retainedCopyProperty)
 }
 
-export function hasCopyMark({ properties }: Message): boolean {
-  if (properties === undefined || properties.length < copyMark.length) return false
-  return sameBytes(copyMark, properties, properties.length - copyMark.length, properties.length)
+export function isRetainedCopy({ properties }: Message): boolean {
+  if (properties === undefined || properties.length < retainedCopyProperty.length) return false
+  return sameBytes(retainedCopyProperty, properties, properties.length - retainedCopyProperty.length, properties.length)
 }
 
 /** Whether a message may be a copy of a retained one. A later expiry shows that the payload was published again. */

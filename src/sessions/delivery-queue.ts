@@ -361,7 +361,7 @@ export abstract class DeliveryQueue extends Ring {
     ledger.lose(loss, this.owner, message)
   }
 
-  /** Marks an entry as completed. The caller then calls `#trim`. */
+  /** Completes an entry. The caller then calls `#trim`. */
   #freeEntry(slot: number, offset: number): void {
     const lsn = this.page.lsn(slot)
     this.releaseMessage(slot)

@@ -1,4 +1,4 @@
-import { withCopyMark } from '../routing/bridge-id.ts'
+import { asRetainedCopy } from '../routing/bridge-id.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../message/message.ts'
 import type { Output } from '../mqtt/output.ts'
@@ -298,7 +298,7 @@ export class RetainedFeeds {
     const { store, ledger, effects } = this.#context
     feed.reached = retained.topic.name
     // A bridge of another godwit must tell it from a live message with the retain flag.
-    const message = this.#session.connection?.producer === undefined ? retained : withCopyMark(retained)
+    const message = this.#session.connection?.producer === undefined ? retained : asRetainedCopy(retained)
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
     this.#current = message

@@ -93,12 +93,12 @@ export class SparkplugBirths {
   }
 
   /** The message is about to be published, but was sent earlier. */
-  markLate(message: Message): void {
+  setLate(message: Message): void {
     if (this.isOn) this.#late.add(message)
   }
 
   /** The message is about to be published, and has the DUP flag. */
-  markDuplicate(message: Message): void {
+  setDuplicate(message: Message): void {
     if (this.isOn) this.#duplicates.add(message)
   }
 

@@ -49,7 +49,7 @@ export class CopyReader {
       subscriptionIds: recipients.ids(),
       shared: recipients.filter(),
       arrivalMs,
-      note: recipients.annotation(),
+      annotation: recipients.annotation(),
     }
   }
 

@@ -281,11 +281,11 @@ export class DiskStore implements Store {
     session: number,
     seq: number,
     arrivalMs: number,
-    note: string | undefined,
+    annotation: string | undefined,
     mustSync: boolean,
   ): void {
     this.recipient(message, session, seq, 0, undefined, undefined)
-    this.#recipients.addDetails(this.#writer, arrivalMs, note)
+    this.#recipients.addDetails(this.#writer, arrivalMs, annotation)
     if (mustSync) this.#mustSync = true
   }
 

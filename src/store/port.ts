@@ -145,7 +145,7 @@ export interface StoredCopy {
   readonly shared: string | undefined
   /** As passed to `Store.internalRecipient`. */
   readonly arrivalMs: number
-  readonly note: string | undefined
+  readonly annotation: string | undefined
 }
 
 /** A copy of the store's files on other machines. */
@@ -293,7 +293,7 @@ export interface Store {
     session: number,
     seq: number,
     arrivalMs: number,
-    note: string | undefined,
+    annotation: string | undefined,
     mustSync: boolean,
   ): void
   /**

@@ -16,7 +16,7 @@ export function delayedSelector(
   const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
   const isOfPublisher = (id: number): boolean => {
     if (client === undefined && user === undefined) return true
-    const publisher = parsePublisher(delayed.copyOf(id, true)?.note)
+    const publisher = parsePublisher(delayed.copyOf(id, true)?.annotation)
     return (
       publisher !== undefined &&
       (client === undefined || client === clientIdOf(publisher.client)) &&

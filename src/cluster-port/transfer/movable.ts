@@ -49,22 +49,26 @@ export interface MovableState {
   read(reader: RecordReader, shiftMs: number): ArrivingItems
 }
 
-export interface NotedMessage {
+export interface AnnotatedMessage {
   readonly message: Message
-  readonly note: string | undefined
+  readonly annotation: string | undefined
 }
 
-export function writeNoted(writer: RecordWriter, { message, note }: NotedMessage, offsetMs: number): void {
-  writer.text(note ?? '')
+export function writeAnnotated(
+  writer: RecordWriter,
+  { message, annotation }: AnnotatedMessage,
+  offsetMs: number,
+): void {
+  writer.text(annotation ?? '')
   writeBody(writer, message, offsetMs)
 }
 
 /** @throws CorruptRecordError, or MqttError for a topic that this node does not allow */
-export function readNoted(reader: RecordReader, topics: TopicTable, offsetMs: number): NotedMessage {
-  const note = reader.text() || undefined
+export function readAnnotated(reader: RecordReader, topics: TopicTable, offsetMs: number): AnnotatedMessage {
+  const annotation = reader.text() || undefined
   const body = new MessageReader().overBody(reader.buffer, reader.at, reader.end)
   reader.at = body.payloadEnd
-  return { message: body.message(topics, offsetMs).keep(), note }
+  return { message: body.message(topics, offsetMs).keep(), annotation }
 }
 
 export function readToEnd<T>(reader: RecordReader, read: () => T): T[] {

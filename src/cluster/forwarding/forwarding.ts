@@ -334,8 +334,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return this.subscriptions.group(group) !== undefined
   }
 
-  /** See `Cluster.forwarding.hasRoomIn`. */
-  hasRoomIn(group: string, durability: Durability): boolean {
+  /** See `Cluster.forwarding.hasCapacityIn`. */
+  hasCapacityIn(group: string, durability: Durability): boolean {
     const code = encodeDurability(durability, this.store)
     const queue = this.#pickMember(group, code, noNodes, true)
     return queue?.reachable === true && !queue.full && !this.subscriptions.full.isFull(queue, group, kindOf(code))

@@ -72,7 +72,7 @@ export class ProducerSequences {
   }
 
   /** Forgets another producer if this one is new and needs its place. @returns why there is no room */
-  makeRoom(owner: string, { producer }: BatchSequence): string | undefined {
+  reserve(owner: string, { producer }: BatchSequence): string | undefined {
     if (this.#used.get(owner)?.has(this.#keyOf(owner, producer))) return undefined
     const why = this.#context.sessionQuota.refuse(owner, producerBytes)
     if (why !== undefined || this.#size < maxProducers) return why

@@ -18,7 +18,7 @@ export interface LogEntry {
  */
 export class Tail extends StoredMessages {
   /** Shared by the messages of one millisecond. */
-  #arrival: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, note: undefined }
+  #arrival: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, annotation: undefined }
 
   get contentBytes(): number {
     return this.bytes - this.size * overheadBytes

@@ -86,7 +86,7 @@ const errorCodes = {
   denied: ErrorCode.topicAuthorizationFailed,
   'not-here': ErrorCode.notLeaderOrFollower,
   // Clients of all versions try again after it, and know that nothing was stored.
-  'no-room': ErrorCode.notEnoughReplicas,
+  full: ErrorCode.notEnoughReplicas,
   'unknown-producer': ErrorCode.unknownProducerId,
   'old-epoch': ErrorCode.invalidProducerEpoch,
   'out-of-order': ErrorCode.outOfOrderSequenceNumber,

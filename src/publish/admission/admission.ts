@@ -10,7 +10,7 @@ import { withTopic } from '../delayed/delayed.ts'
 import type { LeftBy, StoredPublisher, PublishVerdict } from '../../access/authorization/stored-publisher.ts'
 import type { Receipts } from '../receipts.ts'
 import { type Address, invalidTopic, isForDestination, reservedTopic, storedAddress } from './address.ts'
-import { addressFor, type Origin, republishedBy } from './origins.ts'
+import { addressFor, type Ingress, republishedBy } from './ingresses.ts'
 import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
 import type { BrokerServices } from '../../broker-services.ts'
@@ -27,10 +27,10 @@ export interface AdmissionRules extends Reservations {
   readonly withdrawal: (by: LeftBy) => MqttError | undefined
 }
 
-/** The origins that are published for a client that was allowed to send them earlier. */
-type StoredOrigin = Extract<Origin, 'delayed' | 'commit' | 'tx-check'>
+/** The ingresses that are published for a client that was allowed to send them earlier. */
+type StoredIngress = Extract<Ingress, 'delayed' | 'commit' | 'tx-check'>
 
-/** User properties with which the broker marks its own messages. Those of queues and streams are in `AddedProperties`. */
+/** User properties that the broker adds to its own messages. Those of queues and streams are in `AddedProperties`. */
 export const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy, producerOffsetProperty].map(
   (name) => Buffer.from(name),
 )
@@ -49,9 +49,9 @@ export class Admission {
     this.publishers = new Publishers(parts)
   }
 
-  /** @returns 0x90 if the topic is not valid for this origin */
-  address(origin: Origin, sent: Topic): Address | MqttError {
-    return addressFor(origin, sent, this.#parts.topics)
+  /** @returns 0x90 if the topic is not valid for this ingress */
+  address(ingress: Ingress, sent: Topic): Address | MqttError {
+    return addressFor(ingress, sent, this.#parts.topics)
   }
 
   /** A message for a queue or stream that does not exist would be acknowledged and dropped. */
@@ -75,7 +75,7 @@ export class Admission {
 
   /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */
   authorize(
-    origin: Origin,
+    ingress: Ingress,
     publisher: MessagePublisher,
     address: Address,
     message: Message,
@@ -83,7 +83,7 @@ export class Admission {
   ): void {
     const { hooks, hookRunner } = this.#parts
     const { qos, retain } = message
-    const will = origin === 'will'
+    const will = ingress === 'will'
     const denial = (): MqttError | undefined =>
       this.eventDenial(address) ?? publishDenial(publisher.permitted(), address, publishActions(retain, will))
     const denied = denial()
@@ -91,7 +91,7 @@ export class Admission {
     const missing = denied ?? this.missingDestination(address)
     const isDecision = address.kind === 'commit' || address.kind === 'abort'
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
-    const stored = origin === 'publish' || will ? undefined : ({ stored: true } as const)
+    const stored = ingress === 'publish' || will ? undefined : ({ stored: true } as const)
     const request = { topic: address.topic.name, payload: message.payload(), qos, retain, will, ...stored }
     hookRunner.run(
       publisher.peer,
@@ -103,19 +103,19 @@ export class Admission {
 
   /** `authorize` for a message whose client may be gone. A refusal is counted and logged. */
   authorizeStored(
-    origin: StoredOrigin,
+    ingress: StoredIngress,
     stored: StoredPublisher,
     message: Message,
     then: (verdict: PublishVerdict) => void,
   ): void {
     if (!this.#parts.collections.isCurrent) return then('unknown')
-    const address = storedAddress(origin === 'delayed' ? '$delayed' : '$tx', message.topic)
+    const address = storedAddress(ingress === 'delayed' ? '$delayed' : '$tx', message.topic)
     // The payload is in a buffer of the store, and a hook may answer later.
     if (this.#parts.hooks.authorizePublish) message.keep()
-    this.authorize(origin, this.publishers.stored(stored), address, message, (answer) => {
+    this.authorize(ingress, this.publishers.stored(stored), address, message, (answer) => {
       const denied = this.rules.withdrawal(stored) ?? answer
       if (denied instanceof HookTimeoutError) return then('unknown')
-      if (denied) this.#receipts.refuseLater(origin, stored, message, denied)
+      if (denied) this.#receipts.refuseLater(ingress, stored, message, denied)
       then(denied ? 'refused' : 'allowed')
     })
   }

@@ -15,7 +15,7 @@ import { tenantLevel } from '../../message/tenant-name.ts'
 import { parseFilter, parseTopicName, Topic } from '../../message/topic.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import { type Address, reservedTopic } from './address.ts'
-import { addressFor } from './origins.ts'
+import { addressFor } from './ingresses.ts'
 import {
   forbiddenFeature,
   isReservedBy,

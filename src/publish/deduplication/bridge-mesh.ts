@@ -1,7 +1,7 @@
 import {
   bridgeIdOf,
   contentChecksum,
-  hasCopyMark,
+  isRetainedCopy,
   isCopyOf,
   retainedCopyId,
   retainOnlyId,
@@ -86,7 +86,7 @@ export class BridgeMesh {
     const id = isBridged ? bridgeIdOf(message) : undefined
     if (id === undefined)
       return withProperties(message, withBridgeId(message, this.#needsId(topic) ? this.#newId(message) : undefined))
-    if (id === retainOnlyId && !hasCopyMark(message))
+    if (id === retainOnlyId && !isRetainedCopy(message))
       message.origin = { ...noOrigin, client: message.origin.client, isRetainOnly: true }
     if (id === retainedCopyId || id === retainOnlyId) return this.#isRetained(message) ? undefined : message
     if (this.#isOwn(id, message)) return undefined

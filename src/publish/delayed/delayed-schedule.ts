@@ -23,7 +23,7 @@ export interface DueTarget {
   /** False: the node has started, and does not know the current permissions yet. */
   isReady(): boolean
   authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void
-  /** False: a recipient has no room for it now. */
+  /** False: a recipient is full. */
   publish(due: DueMessage): boolean
 }
 
@@ -38,14 +38,14 @@ export interface ScheduleContext {
     count(): number
     has(seq: number): boolean
     remove(seq: number): boolean
-    /** Gives it to the target, and removes it. False: there is no room for it now. */
+    /** Gives it to the target, and removes it. False: the target is full. */
     publish(seq: number, due: DueMessage): boolean
     /** Undefined: it is not in memory. `fetched` is called when it is, or when it was removed as damaged. */
     due(seq: number, fetched: () => void): DueMessage | undefined
   }
 }
 
-/** Messages of one client for one topic, behind one that waits for a hook or for room. Other messages do not wait for them. */
+/** Messages of one client for one topic, behind one that waits for a hook or for a full recipient. Other messages do not wait for them. */
 interface WaitingLine {
   readonly key: string
   readonly behind: number[]

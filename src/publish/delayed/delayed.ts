@@ -8,7 +8,7 @@ import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
 import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './delayed-topic.ts'
-import { type ScheduleNote, ScheduleNotes } from './schedule-notes.ts'
+import { type ScheduleEntry, ScheduleEntries } from './schedule-entries.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../access/authorization/stored-publisher.ts'
@@ -42,18 +42,18 @@ export interface DelayedMessage {
  * Messages for later. The store keeps them as the queue of an internal session.
  *
  *   client    PUBLISH $delayed/60/a/b                       message expiry 30 s
- *   stored    topic $delayed/30/a/b, expiry = the time when it is due, note = its publisher
+ *   stored    topic $delayed/30/a/b, expiry = the time when it is due, annotation = its publisher
  *   due       PUBLISH a/b                                   message expiry 30 s
  *
  * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
- * due. A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleNote`.
+ * due. A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleEntry`.
  */
 export class DelayedMessages extends StoredMessages {
   readonly countQuota: Quota
   readonly bytesQuota: Quota
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
-  readonly #notes: ScheduleNotes
+  readonly #entries: ScheduleEntries
   /** The owners of the messages that do not belong to `anonymous`. */
   readonly #owners = new Map<number, string>()
 
@@ -63,25 +63,25 @@ export class DelayedMessages extends StoredMessages {
     this.countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
     this.bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
     const { store } = this.context
-    const notes = (this.#notes = new ScheduleNotes(store))
+    const entries = (this.#entries = new ScheduleEntries(store))
     const messages: ScheduleContext['messages'] = {
       count: () => this.size,
-      has: (arrival) => this.has(notes.seqOf(arrival)),
-      remove: (arrival) => this.remove(notes.seqOf(arrival)),
-      due: (arrival, fetched) => this.#due(notes.seqOf(arrival), fetched),
-      publish: (arrival, due) => this.#publish(notes.seqOf(arrival), due),
+      has: (arrival) => this.has(entries.seqOf(arrival)),
+      remove: (arrival) => this.remove(entries.seqOf(arrival)),
+      due: (arrival, fetched) => this.#due(entries.seqOf(arrival), fetched),
+      publish: (arrival, due) => this.#publish(entries.seqOf(arrival), due),
     }
     this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: context.target })
     context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
       if (session !== undefined) this.restore(session)
-      notes.keep((seq) => this.has(seq))
+      entries.keep((seq) => this.has(seq))
       // A crash in `#moveOldest` leaves both copies.
-      for (const seq of this.numbers()) if (notes.seqOf(notes.get(seq).arrival) !== seq) this.remove(seq)
+      for (const seq of this.numbers()) if (entries.seqOf(entries.get(seq).arrival) !== seq) this.remove(seq)
       if (this.size > 0 && quotas.verifiesUsers()) clock.endOfTurn(() => this.#readOwners(this.head, this.next))
     })
   }
 
-  /** Why there is no room for a message. The refusal is counted. */
+  /** Why a further message does not fit. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
     const owner = ownerOfPublisher(publisher)
     return this.countQuota.refuse(owner) ?? this.bytesQuota.refuse(owner, message.bytes)
@@ -116,9 +116,9 @@ export class DelayedMessages extends StoredMessages {
     })
   }
 
-  #append(message: Message, publisher: StoredPublisher | undefined, note: ScheduleNote): boolean {
+  #append(message: Message, publisher: StoredPublisher | undefined, entry: ScheduleEntry): boolean {
     const seq = this.next
-    this.#notes.set(seq, note, message.persistent)
+    this.#entries.set(seq, entry, message.persistent)
     const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
     const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
     this.#assign(seq, ownerOfPublisher(publisher))
@@ -129,7 +129,7 @@ export class DelayedMessages extends StoredMessages {
     if (!this.has(seq)) return false
     this.#release(seq)
     super.remove(seq)
-    this.#notes.delete(seq)
+    this.#entries.delete(seq)
     return true
   }
 
@@ -138,7 +138,7 @@ export class DelayedMessages extends StoredMessages {
     for (let seq = this.head, end = this.next; seq < end; seq++) {
       if (seq % itemsPerStep === 0) yield
       const copy = this.copyOf(seq, true)
-      const publisher = parsePublisher(copy?.note)
+      const publisher = parsePublisher(copy?.annotation)
       if (publisher && isWithdrawn(publisher, () => this.#published(copy!.message, publisher))) this.remove(seq)
     }
   }
@@ -159,7 +159,7 @@ export class DelayedMessages extends StoredMessages {
   /** When a message is due, by the monotonic clock and the wall clock as it is now. */
   dueMsOf(seq: number): number {
     const { clock } = this.#context
-    const { unixSeconds } = this.#noteOf(seq)
+    const { unixSeconds } = this.#entryOf(seq)
     if (unixSeconds === 0) return this.expiryOf(seq) * 1000 - this.context.store.offsetMs
     return unixSeconds * 1000 - clock.wall() + clock.now()
   }
@@ -168,7 +168,7 @@ export class DelayedMessages extends StoredMessages {
   inOrder(): number[] {
     const leadSeconds = Math.round(this.#leadMs / 1000)
     const places = Array.from(this.numbers(), (seq) => {
-      const { arrival, unixSeconds } = this.#noteOf(seq)
+      const { arrival, unixSeconds } = this.#entryOf(seq)
       return { seq, arrival, second: unixSeconds || this.expiryOf(seq) + leadSeconds }
     })
     return places.sort((a, b) => a.second - b.second || a.arrival - b.arrival).map(({ seq }) => seq)
@@ -180,7 +180,7 @@ export class DelayedMessages extends StoredMessages {
     if (copy === undefined) return undefined
     return {
       message: withTopic(copy.message, copy.message.topic, this.dueMsOf(seq)),
-      publisher: parsePublisher(copy.note),
+      publisher: parsePublisher(copy.annotation),
     }
   }
 
@@ -191,14 +191,14 @@ export class DelayedMessages extends StoredMessages {
   }
 
   #unixSeconds(seq: number): number {
-    return this.#noteOf(seq).unixSeconds || this.expiryOf(seq) + Math.round(this.#leadMs / 1000)
+    return this.#entryOf(seq).unixSeconds || this.expiryOf(seq) + Math.round(this.#leadMs / 1000)
   }
 
-  #noteOf(seq: number): ScheduleNote {
-    const note = this.#notes.get(seq)
+  #entryOf(seq: number): ScheduleEntry {
+    const entry = this.#entries.get(seq)
     const nowSeconds = (this.#context.clock.now() + this.context.store.offsetMs) / 1000
-    const isUnixTime = note.unixSeconds === 0 && isStoredAsUnixTime(this.expiryOf(seq), nowSeconds)
-    return isUnixTime ? { ...note, unixSeconds: this.expiryOf(seq) } : note
+    const isUnixTime = entry.unixSeconds === 0 && isStoredAsUnixTime(this.expiryOf(seq), nowSeconds)
+    return isUnixTime ? { ...entry, unixSeconds: this.expiryOf(seq) } : entry
   }
 
   /**
@@ -215,15 +215,15 @@ export class DelayedMessages extends StoredMessages {
     // The middle of its second, so that rounding cannot change the second.
     const message = withTopic(copy.message, copy.message.topic, this.expiryOf(seq) * 1000 - 500 - store.offsetMs)
     message.persistent = lsn !== 0
-    if (this.#append(message, parsePublisher(copy.note), this.#noteOf(seq))) store.endMessage(message)
+    if (this.#append(message, parsePublisher(copy.annotation), this.#entryOf(seq))) store.endMessage(message)
     this.remove(seq)
   }
 
   protected override added(seq: number): void {
     this.#take(seq, anonymous)
-    const { arrival, unixSeconds } = this.#noteOf(seq)
-    const isScheduled = arrival !== seq && this.has(this.#notes.seqOf(arrival))
-    if (arrival !== seq) this.#notes.moved(arrival, seq)
+    const { arrival, unixSeconds } = this.#entryOf(seq)
+    const isScheduled = arrival !== seq && this.has(this.#entries.seqOf(arrival))
+    if (arrival !== seq) this.#entries.moved(arrival, seq)
     if (!isScheduled) this.#schedule.add(unixSeconds || this.expiryOf(seq), arrival, unixSeconds !== 0)
   }
 
@@ -254,7 +254,7 @@ export class DelayedMessages extends StoredMessages {
     for (let seq = from; seq < stop; seq++) {
       if (!this.has(seq)) continue
       const copy = this.copyOf(seq, false)
-      if (copy !== undefined) this.#assign(seq, ownerOfPublisher(parsePublisher(copy.note)))
+      if (copy !== undefined) this.#assign(seq, ownerOfPublisher(parsePublisher(copy.annotation)))
       else if (!(isFetched && seq === from))
         return this.context.store.fetch(this.lsnOf(seq), () => this.#readOwners(seq, end, true))
     }
@@ -267,7 +267,7 @@ export class DelayedMessages extends StoredMessages {
   #due(seq: number, fetched: () => void): DueMessage | undefined {
     const copy = this.copyOf(seq, false)
     if (copy !== undefined) {
-      const publisher = parsePublisher(copy.note)
+      const publisher = parsePublisher(copy.annotation)
       return { message: this.#published(copy.message, publisher), publisher }
     }
     const lsn = this.lsnOf(seq)

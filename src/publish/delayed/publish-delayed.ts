@@ -89,7 +89,7 @@ export class PublishDelayed implements DueTarget {
     this.#steps.admission.authorizeStored('delayed', publisher, message, then)
   }
 
-  /** False: it was acknowledged, so it waits until its recipients have room. */
+  /** False: it was acknowledged, so it waits until its recipients can take it. */
   publish({ message, publisher = { client: '', username: undefined, remote: '', version: 5 } }: DueMessage): boolean {
     const result = this.#steps.submit('delayed', message)
     if (!(result instanceof MqttError)) return true

@@ -21,10 +21,10 @@ import {
   type StoredPublisher,
   type PublishVerdict,
 } from '../../access/authorization/stored-publisher.ts'
-import type { NotedMessage } from '../../cluster-port/transfer/movable.ts'
+import type { AnnotatedMessage } from '../../cluster-port/transfer/movable.ts'
 import { MovableKeys } from '../deduplication/movable-keys.ts'
 import { Action, TransactionOutcome, type TransactionRequest } from './requests.ts'
-import { hasRoom, type RoomParts, withCopies } from './room.ts'
+import { fitsAfter, type CommitCapacityParts, withCopies } from './commit-capacity.ts'
 import { SharedCommits } from './shared-commits.ts'
 import {
   checkTopicBytes,
@@ -43,7 +43,7 @@ export type TransactionalParts = Pick<
   BrokerServices,
   'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate'
 > &
-  RoomParts & { readonly senders: Senders; readonly births: SparkplugBirths }
+  CommitCapacityParts & { readonly senders: Senders; readonly births: SparkplugBirths }
 
 interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
@@ -110,7 +110,7 @@ export class LocalTransactions {
   #authorizeFrom(transaction: Transaction, first: number, then: (verdict: PublishVerdict) => void): void {
     for (let seq = first; seq < transaction.next && this.#isOpen(transaction); seq++) {
       const copy = transaction.copyOf(seq, true)
-      const publisher = parsePublisher(copy?.note)
+      const publisher = parsePublisher(copy?.annotation)
       if (copy === undefined || publisher === undefined) continue
       let answer: PublishVerdict | 'asking' | 'later' = 'asking'
       this.#context.steps.admission.authorizeStored('commit', publisher, copy.message, (verdict) => {
@@ -174,7 +174,7 @@ export class LocalTransactions {
   }
 
   /** Takes over an open transaction of another node. @param isComplete none of its half messages was damaged */
-  adopt(state: TransactionState, halves: readonly NotedMessage[], isComplete: boolean): void {
+  adopt(state: TransactionState, halves: readonly AnnotatedMessage[], isComplete: boolean): void {
     const key = keyOf(state)
     const status = this.#status(key)
     // The producer has begun a second part here. A commit that finds two parts aborts them, too.
@@ -183,8 +183,8 @@ export class LocalTransactions {
     const transaction = this.#create(key, state)
     if (!isComplete) return void this.#abort(transaction)
     this.#lsn = transaction.change({})
-    for (const { message, note } of halves)
-      if (transaction.add(message, datedText(note, this.#context.clock.wall())))
+    for (const { message, annotation } of halves)
+      if (transaction.add(message, datedText(annotation, this.#context.clock.wall())))
         this.#lsn = this.#context.store.endMessage(message)
     this.#count(transaction)
     this.#wait(transaction)
@@ -194,7 +194,7 @@ export class LocalTransactions {
   remove(transaction: Transaction): void {
     const { key, current } = transaction
     this.#context.wheel.cancel(transaction)
-    transaction.freeRoom?.()
+    transaction.releaseReservation?.()
     this.byKey.delete(key)
     this.byScope.remove(current.scope)
     this.countQuota.release(current.scope, 1)
@@ -210,7 +210,7 @@ export class LocalTransactions {
   *endWhere(ending: (publisher: StoredPublisher, half: Message) => 'abort' | 'remove' | undefined): Steps<void> {
     for (const transaction of this.byKey.values()) {
       const copy = this.#isOpen(transaction) ? transaction.copyOf(transaction.head, true) : undefined
-      const publisher = parsePublisher(copy?.note)
+      const publisher = parsePublisher(copy?.annotation)
       const how = publisher && ending(publisher, copy!.message)
       if (how === 'abort') this.#abort(transaction)
       else if (how === 'remove') this.#context.store.atomically(() => (this.remove(transaction), 0))
@@ -310,18 +310,18 @@ export class LocalTransactions {
       const copy = transaction.copyOf(seq, true)
       if (!copy || copy.message.expiresAtMs <= clock.now())
         return this.#abort(transaction, TransactionOutcome.incomplete)
-      const message = this.#sentBy(copy.message, transaction.current, copy.note)
+      const message = this.#sentBy(copy.message, transaction.current, copy.annotation)
       if (store.full || steps.capacity.refusal(message, undefined, store.highestDurability) !== undefined)
-        return TransactionOutcome.noRoom
+        return TransactionOutcome.noCapacity
       const key = deduplication.keyOf(copy.message, transaction, scopeOf) ?? seq
       if (!distinct.has(key)) distinct.set(key, withCopies(this.#context, message))
     }
     if (distinct.size === 0 || (count !== 0 && count !== distinct.size))
       return this.#abort(transaction, TransactionOutcome.incomplete)
-    transaction.freeRoom = fullQueues.reservations.hold([...distinct.values()].flat(), (message, ahead) =>
-      hasRoom(this.#context, message, ahead),
+    transaction.releaseReservation = fullQueues.reservations.hold([...distinct.values()].flat(), (message, ahead) =>
+      fitsAfter(this.#context, message, ahead),
     )
-    if (transaction.freeRoom === undefined) return TransactionOutcome.noRoom
+    if (transaction.releaseReservation === undefined) return TransactionOutcome.noCapacity
     wheel.cancel(transaction)
     this.#lsn = transaction.change({ phase: 'publishing', messages: transaction.next })
     // Subscribers get messages before their records are on disk, so the decision must be there first.
@@ -360,10 +360,10 @@ export class LocalTransactions {
   #publish(transaction: Transaction, copy: ReturnType<Transaction['copyOf']>): void {
     const { deduplication, queues, observer, steps, store } = this.#context
     if (copy === undefined) return queues.ledger.loseUncounted('damaged', transaction)
-    const { message, note } = copy
+    const { message, annotation } = copy
     const publish = (): Lsn => {
-      const sent = this.#sentBy(message, transaction.current, note).keep()
-      this.#context.births.markLate(sent)
+      const sent = this.#sentBy(message, transaction.current, annotation).keep()
+      this.#context.births.setLate(sent)
       observer.published?.(sent, clientIdOf(transaction.current.client))
       return steps.router.inject(sent, store.highestDurability, 'record')
     }
@@ -373,7 +373,7 @@ export class LocalTransactions {
   }
 
   /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
-  #sentBy(half: Message, { client, scope }: TransactionState, note: string | undefined): Message {
+  #sentBy(half: Message, { client, scope }: TransactionState, annotation: string | undefined): Message {
     const { sessions, tenants, senders } = this.#context
     const tenant = tenantOf(client)
     const publisher = sessions.get(client) ?? {
@@ -382,7 +382,7 @@ export class LocalTransactions {
       owner: ownerOfScope(scope),
     }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
-    const stored = senders.areNeeded ? parsePublisher(note) : undefined
+    const stored = senders.areNeeded ? parsePublisher(annotation) : undefined
     if (stored) senders.setOrigin(message, { clientId: stored.client, username: stored.username })
     return message
   }

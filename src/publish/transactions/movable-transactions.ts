@@ -6,9 +6,9 @@ import {
   type ArrivingItems,
   type MovableState,
   type MovableItem,
-  readNoted,
+  readAnnotated,
   readToEnd,
-  writeNoted,
+  writeAnnotated,
 } from '../../cluster-port/transfer/movable.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
@@ -51,7 +51,7 @@ export class MovableTransactions implements MovableState {
       const state = JSON.parse(reader.text()) as TransactionState
       const count = reader.varint()
       const halves = []
-      while (reader.u8() === 1) halves.push(readNoted(reader, topics, store.offsetMs - shiftMs))
+      while (reader.u8() === 1) halves.push(readAnnotated(reader, topics, store.offsetMs - shiftMs))
       const bytes = halves.reduce((sum, { message }) => sum + message.bytes, 0)
       return { state, count, halves, bytes, owner: state.scope }
     })
@@ -77,7 +77,7 @@ export class MovableTransactions implements MovableState {
       const half = transaction.copyOf(seq, true)
       if (half === undefined) continue
       writer.u8(1)
-      writeNoted(writer, half, this.#parts.store.offsetMs)
+      writeAnnotated(writer, half, this.#parts.store.offsetMs)
     }
     writer.u8(0)
   }

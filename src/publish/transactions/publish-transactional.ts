@@ -51,7 +51,7 @@ const failures = new Map<TransactionOutcome, MqttError>([
     error(Reason.payloadFormatInvalid, 'a message may be repeated: commit with the number of messages'),
   ],
   [
-    TransactionOutcome.noRoom,
+    TransactionOutcome.noCapacity,
     error(Reason.quotaExceeded, 'a queue or the disk is full, or the replica is not reachable: commit again later'),
   ],
   [TransactionOutcome.forbidden, error(Reason.notAuthorized, 'aborted: a message may no longer be published')],

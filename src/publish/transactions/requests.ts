@@ -21,8 +21,8 @@ export const TransactionOutcome = {
   aborted: 3,
   /** A node that has or may have the transaction does not answer. */
   unavailable: 4,
-  /** It stays open: a queue or the disk has no room for the commit. */
-  noRoom: 5,
+  /** It stays open: a queue or the disk is too full for the commit. */
+  noCapacity: 5,
   /** It stays open: it can only be committed with the number of its messages. */
   needsCount: 6,
   // This request has aborted it.

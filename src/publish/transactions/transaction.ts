@@ -41,8 +41,8 @@ export class Transaction extends StoredMessages implements Timed {
   tick = -1
   /** Its part of `limits.transactionBytesTotal`. */
   countedBytes = 0
-  /** Frees the room in buffers that it holds from its commit until it is published. */
-  freeRoom: (() => void) | undefined = undefined
+  /** Frees the bytes in buffers that it holds from its commit until it is published. */
+  releaseReservation: (() => void) | undefined = undefined
   /** Answers to its commit, which wait until it is published. */
   readonly answers: (() => void)[] = []
   readonly #states: Table<TransactionState>

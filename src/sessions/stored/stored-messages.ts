@@ -4,7 +4,7 @@ import type { DeliveryOptions, OutboxContext } from '../outbox-context.ts'
 import { Ring } from '../ring.ts'
 import { Entry, isAlive, type Lsn, type RecoveredSession, type SessionState } from '../../store/port.ts'
 import type { StoredSessions } from './stored-sessions.ts'
-import { noteOfCopy } from '../../older-formats/recipient-fields.ts'
+import { annotationOfCopy } from '../../older-formats/recipient-fields.ts'
 
 export interface StoredContext {
   readonly queues: OutboxContext
@@ -14,7 +14,7 @@ export interface StoredContext {
 /** What `Store.internalRecipient` records, for a message that is only in memory. */
 export interface KeptCopy extends DeliveryOptions {
   readonly arrivalMs: number
-  readonly note: string | undefined
+  readonly annotation: string | undefined
 }
 
 /**
@@ -93,21 +93,21 @@ export class StoredMessages extends Ring implements SessionState {
 
   /**
    * @param dueSeconds stored with the message, and known after a start without reading it; 0: none
-   * @param note stored with the message
+   * @param annotation stored with the message
    * @returns true when the message was added to the store's record, which the caller must then complete with `store.message`
    */
-  protected addMessage(message: Message, dueSeconds: number, note?: string): boolean {
+  protected addMessage(message: Message, dueSeconds: number, annotation?: string): boolean {
     const { store } = this.context
     if (message.persistent && this.number === 0) this.save()
     const seq = this.next
     const slot = this.append(Entry.waiting)
-    const kept: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, note }
+    const kept: KeptCopy = { subscriptionIds: undefined, arrivalMs: 0, annotation }
     if (message.persistent) this.setStored(slot, message)
     else this.setInMemory(slot, message, kept)
     if (dueSeconds !== 0) this.page.setExpiry(slot, dueSeconds)
     this.size++
     this.added(seq)
-    if (message.persistent) store.internalRecipient(message, this.number, seq, 0, note, false)
+    if (message.persistent) store.internalRecipient(message, this.number, seq, 0, annotation, false)
     return message.persistent
   }
 
@@ -136,16 +136,19 @@ export class StoredMessages extends Ring implements SessionState {
    * As `read`, with the text that was passed to `addMessage`.
    * @param blocks reads from the disk if necessary
    */
-  copyOf(seq: number, blocks: boolean): { readonly message: Message; readonly note: string | undefined } | undefined {
+  copyOf(
+    seq: number,
+    blocks: boolean,
+  ): { readonly message: Message; readonly annotation: string | undefined } | undefined {
     if (!this.has(seq)) return undefined
     const { store } = this.context
     const lsn = this.lsnOf(seq)
     if (lsn === 0) {
       const kept = this.messageAt(seq)
-      return kept && { message: kept.message, note: (kept.options as KeptCopy).note }
+      return kept && { message: kept.message, annotation: (kept.options as KeptCopy).annotation }
     }
     const copy = store.read(lsn, this.number, seq) ?? (blocks ? store.readNow(lsn, this.number, seq) : undefined)
-    return copy && { message: copy.message, note: noteOfCopy(copy) }
+    return copy && { message: copy.message, annotation: annotationOfCopy(copy) }
   }
 
   /** The size of a message, as limits count it. */

@@ -83,7 +83,7 @@ test.each(notes)('the sender note of %j', (facts, note) => {
   expect(parsePublisherText(`id\0\x02eve\0${note}`)).toEqual(owned)
   const details = { owner: '$queue/q', seconds: 60, origin }
   expect(letterNoteOf(details)).toBe(`\x0060\0$queue/q\0${note}`)
-  expect(letterDetailsOf({ message: messageWith(noOrigin), note: letterNoteOf(details) })).toEqual(details)
+  expect(letterDetailsOf({ message: messageWith(noOrigin), annotation: letterNoteOf(details) })).toEqual(details)
 })
 
 test('older streams have a deletion and a copy in place of the birth', () => {

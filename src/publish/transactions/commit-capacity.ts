@@ -5,19 +5,19 @@ import type { PartitionRoutes } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../message/message.ts'
 import type { ReservedAhead } from '../../store/reservations.ts'
 
-export interface RoomParts extends Pick<BrokerServices, 'tree' | 'cluster' | 'store'> {
+export interface CommitCapacityParts extends Pick<BrokerServices, 'tree' | 'cluster' | 'store'> {
   readonly fullQueues: FullQueues
   readonly partitionRoutes: PartitionRoutes
 }
 
-/** A message and its copies for partitions, each of which needs room in the queue to another node. */
-export function withCopies({ cluster, partitionRoutes }: RoomParts, message: Message): Message[] {
+/** A message and its copies for partitions, each of which must fit into the queue to another node. */
+export function withCopies({ cluster, partitionRoutes }: CommitCapacityParts, message: Message): Message[] {
   const targets = cluster.alone ? undefined : partitionRoutes.targetsOf(message)
   return [message, ...(targets ?? []).map((target) => wrap(message, target))]
 }
 
 /** Whether buffers and the queues to other nodes would take a message after those that are ahead of it. */
-export function hasRoom(parts: RoomParts, message: Message, ahead: ReservedAhead): boolean {
+export function fitsAfter(parts: CommitCapacityParts, message: Message, ahead: ReservedAhead): boolean {
   const { tree, cluster, store, fullQueues } = parts
   if (fullQueues.shareRefusal(message, false, ahead) !== undefined) return false
   if (cluster.alone) return true

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { publishAll } from '../../../src/admin/messages/publishing.ts'
 import { adminServices } from '../../../src/admin/services.ts'
 import { Message } from '../../../src/message/message.ts'
-import { type Origin, origins } from '../../../src/publish/admission/origins.ts'
+import { type Ingress, ingresses } from '../../../src/publish/admission/ingresses.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { received, schemes, send, Site, topicsOf } from './site.ts'
 
@@ -21,7 +21,7 @@ const payload = Buffer.from('x')
 const byLibrary = ({ broker, prefix }: Site, bytes = payload) =>
   broker.node.broker.inject({ topic: `${prefix}door/open`, payload: bytes, qos: 1, retain: false })
 
-const rows: Record<Origin, Row> = {
+const rows: Record<Ingress, Row> = {
   publish: {
     isOfClient: true,
     async prepare(site) {
@@ -130,7 +130,7 @@ const rows: Record<Origin, Row> = {
   },
 }
 
-test('each origin has a row', () => expect(Object.keys(rows)).toEqual(Object.keys(origins)))
+test('each ingress has a row', () => expect(Object.keys(rows)).toEqual(Object.keys(ingresses)))
 
 test('only the port, and the broker for its own topics, route a message without a connection', () => {
   const files = execFileSync('find', ['src', '-name', '*.ts'], { encoding: 'utf8' }).trim().split('\n')

@@ -3,19 +3,19 @@ import { retainedEndTopic } from '../../message/retained-end.ts'
 import type { Topic, TopicTable } from '../../message/topic.ts'
 import { type Address, invalidTopic, parseAddress, reservedTopic } from './address.ts'
 
-/** How the steps of `Admission` apply to the messages of one origin. */
-interface OriginRules {
+/** How the steps of `Admission` apply to the messages of one ingress. */
+interface IngressRules {
   /** The addresses that it can have. */
   readonly kinds: readonly Address['kind'][]
   /**
-   * If a recipient has no room. `refuse`: nobody gets the message, and its origin is told or tries again. `skip`: nobody could be
+   * If a recipient is full. `refuse`: nobody gets the message, and its producer is told or tries again. `skip`: nobody could be
    * told, so the other recipients get it.
    */
   readonly whenFull: 'refuse' | 'skip'
 }
 
-/** Everything that a message can come from. test/publish/admission/origins.test.ts needs a row for each. */
-export const origins = {
+/** The ways by which a message enters the broker. test/publish/admission/ingresses.test.ts needs a row for each. */
+export const ingresses = {
   publish: { kinds: ['plain', 'delayed', 'half', 'commit', 'abort'], whenFull: 'refuse' },
   will: { kinds: ['plain', 'delayed'], whenFull: 'skip' },
   /** A delayed message is due. */
@@ -35,9 +35,9 @@ export const origins = {
   output: { kinds: ['plain'], whenFull: 'refuse' },
   /** An incoming message of a bridge, or its state. */
   bridge: { kinds: ['plain'], whenFull: 'refuse' },
-} as const satisfies Record<string, OriginRules>
+} as const satisfies Record<string, IngressRules>
 
-export type Origin = keyof typeof origins
+export type Ingress = keyof typeof ingresses
 
 /** The user property with the names of the outputs that have published a message. */
 export const republishedBy = 'republished-by'
@@ -45,11 +45,11 @@ export const republishedBy = 'republished-by'
 const noTransaction = invalidTopic('only a PUBLISH packet can be part of a transaction')
 const notSpecial = invalidTopic('this topic cannot begin with $tx or $delayed')
 
-/** @returns 0x90 if the topic is not valid for this origin; 0x87 for that of the marker, which no origin has */
-export function addressFor(origin: Origin, sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {
+/** @returns 0x90 if the topic is not valid for this ingress; 0x87 for that of the marker, which no ingress has */
+export function addressFor(ingress: Ingress, sent: Topic, topics: Pick<TopicTable, 'named'>): Address | MqttError {
   const address = parseAddress(sent, topics)
   if (!(address instanceof MqttError) && address.topic.shown === retainedEndTopic) return reservedTopic
-  const kinds: readonly Address['kind'][] = origins[origin].kinds
+  const kinds: readonly Address['kind'][] = ingresses[ingress].kinds
   if (address instanceof MqttError || kinds.includes(address.kind)) return address
   return kinds.includes('delayed') ? noTransaction : notSpecial
 }

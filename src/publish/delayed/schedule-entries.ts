@@ -2,14 +2,14 @@ import type { Store } from '../../store/port.ts'
 import type { Codec, Table } from '../../store/tables/table.ts'
 
 /** What the schedule needs to know of a delayed message without reading it. */
-export interface ScheduleNote {
+export interface ScheduleEntry {
   /** The number that it got when it arrived. It gets a new one when it is moved to the end of the queue. */
   readonly arrival: number
   /** When it is due by the wall clock; 0: it is due at its expiry, in the store's time. */
   readonly unixSeconds: number
 }
 
-const noteCodec: Codec<ScheduleNote> = {
+const entryCodec: Codec<ScheduleEntry> = {
   write(writer, { arrival, unixSeconds }) {
     writer.varint(arrival)
     writer.varint(unixSeconds)
@@ -17,27 +17,27 @@ const noteCodec: Codec<ScheduleNote> = {
   read: (reader) => ({ arrival: reader.varint(), unixSeconds: reader.varint() }),
 }
 
-/** Notes by the number of their message. A message with a delay needs none until it is moved. */
-export class ScheduleNotes {
-  readonly #stored: Table<ScheduleNote>
+/** Entries by the number of their message. A message with a delay needs none until it is moved. */
+export class ScheduleEntries {
+  readonly #stored: Table<ScheduleEntry>
   /** For messages that are only in memory. */
-  readonly #volatile = new Map<number, ScheduleNote>()
+  readonly #volatile = new Map<number, ScheduleEntry>()
   /** The present numbers of moved messages, by their numbers of arrival. */
   readonly #moved = new Map<number, number>()
 
   constructor(store: Pick<Store, 'table'>) {
-    this.#stored = store.table('delayed-schedule', noteCodec)
+    this.#stored = store.table('delayed-schedule', entryCodec)
   }
 
-  get(seq: number): ScheduleNote {
+  get(seq: number): ScheduleEntry {
     return this.#volatile.get(seq) ?? this.#stored.get(String(seq)) ?? { arrival: seq, unixSeconds: 0 }
   }
 
-  /** Call it before the message is recorded, so that a crash leaves no message without its note. */
-  set(seq: number, note: ScheduleNote, isStored: boolean): void {
-    if (note.arrival === seq && note.unixSeconds === 0) return
-    if (isStored) this.#stored.set(String(seq), note)
-    else this.#volatile.set(seq, note)
+  /** Call it before the message is recorded, so that a crash leaves no message without its entry. */
+  set(seq: number, entry: ScheduleEntry, isStored: boolean): void {
+    if (entry.arrival === seq && entry.unixSeconds === 0) return
+    if (isStored) this.#stored.set(String(seq), entry)
+    else this.#volatile.set(seq, entry)
   }
 
   /** The present number of a message. */
@@ -55,7 +55,7 @@ export class ScheduleNotes {
     if (!this.#volatile.delete(seq)) this.#stored.delete(String(seq))
   }
 
-  /** Deletes the notes whose messages a crash or damage has removed. */
+  /** Deletes the entries whose messages a crash or damage has removed. */
   keep(exists: (seq: number) => boolean): void {
     for (const key of [...this.#stored.keys()]) if (!exists(Number(key))) this.#stored.delete(key)
   }
