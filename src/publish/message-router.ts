@@ -138,12 +138,13 @@ export class MessageRouter {
     const { tree, ledger, senders, deadLetters } = parts
     const delivery = this.#delivery
     const clustered = this.#clustered
-    const copiesBefore = ledger.copies
 
     // Identify.
     if (senders.isActive) senders.setOriginAndBirth(message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
+    // Read only now, because a Sparkplug birth may have published other messages.
+    const copiesBefore = ledger.copies
 
     // Retain.
     const retains = message.retain && this.#retain(message, publisher)
