@@ -123,7 +123,7 @@ export interface StoredOffset {
   readonly commit?: OffsetCommit | undefined
   /** For a client: how long the offset is kept after it has left. */
   readonly keepSeconds?: number | undefined
-  /** See `StreamReader.birth`. */
+  /** See `StreamReader.creationId`. This key is on disk. */
   readonly birth?: number | undefined
   readonly owner?: string | undefined
 }

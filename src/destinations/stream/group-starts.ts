@@ -50,32 +50,34 @@ export class GroupStarts {
   }
 
   /** A persistent session has subscribed, or has lost its offset. Sessions leave half of the rows to groups. */
-  setSession(key: string, birth: number | undefined, start: StreamStart | undefined): void {
+  setSession(key: string, creationId: number | undefined, start: StreamStart | undefined): void {
     const time = start === 'latest' ? { atMs: this.#clock.wall() } : start
     const isKept = typeof time === 'object' && 'atMs' in time && this.table.size < maxRows / 2
-    this.table.set(sessionKeyOf(key, birth), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
+    this.table.set(sessionKeyOf(key, creationId), isKept ? Math.max(1, Math.floor(time.atMs)) : undefined)
   }
 
   /** The node of a stream is not reachable, so the node of the subscriber records the start. */
-  unreached({ address, client, group, keepSeconds, birth, resets, start = 'latest' }: AttachRequest): void {
+  unreached({ address, client, group, keepSeconds, birth: creationId, resets, start = 'latest' }: AttachRequest): void {
     if (address.startsWith('$stream/') && group === undefined && keepSeconds !== undefined && resets === true)
-      this.setSession(`${address}/client/${client}`, birth, start)
+      this.setSession(`${address}/client/${client}`, creationId, start)
   }
 
   /** For a partition without an offset of a resumed session. @param key of that offset */
-  sessionStart(key: string, birth: number | undefined): StreamStart {
-    const atMs = this.table.get(sessionKeyOf(key, birth))
+  sessionStart(key: string, creationId: number | undefined): StreamStart {
+    const atMs = this.table.get(sessionKeyOf(key, creationId))
     return atMs === undefined ? 'earliest' : { atMs }
   }
 
   /** Records that a session contains another one, whose positions it continues. */
-  setMerged(client: string, birth: number | undefined, isMerged: boolean): void {
-    if (birth !== undefined && this.isMerged(client, birth) !== isMerged)
-      this.table.set(mergeKeyOf(client, birth), isMerged ? 1 : undefined)
+  setMerged(client: string, creationId: number | undefined, isMerged: boolean): void {
+    if (creationId !== undefined && this.isMerged(client, creationId) !== isMerged)
+      this.table.set(mergeKeyOf(client, creationId), isMerged ? 1 : undefined)
   }
 
-  isMerged(client: string, birth: number | undefined): boolean {
-    return birth !== undefined && this.table.size > 0 && this.table.get(mergeKeyOf(client, birth)) !== undefined
+  isMerged(client: string, creationId: number | undefined): boolean {
+    return (
+      creationId !== undefined && this.table.size > 0 && this.table.get(mergeKeyOf(client, creationId)) !== undefined
+    )
   }
 
   end(stream: MessageStream, group: string): void {
@@ -83,13 +85,13 @@ export class GroupStarts {
   }
 }
 
-function mergeKeyOf(client: string, birth: number): string {
-  return `$session/merged/${birth}/${client}`
+function mergeKeyOf(client: string, creationId: number): string {
+  return `$session/merged/${creationId}/${client}`
 }
 
-function sessionKeyOf(key: string, birth: number | undefined): string {
+function sessionKeyOf(key: string, creationId: number | undefined): string {
   const address = addressOfKey(key)
-  return baseAddress(address) + (birth === undefined ? '' : `/${birth}`) + key.slice(address.length)
+  return baseAddress(address) + (creationId === undefined ? '' : `/${creationId}`) + key.slice(address.length)
 }
 
 function keysOf({ address }: MessageStream, group: string) {

@@ -19,7 +19,7 @@ export class StreamReader implements DispatchPolicy {
   key: string | undefined = undefined
   keepSeconds: number | undefined = undefined
   /** Identifies the session whose position it is. Undefined: any session with the client id may continue it. */
-  birth: number | undefined = undefined
+  creationId: number | undefined = undefined
   /** Whose quotas a stored offset uses. Undefined: an operator or an earlier release has created it. */
   owner: string | undefined = undefined
   /** Set by `MessageStream.setCommit`. */
@@ -112,7 +112,7 @@ export class StreamReader implements DispatchPolicy {
 
   /** Records the offset if it has changed. */
   save(): void {
-    const { key, offset, keepSeconds, birth, owner, commit } = this
+    const { key, offset, keepSeconds, creationId, owner, commit } = this
     if (key === undefined) return
     this.dispatcher.save()
     const { offsets } = this.#stream.context.tables
@@ -120,10 +120,10 @@ export class StreamReader implements DispatchPolicy {
     if (
       offset !== saved?.offset ||
       keepSeconds !== saved.keepSeconds ||
-      birth !== saved.birth ||
+      creationId !== saved.birth ||
       commit !== saved.commit
     )
-      offsets.set(key, { offset, keepSeconds, birth, owner, commit })
+      offsets.set(key, { offset, keepSeconds, birth: creationId, owner, commit })
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────

@@ -15,7 +15,7 @@ const checksPerTick = 500
 
 /**
  * Ties the stored position of a reader without a group to its session. In a cluster the session can end while the node of the stream is
- * down, so that node compares its positions with the sessions that all nodes claim. The birth tells the sessions of one client id apart.
+ * down, so that node compares its positions with the sessions that all nodes claim. The creation id tells the sessions of one client id apart.
  */
 export class SessionPositions {
   readonly #parts: PositionParts
@@ -45,16 +45,20 @@ export class SessionPositions {
     const { handover } = this.#parts.cluster
     const session = this.#parts.sessions.get(client)
     if (!session || !address.startsWith('$stream/') || group !== undefined || keepSeconds === undefined) return request
-    const birth = handover.creationIdOf(session)
-    return { ...request, birth, inherits: handover.awaitsMerge(session) || this.#starts.isMerged(client, birth) }
+    const creationId = handover.creationIdOf(session)
+    return {
+      ...request,
+      birth: creationId,
+      inherits: handover.awaitsMerge(session) || this.#starts.isMerged(client, creationId),
+    }
   }
 
   /** On the node of the stream: removes the position of an earlier session, calls `attach`, and notes whose position it is. */
   attach<T>(stream: MessageStream, request: AttachRequest, attach: () => T): T {
-    const { group, birth, inherits = false, owner, resets = false } = request
+    const { group, birth: creationId, inherits = false, owner, resets = false } = request
     const key = group === undefined ? stream.offsetKeyOf(request) : undefined
     const known = stream.storedReader(key)
-    const isOfOther = known?.birth !== undefined && birth !== undefined && known.birth !== birth
+    const isOfOther = known?.creationId !== undefined && creationId !== undefined && known.creationId !== creationId
     if (known && !inherits && !isAttached(known) && (isOfOther || (resets && known.owner !== owner)))
       stream.removeReader(known)
     const result = attach()
@@ -62,7 +66,7 @@ export class SessionPositions {
     if (reader === undefined) return result
     // Until they are merged, either of two sessions may be the one that continues.
     const isShared = inherits || (reader === known && isOfOther && !resets)
-    reader.birth = isShared ? undefined : birth
+    reader.creationId = isShared ? undefined : creationId
     this.#seen.delete(reader)
     this.#isOrphan(reader)
     return result
@@ -96,13 +100,13 @@ export class SessionPositions {
   #isOrphan(reader: StreamReader): boolean {
     const { cluster, sessions } = this.#parts
     // A member that runs without its cluster knows nothing of the cluster's sessions.
-    if (reader.key === undefined || reader.group !== undefined || (cluster.alone && reader.birth !== undefined))
+    if (reader.key === undefined || reader.group !== undefined || (cluster.alone && reader.creationId !== undefined))
       return false
     const { client } = reader
     const own = sessions.get(client)
     const { creationIds, known } = cluster.handover.sessionsElsewhere(client)
     const hasSession = (own ? [cluster.handover.creationIdOf(own), ...creationIds] : creationIds).some(
-      (birth) => (reader.birth ?? birth) === birth || this.#starts.isMerged(client, birth),
+      (creationId) => (reader.creationId ?? creationId) === creationId || this.#starts.isMerged(client, creationId),
     )
     if (hasSession) this.#seen.add(reader)
     return !hasSession && !isAttached(reader) && (known === 'all' || (known === 'moves' && this.#seen.has(reader)))
@@ -111,10 +115,10 @@ export class SessionPositions {
   #ended(session: Session): void {
     const { cluster } = this.#parts
     const { hosted, partitions } = this.#destinations
-    const birth = cluster.handover.creationIdOf(session)
-    this.#starts.setMerged(session.clientId, birth, false)
+    const creationId = cluster.handover.creationIdOf(session)
+    this.#starts.setMerged(session.clientId, creationId, false)
     for (const base of streamsOf(session)) {
-      this.#starts.setSession(`${base}/client/${session.clientId}`, birth, undefined)
+      this.#starts.setSession(`${base}/client/${session.clientId}`, creationId, undefined)
       // In a cluster it may be an older copy of a session that continues on another node.
       for (let index = 0; cluster.alone && index < Math.max(1, partitions.countOf(base)); index++) {
         const stream = hosted.get(partitionAddress(base, index))?.destination

@@ -223,16 +223,16 @@ export class MessageStream extends Destination<StreamDefinition> {
     if (why !== Detached.deleted) this.storedChanged(key, false)
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
     if (why !== Detached.deleted && reader.group === undefined)
-      this.#context.groupStarts.setSession(key, reader.birth, undefined)
+      this.#context.groupStarts.setSession(key, reader.creationId, undefined)
     this.context.tables.offsets.delete(key)
     this.#offsets.release(owner, 1)
     this.#context.sessionQuota.release(owner, offsetSize + key.length)
   }
 
-  restoreReader(key: string, { offset, keepSeconds, birth, owner, commit }: StoredOffset): void {
+  restoreReader(key: string, { offset, keepSeconds, birth: creationId, owner, commit }: StoredOffset): void {
     const reader = this.#addReader(key, Math.min(offset, this.log.end), owner)
     reader.keepSeconds = keepSeconds
-    reader.birth = birth
+    reader.creationId = creationId
     this.setCommit(reader, commit)
   }
 
@@ -288,17 +288,17 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   #readerOf(request: AttachRequest): StreamReader {
-    const { owner = anonymous, start = 'latest', resets, keepSeconds, birth, isFinite } = request
+    const { owner = anonymous, start = 'latest', resets, keepSeconds, birth: creationId, isFinite } = request
     const key = this.offsetKeyOf(request)
     const known = this.storedReader(key)
     const { groupStarts } = this.#context
     let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
     // Clocks can be set, so the time skips only messages that were here before this node was reachable again.
     if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
-      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key, birth)), this.#linkedEnd))
+      offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key, creationId)), this.#linkedEnd))
     const reader = known ?? this.#newReader(key, offset, owner)
     if (key !== undefined && resets === true)
-      groupStarts.setSession(key, birth, this.partition === undefined ? undefined : start)
+      groupStarts.setSession(key, creationId, this.partition === undefined ? undefined : start)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
     if (isFinite === true) reader.end = this.log.end

@@ -237,7 +237,7 @@ describe.each(directions)('a merged session, from %s and %s', (one, other) => {
     expect(collect(cluster, other)).toEqual(['kept'])
   })
 
-  test('has both queues if the two sessions have the same birth', () => {
+  test('has both queues if the two sessions have the same creation id', () => {
     const cluster = parted({}, ['a', 'b', 'c'])
     const below = vi.spyOn(SimulationRandom.prototype, 'below').mockReturnValue(0)
     // As if the nodes had never met.

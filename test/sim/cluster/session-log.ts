@@ -5,7 +5,7 @@ import type { ClusterSimulation } from './simulation.ts'
 /** A session in the cluster, on whichever nodes it is. */
 interface Lifetime {
   /** Undefined for a copy that was given up with its node. */
-  readonly birth: number | undefined
+  readonly creationId: number | undefined
   readonly fromSeq: number
   /** Infinity while a node has it, running or not. */
   toSeq: number
@@ -47,12 +47,12 @@ export class SessionLog {
   givesUp(node: NodeId): void {
     for (const all of this.#lifetimes.values())
       for (const lifetime of all.filter(({ nodes }) => nodes.has(node)))
-        all.push({ ...lifetime, birth: undefined, nodes: new Set() })
+        all.push({ ...lifetime, creationId: undefined, nodes: new Set() })
   }
 
   /** The nodes that have this session, running or not. */
   nodesOf(clientId: string, epoch: number): NodeId[] {
-    return [...(this.#of(clientId).find(({ birth }) => birth === creationIdOf(epoch))?.nodes ?? [])]
+    return [...(this.#of(clientId).find(({ creationId }) => creationId === creationIdOf(epoch))?.nodes ?? [])]
   }
 
   /** The number of sessions that the client had at some time between these events. */
@@ -81,13 +81,14 @@ export class SessionLog {
   #update(node: NodeId, clientId: string): void {
     const { time, clients } = this.#simulation
     const epoch = this.#simulation.machine(node).broker.sessions.get(clientId)?.epoch ?? 0
-    const birth = epoch === 0 ? -1 : creationIdOf(epoch)
+    const creationId = epoch === 0 ? -1 : creationIdOf(epoch)
     const all = this.#of(clientId)
     for (const one of all)
-      if (one.birth !== birth && one.nodes.delete(node) && one.nodes.size === 0) one.toSeq = time.seq
+      if (one.creationId !== creationId && one.nodes.delete(node) && one.nodes.size === 0) one.toSeq = time.seq
     if (epoch === 0) return
-    let lifetime = all.find((one) => one.birth === birth)
-    if (!lifetime) all.push((lifetime = { birth, fromSeq: time.seq, toSeq: 0, nodes: new Set(), isCleaned: false }))
+    let lifetime = all.find((one) => one.creationId === creationId)
+    if (!lifetime)
+      all.push((lifetime = { creationId, fromSeq: time.seq, toSeq: 0, nodes: new Set(), isCleaned: false }))
     lifetime.toSeq = Infinity
     lifetime.nodes.add(node)
     clients.find(({ options }) => options.id === clientId)?.session.homes.add(node)
