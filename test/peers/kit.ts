@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { test } from 'vitest'
 import { makeCertificates } from '../support/certificates.ts'
 import { type Program, run } from '../support/program.ts'
 import { bySize } from '../support/size.ts'
@@ -11,7 +12,19 @@ export const levels = [0, 1, 2] as const
 
 /** The cases for one of the three versions. Below the full size, each case runs with one version only, the first with MQTT 5. */
 export function casesOf<T>(versionIndex: number, cases: readonly T[]): readonly T[] {
-  return bySize(true, true, false) ? cases.filter((_, at) => (at + 2) % 3 === versionIndex) : cases
+  return cases.filter((_, at) => isSelected(versionIndex, at))
+}
+
+/** Returns a `test` for one of the three versions, which selects its tests as `casesOf` does. */
+export function testsOf(versionIndex: number): (name: string, body: () => Promise<void>) => void {
+  let count = 0
+  return (name, body) => {
+    if (isSelected(versionIndex, count++)) test(name, body)
+  }
+}
+
+function isSelected(versionIndex: number, caseIndex: number): boolean {
+  return bySize(false, false, true) || (caseIndex + 2) % 3 === versionIndex
 }
 
 /** The command of a client, without options. */

@@ -11,6 +11,7 @@ import {
   type Start,
   subscribed,
   succeeds,
+  testsOf,
   versions,
 } from './kit.ts'
 
@@ -79,6 +80,7 @@ const pub = (args: readonly string[], input?: string | Buffer): Promise<string> 
 for (const version of versions)
   describe(version, () => {
     const V = ['-V', version]
+    const versionTest = testsOf(versions.indexOf(version))
 
     for (const qos of casesOf(versions.indexOf(version), levels)) {
       const q = ['-q', String(qos)]
@@ -104,7 +106,7 @@ for (const version of versions)
       })
     }
 
-    test('retained messages, -W, and a will', async () => {
+    versionTest('retained messages, -W, and a will', async () => {
       await pub([...V, '-q', '1', '-t', 'r', '-m', 'kept', '-r'])
       const watcher = await subscribed(sub, [...V, '-q', '2', '-t', 'will', '-t', 'r', '-F', '%t %p %q %r'], 2)
       const will = ['--will-topic', 'will', '--will-payload', 'gone', '--will-qos', '2']
@@ -114,7 +116,7 @@ for (const version of versions)
       expect(await godwit(['sub', '-p', port, ...V, '-t', 'silent', '-W', '0.2']).ended()).toMatchObject({ code: 27 })
     })
 
-    test('a persistent session receives the messages of its offline time', async () => {
+    versionTest('a persistent session receives the messages of its offline time', async () => {
       const kept = [...V, '-i', 'kept', '-c', '-q', '2', '-t', 'a', ...(version === 'mqttv5' ? ['-x', '300'] : [])]
       const first = await subscribed(sub, kept)
       first.program.signal('SIGTERM')
@@ -124,7 +126,7 @@ for (const version of versions)
       expect((await again.lines()).toSorted()).toEqual(['a 1', 'a 1', 'a 2', 'a 2', 'a 3', 'a 3'])
     })
 
-    test('over WebSocket and TLS', async () => {
+    versionTest('over WebSocket and TLS', async () => {
       const ws = ['-L', `ws://127.0.0.1:${mosquitto.wsPort}/mqtt`]
       const tls = ['-L', `mqtts://127.0.0.1:${mosquitto.tlsPort}`, ...own]
       for (const reach of [ws, tls]) {
@@ -142,7 +144,7 @@ for (const version of versions)
       expect(err).toMatch(/^error: .*mqtts:.*\n$/)
     })
 
-    test('accepts the right password, and refuses a wrong or missing one', async () => {
+    versionTest('accepts the right password, and refuses a wrong or missing one', async () => {
       const reach = ['pub', '-p', String(mosquitto.guardedPort), ...V, '-t', 'a', '-m', 'x', '-q', '1']
       expect(await godwit([...reach, '-u', 'ann', '-P', 'secret']).ended()).toEqual({ code: 0, out: '', err: '' })
       for (const who of [['-u', 'ann', '-P', 'wrong'], []]) {

@@ -12,6 +12,7 @@ import {
   type Start,
   subscribed,
   succeeds,
+  testsOf,
   versions,
 } from './kit.ts'
 
@@ -31,6 +32,7 @@ const pub = (args: readonly string[], input?: string | Buffer): Promise<string> 
 for (const version of versions)
   describe(version, () => {
     const V = ['-V', version]
+    const versionTest = testsOf(versions.indexOf(version))
 
     for (const qos of casesOf(versions.indexOf(version), levels)) {
       const q = ['-q', String(qos)]
@@ -56,7 +58,7 @@ for (const version of versions)
       })
     }
 
-    test('retained messages', async () => {
+    versionTest('retained messages', async () => {
       for (const topic of ['r/1', 'r/2']) await pub([...V, '-q', '1', '-t', topic, '-m', 'kept', '-r'])
       const retained = [...V, '-t', 'r/#', '-v', '-W', '25']
       expect(await succeeds('mosquitto_sub', ['-p', port, ...retained, '-C', '2'])).toBe('r/1 kept\nr/2 kept\n')
@@ -71,11 +73,11 @@ for (const version of versions)
       expect(await succeeds('mosquitto_sub', ['-p', port, ...retained, '-C', '1'])).toBe('r/3 last\n')
     })
 
-    test('-W ends a subscriber without messages', async () => {
+    versionTest('-W ends a subscriber without messages', async () => {
       expect(await run('mosquitto_sub', ['-p', port, ...V, '-t', 'silent', '-W', '1'])).toMatchObject({ code: 27 })
     })
 
-    test('publishes a will when its client is killed, and not when it disconnects', async () => {
+    versionTest('publishes a will when its client is killed, and not when it disconnects', async () => {
       const watcher = await subscribed(sub, [...V, '-t', 'will/#', '-q', '2', '-F', '%t %p %q'], 1)
       const will = ['--will-topic', 'will/a', '--will-payload', 'gone', '--will-qos', '2', '--will-retain']
       const polite = await subscribed(sub, [...V, ...will])
@@ -88,7 +90,7 @@ for (const version of versions)
       expect(out).toBe('will/a gone\n')
     })
 
-    test('a persistent session receives the messages of its offline time', async () => {
+    versionTest('a persistent session receives the messages of its offline time', async () => {
       const kept = [...V, '-i', 'kept', '-c', '-q', '2', '-t', 'a', ...(version === 'mqttv5' ? ['-x', '300'] : [])]
       const first = await subscribed(sub, kept)
       first.program.signal('SIGTERM')
@@ -99,7 +101,7 @@ for (const version of versions)
       expect((await again.lines()).toSorted()).toEqual(['a 1', 'a 1', 'a 2', 'a 2', 'a 3', 'a 3'])
     })
 
-    test('a message of 1.5 MB', async () => {
+    versionTest('a message of 1.5 MB', async () => {
       const file = join(temporary(), 'large')
       writeFileSync(file, bytes(1_500_000))
       const subscriber = await subscribed(sub, [...V, '-q', '1', '-t', 'large', '-F', '%t %l'], 1)
@@ -109,7 +111,7 @@ for (const version of versions)
       expect(hex.trim()).toBe(bytes(1_500_000).toString('hex'))
     })
 
-    test('-U unsubscribes', async () => {
+    versionTest('-U unsubscribes', async () => {
       const subscriber = await subscribed(sub, [...V, '-t', 'a', '-t', 'b', '-U', 'a'], 1)
       // UNSUBSCRIBE follows SUBSCRIBE. When the client has received its own message, the broker has processed both.
       await pub([...V, '-t', 'b', '-m', 'x'])
