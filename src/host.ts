@@ -79,7 +79,7 @@ export interface ByteStream {
 export interface StreamEvents {
   data(chunk: Bytes): void
   /** Where the rest of a large packet belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
-  room?(): Bytes | undefined
+  freeSpace?(): Bytes | undefined
   /** `fault` is undefined after an orderly close. */
   closed(error?: Error): void
 }

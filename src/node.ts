@@ -51,7 +51,7 @@ export interface NodeOptions {
   readonly configuration?: ConfigurationSource
   /** Logs of the components. Default: all use `log`. */
   readonly logLevels?: LogLevels
-  /** Of a damaged `mosquittoDb`, imports what can be read. */
+  /** Imports what can be read from a damaged `mosquittoDb`. */
   readonly importsDamaged?: boolean | undefined
 }
 

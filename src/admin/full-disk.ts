@@ -9,7 +9,7 @@ export function refuseStalled(store: Store): void {
   if (store.stalled) throw new AdminProblem(409, 'full', whyFull(store))
 }
 
-/** Waits until `wait` calls back. @throws AdminProblem when the disk has no room for the change that was made */
+/** Waits until `wait` calls back. @throws AdminProblem when the disk has no space for the change that was made */
 export function untilStored(
   { store, clock }: { store: Store; clock: Clock },
   wait: (done: () => void) => void,

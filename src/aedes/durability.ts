@@ -47,7 +47,7 @@ export class DurabilityPromises {
   }
 
   /** @throws NotOpenError, DiskFullError when nothing new can be stored */
-  assertRoom(): void {
+  assertSpace(): void {
     if (this.#ended) throw this.#ended
     if (this.#store.full) throw new DiskFullError('the disk is full')
   }

@@ -91,7 +91,7 @@ export class AedesPersistence {
   }
 
   async storeRetained(packet: AedesPacket): Promise<void> {
-    const { state, durable } = this.#stateWithRoom()
+    const { state, durable } = this.#stateWithSpace()
     await durable.until(state.retain(packet))
   }
 
@@ -104,7 +104,7 @@ export class AedesPersistence {
   }
 
   async addSubscriptions(client: AedesClient, subscriptions: readonly AedesSubscription[]): Promise<void> {
-    const { state, durable } = this.#stateWithRoom()
+    const { state, durable } = this.#stateWithSpace()
     await durable.until(state.subscriptions.add(client.id, subscriptions))
   }
 
@@ -145,7 +145,7 @@ export class AedesPersistence {
     packet: AedesPacket,
   ): Promise<void> {
     if (subscriptions.length === 0) return
-    const { state, durable } = this.#stateWithRoom()
+    const { state, durable } = this.#stateWithSpace()
     await durable.until(state.outgoing.enqueue(new Set(subscriptions.map(({ clientId }) => clientId)), packet))
   }
 
@@ -167,7 +167,7 @@ export class AedesPersistence {
   }
 
   async incomingStorePacket(client: AedesClient, packet: AedesPacket): Promise<void> {
-    const { state, durable } = this.#stateWithRoom()
+    const { state, durable } = this.#stateWithSpace()
     await durable.until(state.incoming.store(client.id, packet))
   }
 
@@ -197,7 +197,7 @@ export class AedesPersistence {
 
   /** Adds the ids of the broker and the client to the packet, as Aedes expects. */
   async putWill(client: AedesClient, packet: AedesPacket): Promise<void> {
-    const { state, durable } = this.#stateWithRoom()
+    const { state, durable } = this.#stateWithSpace()
     Object.assign(packet, { brokerId: this.#broker!.id, clientId: client.id })
     await durable.until(state.putWill(client.id, packet))
   }
@@ -249,9 +249,9 @@ export class AedesPersistence {
   }
 
   /** For calls that store something new. @throws DiskFullError, NotOpenError */
-  #stateWithRoom(): OpenState {
+  #stateWithSpace(): OpenState {
     const opened = this.#openState
-    opened.durable.assertRoom()
+    opened.durable.assertSpace()
     return opened
   }
 }

@@ -166,7 +166,7 @@ export class Broker implements BrokerSide {
 
   /** Restores stored sessions and retained messages, before the first connection. What has expired ends at the first tick. */
   restore(recovered: Recovered): void {
-    this.destinations.restored.mark = recovered.restoreMark
+    this.destinations.restored.marker = recovered.restoreMarker
     restoreState(this.parts, recovered)
   }
 
@@ -186,7 +186,7 @@ export class Broker implements BrokerSide {
 
   /**
    * Publishes a message of the host program. Permissions do not apply.
-   * @returns false if it is refused because a recipient or the disk has no room
+   * @returns false if it is refused because a recipient or the disk has no space
    * @throws MqttError 0x90 for an invalid topic, and for a topic of a tenant that its clients cannot have
    */
   inject({ topic, payload, qos, retain }: OwnMessage): boolean {

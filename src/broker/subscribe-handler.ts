@@ -230,11 +230,11 @@ export class SubscribeHandler {
 
   #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
     if (session.persistent && this.#parts.store.full) return errorOf(fullStore(this.#parts.store), 'MQTT-3.9.3')
-    const noRoom = (): MqttError | undefined => {
+    const noSpace = (): MqttError | undefined => {
       const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
       return why === undefined ? undefined : tooMany(why)
     }
-    if (session.subscriptions.has(filter)) return noRoom()
+    if (session.subscriptions.has(filter)) return noSpace()
     if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
     if (this.#parts.memory.refusesNew) return tooMany('memory is short', remedies.memory)
     const { limits, warnings } = this.#parts
@@ -244,7 +244,7 @@ export class SubscribeHandler {
       return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
     }
     const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session)
-    if (why === undefined) return noRoom()
+    if (why === undefined) return noSpace()
     return tooMany(why, raiseLimit(warnings.subscriptionLimit(session, filter, 'subscriptions')))
   }
 }

@@ -68,7 +68,7 @@ class TransactionSender {
       },
     })
     const error = (await this.#add(messages)) ?? (await this.#commit(messages.length))
-    // It only frees the room before the timeout does.
+    // It only frees the space before the timeout does.
     if (error && !this.#mayBeCommitted && this.#client.connected) await this.#send({ topic: '$abort', payload: '' })
     unwatch()
     if (error) throw new TransactionError(this.#id, this.#mayBeCommitted ? 'unknown' : 'aborted', error)

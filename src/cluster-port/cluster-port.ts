@@ -248,7 +248,7 @@ export interface Cluster {
   readonly retained: {
     /**
      * Called before a retained message is set or, by an empty payload, cleared. Sets `message.stamp` if the message was published here.
-     * False: do not change the topic, because a newer change is known. If there is no room for the message, its stamp is removed.
+     * False: do not change the topic, because a newer change is known. If there is no space for the message, its stamp is removed.
      */
     retains(message: Message): boolean
     /**
@@ -261,7 +261,7 @@ export interface Cluster {
     unsubscribed(session: Session, filter: string): void
     /** Whether the first comparison with a linked node is under way, so that messages may be missing here. */
     isCopying(): boolean
-    /** Whether this node has received, and had room for, all that the other nodes had at this time of `Clock.now`. */
+    /** Whether this node has received, and had space for, all that the other nodes had at this time of `Clock.now`. */
     hasAllOf(atMs: number): boolean
   }
   readonly forwarding: {

@@ -159,8 +159,8 @@ export class Drain {
     const { handOver, transfers, targets, sessions } = this.#parts
     const nodes = targets()
     if (nodes.length === 0) return
-    let room = maxTransfers - transfers().leaving
-    for (let checks = Math.min(sessionsPerTick, sessions.size); checks > 0 && room > 0; checks--) {
+    let space = maxTransfers - transfers().leaving
+    for (let checks = Math.min(sessionsPerTick, sessions.size); checks > 0 && space > 0; checks--) {
       let next = this.#nextSession.next()
       if (next.done === true) {
         // Starts again with the sessions that are left.
@@ -170,7 +170,7 @@ export class Drain {
       }
       const session = next.value
       if (session.online || nowMs - (this.#disconnectedMs.get(session) ?? -Infinity) < reconnectMs) continue
-      if (handOver(session, nodes[this.#turn++ % nodes.length]!)) room--
+      if (handOver(session, nodes[this.#turn++ % nodes.length]!)) space--
     }
   }
 

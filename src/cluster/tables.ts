@@ -6,7 +6,7 @@ import type { LastReceived, SerialRange } from './handover/snapshot-frame.ts'
 import type { NodeId } from './transport/peers.ts'
 
 /** A part of what a session has received. See `ReceivedMessages`. */
-export type ReceivedNote =
+export type ReceivedRow =
   | { readonly kind: 'ranges'; readonly floors: readonly LastReceived[]; readonly ranges: readonly SerialRange[] }
   | { readonly kind: 'serials'; readonly node: NodeId; readonly serials: readonly number[] }
   | { readonly kind: 'runs'; readonly node: NodeId; readonly text: string }
@@ -18,7 +18,7 @@ export type ReceivedNote =
   | { readonly kind: 'subscriptions-merged' }
 
 /** All of a session was sent to a node, which may own it now. See `SessionExporter`. */
-export interface ExportNote {
+export interface ExportRow {
   readonly to: NodeId
   readonly completedTo: number
   readonly missingNodes: readonly NodeId[]
@@ -41,9 +41,9 @@ export interface ClusterTables {
   readonly peerValues: Table<number>
   /** By node. */
   readonly peerVersions: Table<TableVersion>
-  /** By session number and index, see `SessionNotes`. */
-  readonly received: Table<ReceivedNote>
-  readonly exports: Table<ExportNote>
+  /** By session number and index, see `SessionRows`. */
+  readonly received: Table<ReceivedRow>
+  readonly exports: Table<ExportRow>
   /** By session number and packet id, see `HeldPacketIds`. */
   readonly heldIds: Table<number>
   /** By key in this node's gossip table, see `EndedSessions`. */

@@ -8,7 +8,7 @@ import { fingerprint } from '../platform/fingerprint.ts'
 
 /** The most ended incarnations of one entry. When there are so many, all older incarnations count as ended. */
 const maxEnded = 32
-const predecessorMark = '<'
+const predecessorSeparator = '<'
 
 /** How the values of a collection are merged. */
 export interface MergeRules {
@@ -33,17 +33,17 @@ export interface Incarnation {
 }
 
 /** An incarnation was deleted, or it was replaced by an incarnation of another key. */
-export type EndNote = readonly [id: string] | readonly [id: string, key: string, successor: string]
+export type Ending = readonly [id: string] | readonly [id: string, key: string, successor: string]
 
 export interface CollectionEntry {
   /** The first one applies. */
   readonly incarnations: readonly Incarnation[]
   /** Sorted. */
   readonly ended: readonly string[]
-  readonly notes: readonly EndNote[]
+  readonly endings: readonly Ending[]
 }
 
-export const noEntry: CollectionEntry = { incarnations: [], ended: [], notes: [] }
+export const noEntry: CollectionEntry = { incarnations: [], ended: [], endings: [] }
 
 type ValueFields = Readonly<Record<string, unknown>>
 
@@ -55,7 +55,7 @@ export function withValue(entry: CollectionEntry, value: object, stamp: string, 
     // Two nodes can choose the same stamp.
     const own = stamp + fingerprint(JSON.stringify(value)).slice(0, 4)
     const deleted = rules.namesPredecessor ? lastDeletedIn(entry) : undefined
-    const id = deleted === undefined ? own : own + predecessorMark + deleted.split(predecessorMark)[0]!
+    const id = deleted === undefined ? own : own + predecessorSeparator + deleted.split(predecessorSeparator)[0]!
     return { ...withoutValue(entry), incarnations: [{ id, value, stamps: [], removals: [] }] }
   }
   const stamps = fields.map((names, at) =>
@@ -69,8 +69,8 @@ export function withValue(entry: CollectionEntry, value: object, stamp: string, 
 }
 
 /** The entry after a deletion. */
-export function withoutValue(entry: CollectionEntry, notes: readonly EndNote[] = []): CollectionEntry {
-  return joinEntries(entry, { incarnations: [], ended: entry.incarnations.map(({ id }) => id), notes }, {})
+export function withoutValue(entry: CollectionEntry, endings: readonly Ending[] = []): CollectionEntry {
+  return joinEntries(entry, { incarnations: [], ended: entry.incarnations.map(({ id }) => id), endings }, {})
 }
 
 export function isEnded({ ended }: Pick<CollectionEntry, 'ended'>, id: string): boolean {
@@ -81,14 +81,14 @@ export function lastDeletedIn(entry: CollectionEntry): string | undefined {
   return entry.ended.findLast((id) => successorIn(entry, id) === undefined)
 }
 
-export function successorIn({ notes }: CollectionEntry, incarnation: string): string | undefined {
-  return notes.find((note) => note.length === 3 && note[0] === incarnation)?.[2]
+export function successorIn({ endings }: CollectionEntry, incarnation: string): string | undefined {
+  return endings.find((ending) => ending.length === 3 && ending[0] === incarnation)?.[2]
 }
 
 /** See `MergeRules.namesPredecessor`. Undefined: the current incarnation names none. */
 export function predecessorIn({ incarnations, ended }: CollectionEntry): string | undefined {
-  const named = incarnations[0]?.id.split(predecessorMark)[1]
-  return ended.find((id) => id.split(predecessorMark)[0] === named)
+  const named = incarnations[0]?.id.split(predecessorSeparator)[1]
+  return ended.find((id) => id.split(predecessorSeparator)[0] === named)
 }
 
 /** The entry with the changes of both. Order and repetition of joins can change only the order within a list. */
@@ -101,18 +101,20 @@ export function joinEntries(a: CollectionEntry, b: CollectionEntry, rules: Merge
   }
   const rank = ({ value }: Incarnation): number => rules.rank?.(value) ?? 0
   const incarnations = [...byId.values()].sort((x, y) => compare(rank(y), rank(x)) || compare(y.id, x.id))
-  const notes = [...a.notes, ...b.notes].filter(([id]) => ended.includes(id))
+  const endings = [...a.endings, ...b.endings].filter(([id]) => ended.includes(id))
   return {
     incarnations,
     ended,
-    notes: byText(new Map(notes.map((one) => [one.join('\0'), one]))).map(([, one]) => one),
+    endings: byText(new Map(endings.map((one) => [one.join('\0'), one]))).map(([, one]) => one),
   }
 }
 
 /** The successors of incarnations that another node has deleted meanwhile. */
-export function deletedSuccessors({ notes }: CollectionEntry): (readonly [key: string, id: string])[] {
-  const deleted = new Set(notes.flatMap((note) => (note.length === 1 ? note : [])))
-  return notes.flatMap((note) => (note.length === 3 && deleted.has(note[0]) ? [[note[1], note[2]] as const] : []))
+export function deletedSuccessors({ endings }: CollectionEntry): (readonly [key: string, id: string])[] {
+  const deleted = new Set(endings.flatMap((ending) => (ending.length === 1 ? ending : [])))
+  return endings.flatMap((ending) =>
+    ending.length === 3 && deleted.has(ending[0]) ? [[ending[1], ending[2]] as const] : [],
+  )
 }
 
 function joinIncarnations(a: Incarnation, b: Incarnation, { fields, list }: MergeRules): Incarnation {

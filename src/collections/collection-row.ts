@@ -1,6 +1,6 @@
 import type { Stamp } from '../message/stamp.ts'
 import { attempt } from '../util/attempt.ts'
-import type { CollectionEntry, EndNote, Incarnation, MergeRules } from './collection-entry.ts'
+import type { CollectionEntry, Ending, Incarnation, MergeRules } from './collection-entry.ts'
 import { joinEntries, noEntry } from './collection-entry.ts'
 import { changedWithoutHistory, entryWithoutHistory } from '../older-formats/collection-rows.ts'
 
@@ -20,7 +20,7 @@ const rowStart = /^[0-9a-z]{14}[{~]/
 type History = readonly [
   incarnations: readonly (readonly [string, Incarnation['stamps']?, Incarnation['removals']?, object?])[],
   ended?: readonly string[],
-  notes?: readonly EndNote[],
+  endings?: readonly Ending[],
 ]
 
 export function hasValue(row: string | undefined): row is string {
@@ -40,12 +40,12 @@ export function stampText({ ms, count }: Stamp): string {
 }
 
 /** Each value must have a property. */
-export function rowOf(stamp: string, { incarnations, ended, notes }: CollectionEntry): string {
+export function rowOf(stamp: string, { incarnations, ended, endings }: CollectionEntry): string {
   const all = incarnations.map(({ id, stamps, removals, value }, at) => {
     const changes = stamps.some(Boolean) ? stamps : []
     return at === 0 ? withoutEmptyEnd([id, changes, removals]) : [id, changes, removals, value]
   })
-  const history = JSON.stringify([all, ...withoutEmptyEnd([ended, notes])])
+  const history = JSON.stringify([all, ...withoutEmptyEnd([ended, endings])])
   const json = incarnations[0] && JSON.stringify(incarnations[0].value)
   // Unlike `+`, `join` gives a flat string, which takes less memory.
   if (json === undefined) return [stamp, deleted, ':', history, '\n'].join('')
@@ -56,14 +56,14 @@ export function entryOf(row: string | undefined, rules: MergeRules): CollectionE
   if (!row) return noEntry
   const value = valueOfRow(row)
   if (!hasHistory(row)) return entryWithoutHistory(row.slice(0, stampDigits), value, rules)
-  const [all, ended = [], notes = []] = JSON.parse(row.slice(row.indexOf(':') + 1, row.indexOf('\n'))) as History
+  const [all, ended = [], endings = []] = JSON.parse(row.slice(row.indexOf(':') + 1, row.indexOf('\n'))) as History
   const incarnations = all.map(([id, stamps = [], removals = [], own = value!]) => ({
     id,
     value: own,
     stamps,
     removals,
   }))
-  return { incarnations, ended, notes }
+  return { incarnations, ended, endings }
 }
 
 /** Whether all functions of this file can handle a row of another node. */
@@ -72,7 +72,7 @@ export function isValidRow(row: string, rules: MergeRules): boolean {
     const entry = entryOf(row, rules)
     const ids = [...entry.ended, ...entry.incarnations.map(({ id }) => id)]
     // Most rows are of a value that has never changed, and a new node checks millions of them.
-    const isPlain = ids.length === 1 && entry.incarnations[0]?.removals.length === 0 && entry.notes.length === 0
+    const isPlain = ids.length === 1 && entry.incarnations[0]?.removals.length === 0 && entry.endings.length === 0
     const { incarnations } = isPlain ? entry : joinEntries(entry, entry, rules)
     return ids.every((id) => typeof id === 'string') && incarnations.length > 0 === hasValue(row)
   }

@@ -11,7 +11,7 @@ import { largeTables } from '../store/tables/names.ts'
 import {
   type CollectionEntry,
   deletedSuccessors,
-  type EndNote,
+  type Ending,
   isEnded,
   joinEntries,
   lastDeletedIn,
@@ -155,8 +155,8 @@ export class Collection<T extends object> {
    */
   retire(key: string, successor?: string, next = successor && this.incarnationOf(successor)): void {
     const entry = this.#entry(key)
-    const notes = entry.incarnations.map(({ id }): EndNote => (next === undefined ? [id] : [id, successor!, next]))
-    if (notes.length > 0) this.#write(key, this.#nextStamp(key), withoutValue(entry, notes))
+    const endings = entry.incarnations.map(({ id }): Ending => (next === undefined ? [id] : [id, successor!, next]))
+    if (endings.length > 0) this.#write(key, this.#nextStamp(key), withoutValue(entry, endings))
   }
 
   /** Removes a value from this node only. For values that expire on every node. What it has replaced stays deleted. */
@@ -217,8 +217,8 @@ export class Collection<T extends object> {
     const left = deletedSuccessors(this.#entry(first))
     for (const [key, id] of left) {
       const entry = this.#entry(key)
-      if (entry.notes.some((note) => note.length === 1 && note[0] === id)) continue
-      const next = joinEntries(entry, { ...noEntry, ended: [id], notes: [[id]] }, this.#rules)
+      if (entry.endings.some((ending) => ending.length === 1 && ending[0] === id)) continue
+      const next = joinEntries(entry, { ...noEntry, ended: [id], endings: [[id]] }, this.#rules)
       // The row of the successor may not have arrived yet. It is older than the row that names it.
       this.#write(key, this.#nextStamp(this.rows.get(key) === undefined ? first : key), next)
       left.push(...deletedSuccessors(next))

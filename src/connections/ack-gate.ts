@@ -9,7 +9,7 @@ export type AckRecipient = Pick<Peer, 'state' | 'heldAcks' | 'heldSyncs'>
 /** Sends an acknowledgement. One shared function for each kind, so that a held acknowledgement needs no closure. */
 export interface AckSender<To = AckRecipient> {
   (client: To, packetId: number, reason: number): void
-  /** Called instead when the disk has no room for the message. Without it the acknowledgement waits for room. */
+  /** Called instead when the disk has no space for the message. Without it the acknowledgement waits for space. */
   readonly refuse?: (client: To, packetId: number) => void
 }
 
@@ -25,7 +25,7 @@ export interface AckSender<To = AckRecipient> {
  *   #highest   one for all clients: waits for the highest one. Later acknowledgements to the same client follow here, to keep their order
  *   #queues    one for each client with an acknowledgement that waits for other nodes, so that other clients do not wait
  *
- * When the disk has no room, a waiting message is refused. It is recorded already, and will be delivered.
+ * When the disk has no space, a waiting message is refused. It is recorded already, and will be delivered.
  */
 export class AckGate {
   readonly #store: Store
@@ -112,7 +112,7 @@ export class AckGate {
     } else this.#lower.add(lsn, client, send, packetId, reason | waits)
   }
 
-  /** Sends or refuses all that need not wait for room on the disk, in order for each client. */
+  /** Sends or refuses all that need not wait for space on the disk, in order for each client. */
   #refuse(): void {
     const waiting = new Set<AckRecipient>()
     const answers: (() => void)[] = []
@@ -269,7 +269,7 @@ class AckRingBuffer {
   }
 
   /**
-   * Removes what can be answered although the disk has no room.
+   * Removes what can be answered although the disk has no space.
    * @param waiting clients with an acknowledgement that must wait: their later ones wait as well
    */
   refuse(waiting: Set<AckRecipient>, answers: (() => void)[]): void {

@@ -41,7 +41,7 @@ interface Absence {
 
 /** Limits a backlog for messages that are published here. */
 const maxKept = 100_000
-/** Of the messages that are sent in one turn. */
+/** The size of the messages that are sent in one turn. */
 const runBytes = 256 * 1024
 /** Pause after a node has returned a message. */
 const retryMs = 5000
@@ -116,7 +116,7 @@ export class AbsentDestinations implements DestinationBacklog {
     if (qos === 0) return undefined
     const absences = this.#current()
     for (let i = 0; i < absences.length; i++) {
-      const { address, filters, isMissed, why = this.#whyNoRoom(address) } = absences[i]!
+      const { address, filters, isMissed, why = this.#whyNoSpace(address) } = absences[i]!
       if (why === undefined || !takes(filters, topic) || isMissed?.(message) === false) continue
       if (isPublished) this.#logRefusal(address, why)
       return why
@@ -301,7 +301,7 @@ export class AbsentDestinations implements DestinationBacklog {
     return absences
   }
 
-  #whyNoRoom(address: string): string | undefined {
+  #whyNoSpace(address: string): string | undefined {
     const { store } = this.#context.queues
     if (store.full) return whyFull(store)
     const isFull = (this.#backlogs.get(address)?.size ?? 0) >= maxKept

@@ -10,7 +10,7 @@ const separator = '\0'
 export class Backlog extends StoredMessages {
   /** New messages are refused while one before this number waits, so that they do not overtake it. */
   orderedEnd = 0
-  /** Of its destination, as last known. They are needed after a stream has ceased to be pending, so each message has them as its annotation. */
+  /** The filters of its destination, as last known. They are needed after a stream has ceased to be pending, so each message has them as its annotation. */
   filters: readonly string[] = []
   /** Nothing is sent before this time. */
   retryMs = 0

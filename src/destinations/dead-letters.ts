@@ -23,7 +23,7 @@ import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 export interface DeadLetterPolicy {
   /** Topic filters; the topic of the message must match one. */
   readonly filters: readonly string[]
-  /** An owner without room for a new one loses its oldest. */
+  /** An owner without space for a new one loses its oldest. */
   readonly messages: number
   readonly seconds: number
 }
@@ -209,7 +209,7 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Whether the letters of an output would be stored on disk without replacing others. */
-  hasRoom(destination: string, letters: readonly (readonly [message: Message, bytes: number])[]): boolean {
+  hasSpace(destination: string, letters: readonly (readonly [message: Message, bytes: number])[]): boolean {
     this.#removeExpired()
     const demands = letters.map(([message, bytes]) => ({ owner: this.#ownerOfRejected(destination, message), bytes }))
     return fitQuotas(this, demands) && !this.context.store.full
@@ -222,7 +222,7 @@ export class DeadLetters extends StoredMessages {
     return ownerOf(tenantPrefix === '' ? undefined : TenantTopicPrefix.tenantOf(tenantPrefix), user)
   }
 
-  /** Stores a dead letter of another node, without making room for it or publishing it. */
+  /** Stores a dead letter of another node, without making space for it or publishing it. */
   adopt(letter: Message, { owner, seconds, origin }: LetterDetails): void {
     letter.origin = origin
     letter.persistent = this.context.store.hasDisk
@@ -311,8 +311,8 @@ export class DeadLetters extends StoredMessages {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
-    this.#makeRoom(this.countQuota, owner, 1)
-    this.#makeRoom(this.bytesQuota, owner, letter.bytes)
+    this.#makeSpace(this.countQuota, owner, 1)
+    this.#makeSpace(this.bytesQuota, owner, letter.bytes)
     // The limit was lowered.
     while (this.size >= this.countQuota.limit) this.#drop(this.head)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
@@ -330,10 +330,10 @@ export class DeadLetters extends StoredMessages {
   }
 
   /**
-   * Removes the oldest letters of an owner that has no room, but no more than the new one needs. Only if it has none and the
+   * Removes the oldest letters of an owner that has no space, but no more than the new one needs. Only if it has none and the
    * total is reached, those of the largest owner are removed.
    */
-  #makeRoom(quota: Quota, owner: string, amount: number): void {
+  #makeSpace(quota: Quota, owner: string, amount: number): void {
     const target = quota.used - amount
     while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
       if (quota.of(owner) > 0) this.#drop(this.#owned.oldestOf(owner))

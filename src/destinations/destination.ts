@@ -83,7 +83,7 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     return false
   }
 
-  /** A message was not added for lack of room. Called while its record is being written. */
+  /** A message was not added for lack of space. Called while its record is being written. */
   countDropped(): void {}
 
   /** Records all changes. */

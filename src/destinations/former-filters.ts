@@ -67,7 +67,7 @@ export class FormerFilters {
       const filter = formerMatch(hosted, message)
       if (filter === undefined || isSubscribed(hosted, message)) continue
       const source = this.sourceInUse(address) ?? hosted
-      if (source === hosted) this.#noteArrival(hosted, filter, message.firstNode!)
+      if (source === hosted) this.#recordArrival(hosted, filter, message.firstNode!)
       else if (isSubscribed(source, message) || formerMatch(source, message) !== undefined) continue
       if (hosted.deliver(message)) isRecorded = true
     }
@@ -107,7 +107,7 @@ export class FormerFilters {
     return this.#channel.members().flatMap(({ node, isReachable }) => (isReachable ? [node] : []))
   }
 
-  #noteArrival(hosted: HostedDestination, filter: string, node: string): void {
+  #recordArrival(hosted: HostedDestination, filter: string, node: string): void {
     const arrivals = this.#arrivals.get(hosted) ?? new Map<string, LateArrival>()
     const key = `${node}\0${filter}`
     const toMs = Math.floor(this.#parts.clock.wall())

@@ -72,7 +72,7 @@ export class HostedDestination extends InternalSubscriber {
   #share: Share | undefined = undefined
   #isOfClient = false
   #isFull = false
-  /** `#countedBytes` when its share was found to be used up. Undefined: the share has room. */
+  /** `#countedBytes` when its share was found to be used up. Undefined: the share has space. */
   #bytesAtFullShare: number | undefined = undefined
   /** At the last `checkRank`. */
   #hasRival = false
@@ -106,7 +106,7 @@ export class HostedDestination extends InternalSubscriber {
     return { ...grant, subscriber: this, subscriptionIds: undefined, own: undefined, group: undefined }
   }
 
-  /** Why it has no room for a batch. Undefined: it takes the batch. */
+  /** Why it has no space for a batch. Undefined: it takes the batch. */
   refusalOf(batch: readonly Message[]): string | undefined {
     // Other partitions may have filled or freed the share since the last tick.
     this.checkFull()
@@ -115,7 +115,7 @@ export class HostedDestination extends InternalSubscriber {
     return `${shownAddress(this.destination.address)} is full: ${why}`
   }
 
-  /** Names the share of the space for queues and streams that it lacks. Undefined: the share has room. */
+  /** Names the share of the space for queues and streams that it lacks. Undefined: the share has space. */
   get usedUpShare(): string | undefined {
     if (this.#bytesAtFullShare === undefined) return undefined
     return shareUsedUp(this.shareOwner, this.#context.space.key)
@@ -276,10 +276,10 @@ export class HostedDestination extends InternalSubscriber {
 
   /** Leaves a margin, because space is freed only at the end of a turn. */
   isSpaceShort(): boolean {
-    return this.#context.parts.store.full || this.#share?.hasRoom(this.#countedBytes / 4) === false
+    return this.#context.parts.store.full || this.#share?.hasSpace(this.#countedBytes / 4) === false
   }
 
-  /** A full compacted stream takes tombstones, because they make room in it. */
+  /** A full compacted stream takes tombstones, because they make space in it. */
   #takesAsTombstones(batch: readonly Message[]): boolean {
     const { definition } = this.state
     if (definition.kind !== 'stream' || !definition.compact || !batch.every(isTombstone)) return false

@@ -18,7 +18,7 @@ const learnMs = 2000
  */
 export class RestoredDestinations {
   /** Set before the start. */
-  mark: Recovered['restoreMark'] = undefined
+  marker: Recovered['restoreMarker'] = undefined
   readonly #parts: RestoreParts
   readonly #channel: Channel
   readonly #directory: Directory
@@ -35,11 +35,11 @@ export class RestoredDestinations {
 
   /** Call it at each start, before a message is added. May wait for the disk. */
   begin(all: Iterable<HostedDestination | undefined>): void {
-    const { mark } = this
-    if (mark === undefined) return
+    const { marker } = this
+    if (marker === undefined) return
     const { clock, cluster, store, host } = this.#parts
     const wallMs = clock.wall()
-    const { streamGap } = mark
+    const { streamGap } = marker
     const offsetAfter = (end: number): number =>
       streamGap === undefined ? offsetAfterRestore(wallMs, end) : end + streamGap
     this.#ranges.floor = offsetAfter(this.#ranges.highestStart)
@@ -58,7 +58,7 @@ export class RestoredDestinations {
       { offset: this.#ranges.floor, streamGap },
       `the store was restored: its streams continue at higher offsets${waits}`,
     )
-    store.whenDurable(store.sync(), () => mark.remove())
+    store.whenDurable(store.sync(), () => marker.remove())
   }
 
   /** Call it regularly while the cluster is ready. */

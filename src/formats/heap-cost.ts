@@ -9,7 +9,7 @@ export const maxValueBytes = Math.floor(oldSpaceLimit() / 3)
 
 /** In bytes, without the members. */
 export const heapCost = {
-  /** A place in a list or object, which has spare room while it grows. */
+  /** A place in a list or object, which has spare space while it grows. */
   member: 16,
   object: 56,
   /** An object without a prototype, or a list after its first `push`. */

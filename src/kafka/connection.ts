@@ -46,7 +46,7 @@ const produceBytes = { factor: 8, inputShare: 1 / 4 }
 /** A request of this size can have enough items to use up a client's slice of a turn. */
 const longRequestBytes = 1024
 
-/** The server's side of one Kafka connection. It begins requests while it has room, and sends the answers in their order. */
+/** The server's side of one Kafka connection. It begins requests while it has space, and sends the answers in their order. */
 export class KafkaConnection implements Peer, StreamEvents {
   state: Peer['state'] = 'opened'
   readonly transport: ByteStream
@@ -147,7 +147,7 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#frames.add(chunk)
     this.#continue()
     const { input } = this.#parts.turn
-    if (input.bytes > input.maxBytes && this.inputBytes >= readAheadBytes) input.makeRoom()
+    if (input.bytes > input.maxBytes && this.inputBytes >= readAheadBytes) input.makeSpace()
   }
 
   /** Requests that have arrived are still handled: a producer with `acks=0` does not wait for them. */
@@ -178,8 +178,8 @@ export class KafkaConnection implements Peer, StreamEvents {
     this.#continueLater()
   }
 
-  /** Whether the answers that sockets have not taken leave room for records. After false, `onAvailable` is called when they do. */
-  hasRoom(onAvailable: () => void): boolean {
+  /** Whether the answers that sockets have not taken leave space for records. After false, `onAvailable` is called when they do. */
+  hasSpace(onAvailable: () => void): boolean {
     if (this.ended) return false
     this.#memoryAccount ??= new MemoryAccount(this.#parts.sessions.messageMemory, this.session!.owner, ignore)
     this.#memoryAccount.onAvailable = onAvailable

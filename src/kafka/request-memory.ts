@@ -18,7 +18,7 @@ export class RequestMemory {
     this.#quota = parts.sessions.quotas.unlisted('the memory for open Kafka requests', () => parts.memory.tableBytes)
   }
 
-  /** @returns frees it @throws MqttError if there is no room */
+  /** @returns frees it @throws MqttError if there is no space */
   take(peer: Peer, bytes: number): () => void {
     const owner = peer.session?.owner ?? anonymous
     const releases = this.#releases.get(peer) ?? new Set()

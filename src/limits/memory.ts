@@ -86,7 +86,7 @@ export class MemoryGuard {
     this.#limitBytes = limitBytes
     this.#parts = parts
     this.setLimit(limitBytes)
-    parts.turn.input.makeRoom = () => this.#freeInput()
+    parts.turn.input.makeSpace = () => this.#freeInput()
   }
 
   /** New clients, subscriptions and retained topics are refused. */

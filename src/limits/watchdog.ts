@@ -44,7 +44,7 @@ export class Watchdog implements Timed {
           new MqttError(Reason.keepAliveTimeout, 'MQTT-3.1.2-22', 'nothing came within 1.5 times keep alive'),
         )
       const { unsentBytes, writes } = connection.output
-      // The kernel reports room only when much of its buffer is free, so acknowledgements count too.
+      // The kernel reports space only when much of its buffer is free, so acknowledgements count too.
       const progress = writes + (connection.session?.acks ?? 0) - (connection.transport.joinedBytes ?? 0)
       if (unsentBytes === 0 || progress !== this.#progress) this.#progressMs = Math.floor(nowMs)
       this.#progress = progress

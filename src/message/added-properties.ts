@@ -16,7 +16,7 @@ export const streamNames = [
   Buffer.from('ts'),
   Buffer.from('stream-restarted'),
 ]
-/** Room for the added properties. */
+/** Space for the added properties. */
 const addedBytes = 128
 const billion = 1e9
 

@@ -174,7 +174,7 @@ export class EventLog {
     this.#clock.endOfTurn(() => this.#observer.lost?.(problem, clientIdOf(key), message?.topic.name ?? '', isKept))
   }
 
-  /** @param limit its key in the configuration, or what has no room */
+  /** @param limit its key in the configuration, or what has no space */
   limitReached(limit: string, client = '', topic?: string): void {
     this.#add({ type: 'limit', client, topic, reason: limit })
   }

@@ -28,7 +28,7 @@ const maxBytes = 128 * 1024 * 1024
 const levelBytes = 320
 /** A topic must fit into a URL, together with a cursor. */
 export const maxListedLength = 400
-/** The first bytes of a payload that are kept while more than half of the room for values is free, and afterwards. */
+/** The first bytes of a payload that are kept while more than half of the space for values is free, and afterwards. */
 const longValueBytes = 4096
 const shortValueBytes = 256
 const maxFollowed = 32
@@ -44,7 +44,7 @@ export class TopicActivity {
   active = false
   /** Some topics count only in their parents, as they are too many or too long. */
   incomplete = false
-  /** There was no room for the payloads of some topics. */
+  /** There was no space for the payloads of some topics. */
   valuesLeftOut = false
   ordered = new OrderedItems<TopicCount>()
   readonly #clock: Pick<Clock, 'wall'>

@@ -11,7 +11,7 @@ export interface SeenValue {
   readonly retain: boolean
   /** Size of the whole payload. */
   readonly bytes: number
-  /** The first bytes of the payload; undefined: there was no room. */
+  /** The first bytes of the payload; undefined: there was no space. */
   readonly start: string | undefined
   readonly properties: string | undefined
   /** `Origin.birth`, if the whole payload is kept. */
@@ -24,16 +24,16 @@ export interface SeenValue {
 export function seenValue(message: Message, atMs: number, mostBytes: number, withProperties = false): SeenValue {
   const { qos, source, payloadStart, payloadLength: bytes } = message
   const properties = withProperties ? message.properties : undefined
-  const hasRoom = mostBytes > 0
+  const hasSpace = mostBytes > 0
   return {
     atMs,
     qos,
     retain: message.retain || deletesRetained(message),
     bytes,
-    start: hasRoom ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
+    start: hasSpace ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,
-    birthNote: hasRoom && bytes <= mostBytes ? message.origin.birth : undefined,
-    publisher: hasRoom ? (message.publisher as { readonly clientId: string } | undefined)?.clientId : undefined,
+    birthNote: hasSpace && bytes <= mostBytes ? message.origin.birth : undefined,
+    publisher: hasSpace ? (message.publisher as { readonly clientId: string } | undefined)?.clientId : undefined,
   }
 }
 
@@ -52,7 +52,7 @@ function latin1(bytes: Uint8Array, start: number, length: number): string {
   return buffer.toString('latin1', start, start + length)
 }
 
-/** Of one payload on the page of a topic. */
+/** The most bytes of one payload on the page of a topic. */
 export const followedPayloadBytes = 64 * 1024
 const maxRecentValues = 100
 const maxRecentBytes = 256 * 1024

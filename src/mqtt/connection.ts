@@ -96,7 +96,7 @@ export class Connection<S> implements StreamEvents {
   endedWhileHeld: (() => void) | undefined = undefined
   /** Acknowledgements to this client that wait for the store. */
   heldAcks = 0
-  /** Those of `heldAcks` that wait for a sync of the disk. */
+  /** The number of `heldAcks` that wait for a sync of the disk. */
   heldSyncs = 0
   readonly #context: ConnectionContext<S>
   /** Exists only while received data is kept, or a chunk with several packets is handled. */
@@ -192,8 +192,8 @@ export class Connection<S> implements StreamEvents {
     }
   }
 
-  room(): Bytes | undefined {
-    return this.#frames?.room()
+  freeSpace(): Bytes | undefined {
+    return this.#frames?.freeSpace()
   }
 
   #decode(chunk: Bytes): void {
@@ -211,7 +211,7 @@ export class Connection<S> implements StreamEvents {
   /** May close this connection. */
   #limitInput(): void {
     const { input } = this.#context.turn
-    if (input.bytes > input.maxBytes && this.inputBytes >= minLimitedInputBytes) input.makeRoom()
+    if (input.bytes > input.maxBytes && this.inputBytes >= minLimitedInputBytes) input.makeSpace()
   }
 
   closed(error?: Error): void {
@@ -417,7 +417,7 @@ export class Connection<S> implements StreamEvents {
       const { input } = this.#context.turn
       const aliases = (this.#topicAliases ??= new TopicAliases(input))
       if (topic === undefined) return aliases.get(alias)
-      if (aliases.set(alias, topic) && input.bytes > input.maxBytes) input.makeRoom()
+      if (aliases.set(alias, topic) && input.bytes > input.maxBytes) input.makeSpace()
     }
     if (topic === undefined) throw protocolError('MQTT-3.3.2-8', 'PUBLISH with neither topic nor alias')
     return topic

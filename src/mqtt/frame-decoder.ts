@@ -2,7 +2,7 @@ import { copyInto, varintLength } from '../message/bytes.ts'
 import { malformed } from '../message/reader.ts'
 
 /** A shorter rest of a packet is not worth a read of its own. */
-const minRoomBytes = 32 * 1024
+const minSpaceBytes = 32 * 1024
 const maxSpareBytes = 64 * 1024 * 1024
 
 /** Receives the packets. */
@@ -76,10 +76,10 @@ export class FrameDecoder {
   }
 
   /** The free part of the buffer of a large incomplete packet. Data that is read into its start is not copied by `receive`. */
-  room(): Uint8Array | undefined {
+  freeSpace(): Uint8Array | undefined {
     const partial = this.#partial
     if (partial === undefined || this.#held || this.#backlog) return undefined
-    return partial.length - this.#received < minRoomBytes ? undefined : partial.subarray(this.#received)
+    return partial.length - this.#received < minSpaceBytes ? undefined : partial.subarray(this.#received)
   }
 
   /** Keeps all data until `release`. Can be called while a packet is handled. */
@@ -195,9 +195,9 @@ export class FrameDecoder {
     this.#partial = partial
   }
 
-  /** A buffer with room for the rest saves copies. A client must send much before it gets a large one. */
+  /** A buffer with space for the rest saves copies. A client must send much before it gets a large one. */
   #capacityFor(received: number): number {
-    const ahead = Math.min(received * (received < minRoomBytes ? 2 : 8), this.#frameBytes)
+    const ahead = Math.min(received * (received < minSpaceBytes ? 2 : 8), this.#frameBytes)
     const doubled = Math.min(2 * this.partialBytes, this.#frameBytes)
     return Math.max(16, received, this.#partialPackets.bytes + ahead <= this.#spareBytes ? ahead : doubled)
   }
@@ -211,7 +211,7 @@ export class FrameDecoder {
       if (this.#partial) copyInto(partial, 0, this.#partial, 0, this.#received)
       this.#setPartial(partial)
     }
-    // A chunk from `room` is already in its place.
+    // A chunk from `freeSpace` is already in its place.
     if (chunk.buffer !== partial.buffer) copyInto(partial, this.#received, chunk, start, end)
     this.#received = received
   }

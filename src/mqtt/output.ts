@@ -15,7 +15,7 @@ import { assert } from '../message/reason.ts'
 
 /** With so much waiting data, a client is congested, unless its maximum is lower. */
 export const congestedBytes = 1024 * 1024
-/** A client's backlog may be so many times what is left of the total. Large messages stop earlier, which leaves room for states. */
+/** A client's backlog may be so many times what is left of the total. Large messages stop earlier, which leaves space for states. */
 const backlogRatio = { small: 9, large: 3 }
 /** Most data that may wait for a client while memory is low. */
 const lowMemoryBytes = 64 * 1024
@@ -62,8 +62,8 @@ export class OutputTurn {
   readonly copy = new RepeatedCopy()
   /** Memory is low, so clients count as congested earlier. */
   lowMemory = false
-  /** The `inputBytes` of all clients. `makeRoom` closes clients until they are below the limit. */
-  readonly input = { bytes: 0, maxBytes: Infinity, makeRoom: (): void => {} }
+  /** The `inputBytes` of all clients. `makeSpace` closes clients until they are below the limit. */
+  readonly input = { bytes: 0, maxBytes: Infinity, makeSpace: (): void => {} }
   /** The QoS 0 messages that wait for congested clients; see `Output.addToBacklog`. */
   readonly backlog = { bytes: 0, maxBytes: Infinity }
   /** Bytes of full pages and large payloads that wait for the end of the turn. */
@@ -156,7 +156,7 @@ export class Output {
     return this.writes + (this.#open?.lengths.length ?? 0)
   }
 
-  /** The client reads too slowly: QoS 1 and 2 messages are queued, and QoS 0 messages need room in the backlog. */
+  /** The client reads too slowly: QoS 1 and 2 messages are queued, and QoS 0 messages need space in the backlog. */
   get congested(): boolean {
     return this.holdsAtLeast(this.limitBytes + this.#backlogBytes)
   }
@@ -173,7 +173,7 @@ export class Output {
   }
 
   /** Whether a QoS 0 message may be sent although the client is congested. @param maxBytes as in the constructor */
-  hasBacklogRoom(message: Message, maxBytes: number): boolean {
+  hasBacklogSpace(message: Message, maxBytes: number): boolean {
     const { backlog, lowMemory } = this.#turn
     if (lowMemory || this.#closed || this.waitingBytes >= maxBytes) return false
     const bytes = packetBytesOf(message)
@@ -184,10 +184,10 @@ export class Output {
   /**
    * Counts a QoS 0 message that is about to be sent to a congested client. The backlog does not make the client more congested,
    * or a steady flow of QoS 0 messages would hold back its queue for ever.
-   * @returns false when there is no room
+   * @returns false when there is no space
    */
   addToBacklog(message: Message, maxBytes: number): boolean {
-    if (!this.hasBacklogRoom(message, maxBytes)) return false
+    if (!this.hasBacklogSpace(message, maxBytes)) return false
     this.#setBacklog(this.#backlogBytes + packetBytesOf(message))
     return true
   }

@@ -28,7 +28,7 @@ export class PacketSender extends Output {
   #aliases: Map<string, number> | undefined = undefined
   #aliasMaximum = 0
   /** Characters that the topics of further aliases may have. Their memory counts in no limit. */
-  #aliasRoom = 0
+  #aliasSpace = 0
 
   constructor(stream: ByteStream, turn: OutputTurn, limitBytes: number, clock: Clock) {
     super(stream, turn, limitBytes)
@@ -47,7 +47,7 @@ export class PacketSender extends Output {
     this.#sendsDurability = packet.asksForProblemInformation
     this.#maximumPacketBytes = Math.min(packet.maximumPacketBytes, noPacketLimit) | 0
     this.#aliasMaximum = Math.min(packet.topicAliasMaximum, aliases)
-    this.#aliasRoom = maxUncountedTopicBytes + 80 * aliases
+    this.#aliasSpace = maxUncountedTopicBytes + 80 * aliases
   }
 
   /**
@@ -128,8 +128,8 @@ export class PacketSender extends Output {
     const aliases = (this.#aliases ??= new Map<string, number>())
     const alias = aliases.get(name)
     if (alias !== undefined) return alias
-    if (aliases.size >= this.#aliasMaximum || name.length > Math.min(maxUncountedTopicBytes, this.#aliasRoom)) return 0
-    this.#aliasRoom -= name.length
+    if (aliases.size >= this.#aliasMaximum || name.length > Math.min(maxUncountedTopicBytes, this.#aliasSpace)) return 0
+    this.#aliasSpace -= name.length
     aliases.set(name, aliases.size + 1)
     return -aliases.size
   }

@@ -1,7 +1,7 @@
 import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import type { Table } from '../store/tables/table.ts'
-import { type ClusterTables, type ExportNote, type ReceivedNote, rowKey } from '../cluster/tables.ts'
+import { type ClusterTables, type ExportRow, type ReceivedRow, rowKey } from '../cluster/tables.ts'
 import { seqOfPacketId } from '../sessions/ring.ts'
 
 /** The messages of a stream between nodes that format 4 counts as one epoch. */
@@ -35,9 +35,8 @@ function convert(
   else if (kind === 'serial') tables.serials.set(node, session.epoch)
   else if (kind === 'in') convertStream(session, rowKey(node, path.at(-1) ?? ''), tables.incomingStreams)
   else if (kind === 'table') convertShard(session, node, tables)
-  else if (kind === 'seen')
-    setNotes(tables.received, numberOf(path.join('/')), [noRanges, ...texts().map(receivedNote)])
-  else if (kind === 'given') setNotes(tables.exports, numberOf(path.join('/')), texts().map(exportNote))
+  else if (kind === 'seen') setRows(tables.received, numberOf(path.join('/')), [noRanges, ...texts().map(receivedRow)])
+  else if (kind === 'given') setRows(tables.exports, numberOf(path.join('/')), texts().map(exportRow))
   else return false
   return true
 }
@@ -61,16 +60,16 @@ function convertShard({ subscriptions }: RecoveredSession, node: string, tables:
 }
 
 /** @param session undefined: it has ended */
-function setNotes<T>(table: Table<T>, session: number | undefined, notes: readonly T[]): void {
+function setRows<T>(table: Table<T>, session: number | undefined, notes: readonly T[]): void {
   if (session === undefined) return
   for (const [index, note] of notes.entries()) table.set(rowKey(session, index), note)
 }
 
 /** A duplicate filter exists as long as it has a note. */
-const noRanges: ReceivedNote = { kind: 'ranges', floors: [], ranges: [] }
+const noRanges: ReceivedRow = { kind: 'ranges', floors: [], ranges: [] }
 
 /** `floor 17 b`, `span 3 17 b`, `since 17 b`, `exact`, or `seen 20,2,5 b` for the serials 20, 22 and 27 of node b. */
-function receivedNote(text: string): ReceivedNote {
+function receivedRow(text: string): ReceivedRow {
   const [kind, numbers = '', ...rest] = text.split(' ')
   const node = rest.join(' ')
   const serial = Number(numbers)
@@ -83,7 +82,7 @@ function receivedNote(text: string): ReceivedNote {
   return { kind: 'serials', node, serials: numbers.split(',').map((step) => (last += Number(step))) }
 }
 
-function exportNote(text: string): ExportNote {
+function exportRow(text: string): ExportRow {
   const { to, at, missed, heard } = JSON.parse(text) as {
     to: string
     at: number

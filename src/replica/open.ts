@@ -1,5 +1,5 @@
 import type { Disk } from '../host.ts'
-import { restoreMarkName } from '../platform/files/restore-mark.ts'
+import { restoreMarkerName } from '../platform/files/restore-marker.ts'
 import { format } from '../store/index/format.ts'
 import { type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
 import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
@@ -14,11 +14,11 @@ export interface ReplicatedFolder extends FolderProgress {
   readonly disk: Disk
   readonly storeId: number
   /** `CopyOwner.folder`. Undefined: it was never replicated. Empty: a restore has not ended. */
-  readonly mark: string | undefined
-  /** Undefined: it has no mark, or one of an earlier version. */
+  readonly marker: string | undefined
+  /** Undefined: it has no marker, or one of an earlier version. */
   readonly history: readonly LogBranch[] | undefined
-  /** With another mark, `acknowledged` is unknown. */
-  setMark(mark: string, history?: readonly LogBranch[]): void
+  /** With another marker, `acknowledged` is unknown. */
+  setMarker(marker: string, history?: readonly LogBranch[]): void
   /** Removes the store, and prepares for one with this id. @param keeps moves the files aside instead of deleting them */
   reset(storeId: number, keeps: boolean): void
 }
@@ -47,7 +47,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
   const failsOver = settings.whenUnreachable === 'reject'
   const own = {
     holder: newId(),
-    folder: folder.mark || newId(),
+    folder: folder.marker || newId(),
     storeId: folder.storeId,
     format,
     failsOver,
@@ -55,11 +55,11 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     address,
   }
   const begin = (
-    { folder: mark, holder }: CopyOwner,
+    { folder: marker, holder }: CopyOwner,
     before: readonly LogBranch[],
     from: number,
   ): readonly LogBranch[] => {
-    folder.setMark(mark, withBranch(before, { id: holder, folder: mark, from }))
+    folder.setMarker(marker, withBranch(before, { id: holder, folder: marker, from }))
     return folder.history!
   }
   const continueFolder = (): readonly LogBranch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
@@ -68,13 +68,13 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     try {
       found = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
     } catch (error) {
-      if (failsOver || !folder.mark || disk.files.size === 0) throw error
+      if (failsOver || !folder.marker || disk.files.size === 0) throw error
       return new Replicator(options, disk, { ...own, history: continueFolder() }, undefined)
     }
     const restores = mustRestore(options, disk, found, own.holder)
     const owner = restores ? { ...own, folder: newId(), storeId: found!.storeId } : own
     if (restores) prepareRestore(options, disk, owner.storeId)
-    else folder.setMark(owner.folder, folder.history)
+    else folder.setMarker(owner.folder, folder.history)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
     const offsetMs = copy.readMs - host.clock.now()
@@ -86,8 +86,8 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     if (restores) {
       // Except in a failover, a copy that counts as current may be from an old dump, or have missed an outage of the database.
       const isFailover = found!.isCurrent && (standIn ?? found!.standIn) !== undefined
-      if (!isFailover && !folder.disk.list('').includes(restoreMarkName))
-        folder.disk.open(restoreMarkName, true).close()
+      if (!isFailover && !folder.disk.list('').includes(restoreMarkerName))
+        folder.disk.open(restoreMarkerName, true).close()
       const restored = {
         copy: yield* restore(options, copy),
         offsetMs,
@@ -125,16 +125,17 @@ function mustRestore(
     throw new ReplicaError(`the replica of "${node}" ${why}`)
   }
   if (standIn !== undefined && (!copy?.isCurrent || copy.leaseLeftMs > 0)) refuse('cannot be taken over now')
-  if (copy === undefined) return folder.mark === '' && refuse('was deleted during a restore: empty the data directory')
+  if (copy === undefined)
+    return folder.marker === '' && refuse('was deleted during a restore: empty the data directory')
   if (copy.format > format) refuse(`was written by a newer version (format ${copy.format}): use that version`)
-  const { mark, history, acknowledged } = folder
-  if (mark === '' || disk.files.size === 0) return true
+  const { marker, history, acknowledged } = folder
+  if (marker === '' || disk.files.size === 0) return true
   if (copy.files.length === 0) return false
   const endStandIn = copy.standIn === undefined ? '' : `godwit cluster leave --node ${node}, then `
   const choose = `To keep the replica, empty the data directory. To keep the data directory, run ${endStandIn}godwit replica rm`
-  if (mark === undefined || copy.storeId !== folder.storeId)
+  if (marker === undefined || copy.storeId !== folder.storeId)
     return refuse(`belongs to another data directory. ${choose}`)
-  const directory = { folder: mark, history: historyOf(mark, history), logEnd: disk.logEnd, acknowledged }
+  const directory = { folder: marker, history: historyOf(marker, history), logEnd: disk.logEnd, acknowledged }
   const relation = relationOf(copy, directory)
   if (relation in conflicts) refuse(`${conflicts[relation]}. ${choose}`)
   if (relation === 'contained') return false
@@ -143,10 +144,10 @@ function mustRestore(
 }
 
 function prepareRestore({ folder, host, node }: OpenOptions, disk: WatchedDisk, storeId: number): void {
-  const keeps = folder.mark !== '' && disk.files.size > 0
+  const keeps = folder.marker !== '' && disk.files.size > 0
   if (keeps)
     host.log.warn({ node }, 'this node was replaced: its old store is moved to "replaced" in the data directory')
-  folder.setMark('')
+  folder.setMarker('')
   folder.reset(storeId, keeps)
 }
 

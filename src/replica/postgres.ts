@@ -101,7 +101,7 @@ export class PostgresDatabase implements ReplicaDatabase {
       history && JSON.stringify(history),
       JSON.stringify(changed),
       removed,
-      // The driver would copy the bytes again to make room for a value behind them.
+      // The driver would copy the bytes again to make space for a value behind them.
       chunk?.file,
       chunk?.position,
       chunk?.bytes,

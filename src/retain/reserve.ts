@@ -3,13 +3,13 @@ import { anonymous, type Quota } from '../store/quotas.ts'
 const maxPercent = 10
 
 /**
- * Room above the retained limits. Each side of a partition checks shares on its own, so together they can use up what the shares
+ * Space above the retained limits. Each side of a partition checks shares on its own, so together they can use up what the shares
  * should have left for other owners. Those messages are acknowledged, and cannot be removed.
  */
 export class RetainedReserve {
   #percent = 0
 
-  /** A message of another node has found no room. */
+  /** A message of another node has found no space. */
   open(quota: Quota): void {
     this.#percent = Math.min(maxPercent, 100 - quota.percentOf(anonymous))
   }

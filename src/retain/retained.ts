@@ -106,7 +106,7 @@ export class RetainedStore {
   }
 
   /**
-   * Why the share of an owner has no room for a message, although the limits have. Undefined: it has.
+   * Why the share of an owner has no space for a message, although the limits have. Undefined: it has.
    * @param ofTenant limits of the tenant
    */
   shareRefusal(
@@ -150,7 +150,7 @@ export class RetainedStore {
     return more > 0 && bytes.refusal(owner, more) !== undefined ? [bytes, more] : undefined
   }
 
-  /** The limit of a tenant in which the share of an owner has no room. */
+  /** The limit of a tenant in which the share of an owner has no space. */
   #exceededInTenant(
     name: string,
     owner: string | undefined,
@@ -269,7 +269,7 @@ export class RetainedStore {
   }
 
   /**
-   * The owner whose share must have room. Undefined for messages of the operator, and for those of other nodes: their node has
+   * The owner whose share must have space. Undefined for messages of the operator, and for those of other nodes: their node has
    * checked the share, and all nodes must keep the same messages.
    */
   #limitedOwner(message: Message): string | undefined {

@@ -130,7 +130,7 @@ export class LargeMatches<S extends Subscriber, D> {
   }
 }
 
-/** An array that grew by `push` has room for 16 more. */
+/** An array that grew by `push` has space for 16 more. */
 export function compact<T>(items: readonly T[]): readonly T[] {
   return items.length === 0 ? noRecipients : items.slice()
 }

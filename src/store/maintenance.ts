@@ -23,7 +23,7 @@ const settledMs = 200
 const tickMs = 1000
 /** Supervisors often kill a process 10 s after SIGTERM. */
 const lastCheckpointMs = 4000
-/** Pause after a checkpoint that had no room on the disk. */
+/** Pause after a checkpoint that had no space on the disk. */
 const retryMs = 5000
 /** On a full disk, the index is rewritten this often even without deletions, because its content also expires. */
 const shrinkMs = 300_000
@@ -256,7 +256,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
     let unneededBytes = 0
     for (const segment of segments)
       if (segment === last ? rolls : segment.neededRecords === 0) unneededBytes += segment.end - segment.first
-    // So much is normal between two checkpoints, if the disk has room for it.
+    // So much is normal between two checkpoints, if the disk has space for it.
     const normalBytes = Math.min(this.#checkpointBytes + 2 * this.#options.segmentBytes, this.space.freeBytes / 2)
     const shrinks =
       this.space.isLow &&

@@ -120,7 +120,7 @@ export interface Recovered {
   /** Monotonic time of the last record. */
   readonly stoppedMs?: number
   /** The store comes from a backup or a replica. Each start finds this mark until it is removed. */
-  readonly restoreMark?: { readonly streamGap: number | undefined; remove(): void } | undefined
+  readonly restoreMarker?: { readonly streamGap: number | undefined; remove(): void } | undefined
 }
 
 /** The state of the broker, which checkpoints write to the index. */

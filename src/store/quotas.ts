@@ -35,7 +35,7 @@ function shareOf(limit: number, used: number, own: number, percent: number): num
 
 /** The quotas of a node. */
 export class Quotas {
-  /** False: all clients are anonymous, so they have nobody to leave room for. */
+  /** False: all clients are anonymous, so they have nobody to leave space for. */
   verifiesUsers: () => boolean = () => true
   readonly #all: Quota[] = []
   readonly #limits: { readonly sharePercent: number }
@@ -74,13 +74,13 @@ export class Quotas {
 
 /**
  * A resource with a total limit, and its use by each owner. An owner may use `sharePercent` of what the others leave, and the
- * users of a tenant divide its share in the same way. So the number of owners need not be known, and room is left for the next one.
+ * users of a tenant divide its share in the same way. So the number of owners need not be known, and space is left for the next one.
  *
  *   limit 1000, 90%      ann takes all she can: 900      then bob: 90      then eve: 9
  */
 export class Quota {
   used = 0
-  /** Calls of `refuse` that found no room. */
+  /** Calls of `refuse` that found no space. */
   refused = 0
   /** The owner of the last of them. */
   lastRefused: string | undefined = undefined
@@ -137,7 +137,7 @@ export class Quota {
   /** Why the owner may not take so much more. Undefined: it may. */
   refusal(owner: string, amount = 1): string | undefined {
     if (this.used + amount > this.limit) return `${this.key} is reached`
-    const isAllowed = this.take(owner, 0).hasRoom(amount)
+    const isAllowed = this.take(owner, 0).hasSpace(amount)
     this.release(owner, 0)
     return isAllowed ? undefined : shareUsedUp(owner, this.key)
   }
@@ -197,13 +197,13 @@ export class Share {
    * they use, each owner has an equal part of what the first owner must leave, but no more than its share.
    */
   get isFull(): boolean {
-    if (this.hasRoom(1)) return false
+    if (this.hasSpace(1)) return false
     const { quota } = this
     const percent = quota.percentOf(this.owner)
     return this.used >= Math.floor((quota.limit * Math.min(percent, 100 - percent)) / 100 / quota.owners)
   }
 
-  hasRoom(amount: number): boolean {
+  hasSpace(amount: number): boolean {
     return this.used + amount <= this.limit
   }
 
@@ -220,7 +220,7 @@ interface QuotaDemand {
   readonly bytes: number
 }
 
-/** Whether two quotas have room for all items together. */
+/** Whether two quotas have space for all items together. */
 export function fitQuotas(
   { countQuota, bytesQuota }: { readonly countQuota: Quota; readonly bytesQuota: Quota },
   demands: readonly QuotaDemand[],

@@ -11,7 +11,7 @@ export type ReservedAhead = (key: string) => Reserved
 
 export const nothingReserved: Reserved = { messages: 0, bytes: 0 }
 
-/** The room that transactions hold from their commit until they are published. */
+/** The space that transactions hold from their commit until they are published. */
 export class Reservations {
   readonly #byKey = new Map<string, Reserved>()
 
@@ -19,7 +19,7 @@ export class Reservations {
 
   /**
    * @param fits checks one message, which then counts in each queue for which it has called `ahead`
-   * @returns frees the room; undefined: not all messages fit
+   * @returns frees the space; undefined: not all messages fit
    */
   hold(
     messages: Iterable<Message>,

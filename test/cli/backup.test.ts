@@ -97,7 +97,7 @@ test('--stream-gap is stored for the first start', async () => {
   expect((await godwit([...args, '0'])).code).toBe(2)
   expect((await godwit([...args, '5000'])).code).toBe(0)
   const { node } = await startBroker({ data })
-  expect(node.broker.destinations.restored.mark?.streamGap).toBe(5000)
+  expect(node.broker.destinations.restored.marker?.streamGap).toBe(5000)
 })
 
 test('ls lists backups in order, and names incomplete ones', async () => {

@@ -15,7 +15,7 @@ import { encodeBatch, fetched, produced } from './support/record-batches.ts'
 
 type Settings = Readonly<Record<string, string>>
 
-const { none, notEnoughReplicas: noRoom } = ErrorCode
+const { none, notEnoughReplicas: noSpace } = ErrorCode
 const clientQueueBytes = 5000
 const policies = ['delete', 'compact', 'compact,delete']
 
@@ -131,7 +131,7 @@ describe('the share of a user', () => {
       expect(confirmed).toBeGreaterThan(60)
       const share = `the share of user "ann" in limits.${stores === 'disk' ? 'sourceDiskPercent' : 'queueBytesTotal'}`
       const { errorCode, errorMessage } = ann.put()
-      expect([errorCode, errorMessage]).toEqual([noRoom, expect.stringContaining(share)])
+      expect([errorCode, errorMessage]).toEqual([noSpace, expect.stringContaining(share)])
       expect(remedies()).toEqual([expect.stringMatching(`^${share}.*godwit streams trim`)])
       expect(ann.count()).toBe(confirmed)
       ann.client.call(deleteRecords, { topics: [{ name: 's', partitions: [{ index: 0, offset: 20 }] }] })
@@ -151,7 +151,7 @@ describe('the share of a user', () => {
     other.create({}, 1, 'other')
     expect(user.fill(1000, 20)).toBeLessThan(100)
     const errors = Array.from({ length: 20 }, (_, index) => user.put(index).errorCode)
-    expect(new Set([...errors, user.put(0, 'second').errorCode])).toEqual(new Set([noRoom]))
+    expect(new Set([...errors, user.put(0, 'second').errorCode])).toEqual(new Set([noSpace]))
     expect(other.fill(5, 1, 'other')).toBe(5)
     user.client.call(deleteTopics, { names: ['s'] }, 5)
     expect(user.fill(50, 1, 'second')).toBe(50)
@@ -165,7 +165,7 @@ describe('the share of a user', () => {
     const remove = (key: number): number =>
       produced(ann.client, encodeBatch([{ key: `k${key}`, value: null }])).errorCode
     const errors = Array.from({ length: 100 }, (_, key) => remove(key))
-    expect([errors[10], errors[99], ann.put().errorCode]).toEqual([none, noRoom, noRoom])
+    expect([errors[10], errors[99], ann.put().errorCode]).toEqual([none, noSpace, noSpace])
     cluster.run(25_000)
     expect(ann.fill(5)).toBe(5)
   })

@@ -65,7 +65,7 @@ describe('frames', () => {
     )
     let inPlace = 0
     for (let at = 0; at < all.length;) {
-      const room = decoder.room()
+      const room = decoder.freeSpace()
       const into = room ?? Buffer.alloc(65_536)
       const length = all.copy(into, 0, at, at + random.pick([1, 1400, 50_000, 500_000]))
       if (random.below(8) === 0) decoder.hold()

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { convertClusterState } from '../../src/older-formats/cluster-state.ts'
 import { encodeRuns } from '../../src/cluster/handover/serial-set.ts'
 import { ReceivedMessages } from '../../src/cluster/handover/received-messages.ts'
-import { NoteTable } from '../../src/cluster/handover/session-notes.ts'
+import { SessionRowTable } from '../../src/cluster/handover/session-rows.ts'
 import { clusterTables, rowKey } from '../../src/cluster/tables.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import type { RecoveredSession } from '../../src/store/port.ts'
@@ -71,7 +71,7 @@ test('converts the notes of sessions that still exist', () => {
     '\0given/a/b': { keys: { '{"to":"b","at":4,"missed":["c"],"heard":[["b",9]]}': 1 } },
     '\0given/ended': { keys: { '{"to":"c","at":1,"missed":[],"heard":[]}': 1 } },
   })
-  const notes = new NoteTable(received)
+  const notes = new SessionRowTable(received)
   const filter = ReceivedMessages.recover(notes.takeRecovered(1)!)
   expect([...filter.directSince]).toEqual([['b', 40]])
   expect(filter.received.recordsDirect).toBe(true)

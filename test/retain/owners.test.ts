@@ -94,7 +94,7 @@ test('a user that fills its share on both sides of a partition leaves room for o
   cluster.partition(['a'], ['b'])
   for (const node of ['a', 'b']) retain(cluster, node, 'eve', node)
   cluster.heal()
-  cluster.until(() => ['a', 'b'].every((node) => cluster.node(node).retained.counts.noRoom > 0))
+  cluster.until(() => ['a', 'b'].every((node) => cluster.node(node).retained.counts.noSpace > 0))
   retain(cluster, 'a', 'kim', 'k')
   for (const node of ['a', 'b'])
     expect([usedBy(cluster, node, eve), usedBy(cluster, node, ownerOf(undefined, 'kim'))]).toEqual([20, 2])

@@ -122,7 +122,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
     deployment.database.rows.set('a', row)
     if (folder === 'is there') {
       loadFolder(join(golden, 'broker'), machine.disk)
-      machine.folder.setMark(mark, history)
+      machine.folder.setMarker(mark, history)
     }
     expect(`state-${row.format}`).toBe(name)
     deployment.boot('a')

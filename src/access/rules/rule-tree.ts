@@ -197,7 +197,7 @@ export class RuleTree<T> extends RuleSearch<T, Branch<T>> {
   }
 }
 
-/** Adds to a list. A new list gets room for one item; pushing to an empty array would reserve room for 17. */
+/** Adds to a list. A new list gets space for one item; pushing to an empty array would reserve space for 17. */
 export function joined<T>(list: T[] | undefined, item: T): T[] {
   if (list === undefined) return [item]
   list.push(item)

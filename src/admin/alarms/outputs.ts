@@ -7,7 +7,7 @@ import { RecentEvents } from './recent.ts'
 const failingMs = 60_000
 const nearlyFull = 0.8
 
-const roomRemedy = 'repair or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
+const spaceRemedy = 'repair or resume the output (godwit outputs show NAME), or raise its maxBytes and reload'
 
 /** Alarms for the outputs and bridges that run on this node. */
 export class OutputAlarms {
@@ -16,7 +16,7 @@ export class OutputAlarms {
   #droppedBefore = new Map<string, number>()
   readonly #dropped = new RecentEvents((count) => ({
     alarm: 'overtaken',
-    remedy: roomRemedy,
+    remedy: spaceRemedy,
     text: `${counted(count, 'message')} removed that other outputs had not sent`,
   }))
 
@@ -36,7 +36,7 @@ export class OutputAlarms {
       this.#dropped.add(name, stats.dropped - (before.get(name) ?? stats.dropped), (count) => ({
         alarm: 'overtaken',
         names,
-        remedy: roomRemedy,
+        remedy: spaceRemedy,
         text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its destination has lost`,
       }))
     }
@@ -94,12 +94,12 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
     yield {
       alarm: 'output-full',
       text: `the buffer of output ${name} is full, and refuses messages`,
-      remedy: roomRemedy,
+      remedy: spaceRemedy,
     }
   else if (lagBytes >= nearlyFull * maxBytes)
     yield {
       alarm: 'output-filling',
       text: `the buffer of output ${name} is ${Math.min(100, Math.floor((100 * lagBytes) / maxBytes))} % full`,
-      remedy: roomRemedy,
+      remedy: spaceRemedy,
     }
 }

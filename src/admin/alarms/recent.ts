@@ -19,12 +19,12 @@ export class RecentEvents {
   readonly #describeOthers: Describe
   #others: Tally | undefined = undefined
 
-  /** @param describeOthers for the events that find no room */
+  /** @param describeOthers for the events that find no space */
   constructor(describeOthers: Describe) {
     this.#describeOthers = describeOthers
   }
 
-  /** Counts events of a known key, or of any key if there is no room. False: the caller must call `begin`. */
+  /** Counts events of a known key, or of any key if there is no space. False: the caller must call `begin`. */
   repeat(key: string, count: number): boolean {
     const tally = this.#tallies.get(key)
     if (tally !== undefined) tally.count += count

@@ -44,7 +44,7 @@ export interface PossibleMessage {
  * Explains whether a message would reach a client. The checks are those of `PublishPort` and `Session.deliver`, in the
  * same order; nothing is changed.
  *
- *   publisher's node:   explainPublish    permission ─▶ room ─▶ retain ─▶ durability
+ *   publisher's node:   explainPublish    permission ─▶ space ─▶ retain ─▶ durability
  *   subscriber's node:  explainDelivery   session ─▶ subscriptions, shared ─▶ receive ─▶ size ─▶ window ─▶ queue
  *
  * @throws AdminProblem 404 when the client has no session on this node
@@ -108,7 +108,7 @@ function* publishChecks(broker: Broker, publisher: Session, message: Message): G
       found: 'the host program decides about each message, which cannot be predicted',
     }
   if (address.kind === 'delayed') yield* delayChecks(broker, publisher, message)
-  else if (address.kind === 'plain') yield* roomChecks(broker, publisher, message)
+  else if (address.kind === 'plain') yield* spaceChecks(broker, publisher, message)
   if (address.kind !== 'plain') return
   const refusal = retain && payloadLength > 0 ? retained.refusal(message, tenant?.limits.retained) : undefined
   if (refusal)
@@ -139,7 +139,7 @@ const acknowledged = {
 }
 
 /** A message that cannot be stored for one of its recipients is refused for all. */
-function* roomChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
+function* spaceChecks(broker: Broker, publisher: Session, message: Message): Generator<Check, void, void> {
   const { tree } = broker.parts
   const { router } = broker.publishing
   const durability = router.durabilityOf(message.topic, publisher.connection?.durability)
@@ -365,7 +365,7 @@ function* transferChecks(
   if (connection === undefined)
     yield { check: 'queue', result: 'no', found: 'it is offline, and messages with QoS 0 are not queued', change }
   else if (connection.sender.congested) {
-    const isSent = isHeld || connection.sender.hasBacklogRoom(message, limits.unsentBytes)
+    const isSent = isHeld || connection.sender.hasBacklogSpace(message, limits.unsentBytes)
     yield { check: 'queue', result: isSent ? 'ok' : 'no', found: unsentText(limits, session), change }
   }
 }

@@ -222,7 +222,7 @@ export class OutputAdmin {
   }
 }
 
-/** Of the partitions on two nodes. */
+/** Joins the summaries of the partitions on two nodes. */
 export function joinSummaries(a: OutputSummary, b: OutputSummary): OutputSummary {
   return joinStats(a, b, ['lagSeconds', 'failingSeconds'])
 }

@@ -75,7 +75,7 @@ export class StoredOutputChanges {
         const advice = 'send them with the option resume, or delete them with godwit outputs rm'
         throw new AdminProblem(409, 'unsent', `a removed output ${name} has left unsent messages: ${advice}`)
       }
-      this.#checkRoom()
+      this.#checkSpace()
       if (change.dryRun)
         return { name, kind: output.kind, definition, revision: '', ...this.#store.warningsOf(definition) }
       await this.#store.withBuffer(output, async () => {
@@ -83,7 +83,7 @@ export class StoredOutputChanges {
         if (!(await this.#until(() => directory.takesMessages(bufferAddress(name)))))
           throw notPossible(`the cluster has not created the buffer of ${name}: try again`)
         await this.#untilKnown()
-        this.#checkRoom()
+        this.#checkSpace()
         this.#store.set(output, definition)
       })
       await this.#confirmed(name, call)
@@ -194,7 +194,7 @@ export class StoredOutputChanges {
     return { output: { ...output, lineage: left.sort()[0] ?? this.#store.lineageOf(name) }, states }
   }
 
-  #checkRoom(): void {
+  #checkSpace(): void {
     if (this.#store.names.length >= maxOutputs) throw notPossible(`there can be at most ${maxOutputs} stored outputs`)
   }
 

@@ -34,7 +34,7 @@ function whyOtherTenant({ tenant }: ConfiguredOutput, topic: string): string | u
   return `the output belongs to ${own}, and the message to ${other}`
 }
 
-/** The checks are in the order of a real message: filter ─▶ room in the buffer ─▶ `when` ─▶ conversion ─▶ state. */
+/** The checks are in the order of a real message: filter ─▶ space in the buffer ─▶ `when` ─▶ conversion ─▶ state. */
 export async function explainOutput(
   { output, filters, stats, host, sink }: KnownOutput,
   record: OutputRecord,

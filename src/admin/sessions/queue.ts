@@ -76,7 +76,7 @@ export class QueueAdmin {
       if (mayGo && !dryRun) session.outbox!.drop(position, 'purged')
       return true
     })
-    // Publishers may have waited for room in the queue.
+    // Publishers may have waited for space in the queue.
     if (!dryRun) session.pump()
     return { ...counts, ...(next !== undefined && { next }) }
   }

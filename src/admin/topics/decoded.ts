@@ -45,13 +45,13 @@ export class AnswerDecoder {
   *#decode(format: PayloadFormat, { start, bytes, birthNote }: SeenValue): Steps<DecodedFields> {
     // The beginning of a Protobuf message can be a valid message.
     if (start?.length !== bytes) return { decodeError: 'the payload is too large to be decoded here' }
-    const noRoom = { decodeError: 'the answer has no room for the decoded payload' }
-    if (this.isFull) return noRoom
+    const noSpace = { decodeError: 'the answer has no room for the decoded payload' }
+    if (this.isFull) return noSpace
     try {
       const value = yield* format.decode(Buffer.from(start, 'latin1'), birthNote, maxDecodedBytes)
       const decoded = yield* inTurns(() => toJson(value))
       this.#characters += decoded.length
-      if (decoded.length > maxAnswerCharacters) return noRoom
+      if (decoded.length > maxAnswerCharacters) return noSpace
       const bytesFields = yield* bytesFieldsOf(value)
       this.#characters += JSON.stringify(bytesFields).length
       return { decoded, ...(bytesFields.length > 0 && { bytesFields }), ...(birthNote !== undefined && { birthNote }) }

@@ -17,7 +17,7 @@ export function* recentValues({ parts }: Broker, topic: string, payload: boolean
   const first = messages - values.length + 1
   const decoder = new AnswerDecoder(parts.formats)
   const shown: RecentValues['values'] = []
-  // The newest come first, in case the answer has no room for all.
+  // The newest come first, in case the answer has no space for all.
   for (const [at, value] of [...values.entries()].reverse())
     shown.push({
       number: first + at,

@@ -120,8 +120,8 @@ export class ConnectHandshake {
     const mustRecord = store.full && needsRecord(sessions.get(sessionId), packet, expirySeconds)
     if ((store.stalled && mustRecord) || (store.full && isNew && (expirySeconds > 0 || packet.will)))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
-    const noRoom = sessions.refuseSession(sessionId, client.username, packet.will)
-    if (noRoom !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noRoom))
+    const noSpace = sessions.refuseSession(sessionId, client.username, packet.will)
+    if (noSpace !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noSpace))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)
       this.#takeoverLoops.takenOver(holder, client)

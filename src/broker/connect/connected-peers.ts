@@ -106,7 +106,7 @@ export class ConnectedPeers {
     return sessionKey(topicPrefix?.tenant, this.#parts.access.logIns?.separate ? username : undefined, clientId)
   }
 
-  /** Closes an identified peer that is banned or has no room. */
+  /** Closes an identified peer that is banned or has no space. */
   refuses(peer: Peer, sessionId: string): boolean {
     if (this.#bans.refuses(peer)) return true
     const session = this.#parts.sessions.get(sessionId)

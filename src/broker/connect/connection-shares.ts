@@ -10,7 +10,7 @@ type QuotaOwner = readonly [Quota, owner: string]
 
 /**
  * Enforces the limits for connections, and gives each user a share of them. A connection counts from its log-in until the broker ends it:
- * other sockets have no owner, and would take the room that the shares leave.
+ * other sockets have no owner, and would take the space that the shares leave.
  */
 export class ConnectionShares {
   /** The limits of the whole node. */
@@ -74,7 +74,7 @@ export class ConnectionShares {
     return this.#quotas.verifiesUsers() ? username : undefined
   }
 
-  /** All clients of such a listener are anonymous, so they have nobody to leave room for. */
+  /** All clients of such a listener are anonymous, so they have nobody to leave space for. */
   #hasNoUsers({ authName }: ListenerRules): boolean {
     return authName !== undefined && this.#access.byListener?.get(authName)?.methods?.length === 0
   }

@@ -66,13 +66,13 @@ function listCommand(io: Io): Command {
         tenant === flags.tenant ? topic : `$tenant/${tenant}/${topic}`,
       )
       await showList(api.retained.list, searchOf(filter, flags), [topics, ...columns], flags, io)
-      await noteTenants(filter, flags, io)
+      await recordTenants(filter, flags, io)
     },
   )
 }
 
 /** `#` seems to select everything, but matches no topic of a tenant. */
-async function noteTenants(filter: string, flags: SearchFlags, io: Io): Promise<void> {
+async function recordTenants(filter: string, flags: SearchFlags, io: Io): Promise<void> {
   if (filter !== '#' || flags.tenant !== undefined) return
   const { total } = await callAdmin(flags, io, api.retained.list, { ...searchOf('$tenant/#', flags), limit: 1 })
   if (total) note(io, `not included: ${plural(total, 'message')} of tenants; use --tenant or the filter '$tenant/#'`)
@@ -187,7 +187,7 @@ function exportCommand(io: Io): Command {
       const client = await AdminClient.of(flags, io.env)
       const query = { ...searchOf(filter, flags), limit: 1000, payload: true }
       await exportMessages(flags.output, io, (cursor?: string) => client.call(api.retained.list, { ...query, cursor }))
-      await noteTenants(filter, flags, io)
+      await recordTenants(filter, flags, io)
     })
 }
 

@@ -123,8 +123,8 @@ export function textOf(status: BrokerStatus, top: OfNodes<Busiest>, slow: ListPa
   const height = heightOf(io.stdout)
   if (height === undefined) return `${whole}\n${lists(defaultRows)}`
 
-  const room = height - 1 - lineCount(lists(minRows))
-  const head = lineCount(whole) <= room ? whole : summaryOf(status, room, widthOf(io.stdout))
+  const space = height - 1 - lineCount(lists(minRows))
+  const head = lineCount(whole) <= space ? whole : summaryOf(status, space, widthOf(io.stdout))
   const longest = Math.max(clients.length, topics.length, slow.items.length)
   let rows = 1
   while (rows < longest && lineCount(head) + 1 + lineCount(lists(rows + 1)) <= height) rows++
@@ -135,8 +135,8 @@ function lineCount(text: string): number {
   return text.split('\n').length - 1
 }
 
-/** Sums of all nodes and the number of alarms, then a line for each alarm as far as there is room. */
-function summaryOf(status: BrokerStatus, room: number, width: number): string {
+/** Sums of all nodes and the number of alarms, then a line for each alarm as far as there is space. */
+function summaryOf(status: BrokerStatus, space: number, width: number): string {
   const { nodes } = status
   const total = (count: (node: (typeof nodes)[number]) => number): string => countText(Math.round(sum(nodes, count)))
   const alarms = alarmsOf(status)
@@ -152,7 +152,7 @@ function summaryOf(status: BrokerStatus, room: number, width: number): string {
     alarms.length === 0 ? 'no alarms' : `${plural(alarms.length, 'alarm')}; see godwit status`,
     ...alarms.map(({ node, text }) => escapeControls(`alarm on ${node}: ${text}`)),
   ]
-  const rows = lines.slice(0, Math.max(2, room)).map((line) => [line])
+  const rows = lines.slice(0, Math.max(2, space)).map((line) => [line])
   return table(rows, { width, cut: new Set([0]) })
 }
 

@@ -59,7 +59,7 @@ export class LiveReader {
     { nodes, unreachable = [] }: LiveAnswer<Fields>,
     itemsOf: (node: Fields) => readonly Item[],
   ): (Item & { readonly node: string })[] {
-    this.#noteUnreachable(unreachable)
+    this.#recordUnreachable(unreachable)
     for (const { node, next, missed } of nodes) {
       this.#next.set(node, next)
       if (missed)
@@ -69,7 +69,7 @@ export class LiveReader {
     return items.sort((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : a.number - b.number))
   }
 
-  #noteUnreachable(now: readonly string[]): void {
+  #recordUnreachable(now: readonly string[]): void {
     const before = this.#unreachable
     this.#unreachable = now
     for (const node of now) if (!before.includes(node)) note(this.#io, `node ${escapeControls(node)} does not answer`)

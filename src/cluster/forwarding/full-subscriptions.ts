@@ -16,7 +16,7 @@ import { FrameType } from '../transport/wire.ts'
 // Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
 // subscriptions whose members are offline and full, so that they prefer another node.
 //
-//   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has room again
+//   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has space again
 //
 // A link begins with all of them.
 
@@ -50,7 +50,7 @@ export class LocalFullSubscriptions {
   readonly #sessions = new Map<string, FullSession>()
   /** By filter: the number of full sessions for each bit of `Rejects`. */
   readonly #counts = new Map<string, number[]>()
-  /** The filters in `#counts` that are shared subscriptions. They also depend on the members that have room. */
+  /** The filters in `#counts` that are shared subscriptions. They also depend on the members that have space. */
   readonly #groups = new Set<string>()
   readonly #announced = new Map<string, number>()
   /** Sessions to look at when the turn ends. */
@@ -74,7 +74,7 @@ export class LocalFullSubscriptions {
     this.#send(node, [...this.#announced])
   }
 
-  /** Call it regularly: expiry, other queues and a reload also make room. */
+  /** Call it regularly: expiry, other queues and a reload also make space. */
   tick(): void {
     for (const [key, { rejects }] of this.#sessions)
       if (this.#rejectsOf(this.#broker.sessions.get(key)) !== rejects) this.#changed.add(key)

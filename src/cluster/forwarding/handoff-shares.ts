@@ -82,7 +82,7 @@ export class HandoffShares {
 }
 
 /**
- * Messages that could not be refused may have filled the queue. An owner that has little still has room then, see `Share.isFull`.
+ * Messages that could not be refused may have filled the queue. An owner that has little still has space then, see `Share.isFull`.
  * @param total includes the messages without an owner
  */
 function isUsedUp(quota: Quota, owner: string, total: number, ahead: number): boolean {

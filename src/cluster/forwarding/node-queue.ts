@@ -46,7 +46,7 @@ interface PendingBarrier {
 const { prefix } = internalQueues.toNode
 /** Publishers are slowed down while more than this waits in memory for the node. */
 const slowBytes = 4 * 1024 * 1024
-/** Longest pause of the publishers of QoS 0 messages for a congested link. Then their messages are dropped until it has room. */
+/** Longest pause of the publishers of QoS 0 messages for a congested link. Then their messages are dropped until it has space. */
 const maxPauseMs = 2000
 
 /**

@@ -155,9 +155,9 @@ export class PublishWriter {
     if (!this.#isEntry) {
       const known = this.#topics.get(name)
       if (known !== undefined) return writer.varint(known)
-      const hasRoom = bytes.length <= shortTopicBytes || this.#longTopicBytes < maxLongTopicBytes
-      if (hasRoom && bytes.length > shortTopicBytes) this.#longTopicBytes += bytes.length
-      const number = hasRoom && this.#topics.size < maxTopics ? this.#topics.size + 1 : 0
+      const hasSpace = bytes.length <= shortTopicBytes || this.#longTopicBytes < maxLongTopicBytes
+      if (hasSpace && bytes.length > shortTopicBytes) this.#longTopicBytes += bytes.length
+      const number = hasSpace && this.#topics.size < maxTopics ? this.#topics.size + 1 : 0
       if (number > 0) this.#topics.set(name, number)
       writer.varint(number)
     }
@@ -172,7 +172,7 @@ export class PublishReader implements PublishRecipients {
   plain = false
   groups: readonly string[] = noGroups
   isSplit = false
-  /** Of the frame. It differs from that of the message if `isSplit`. */
+  /** The QoS of the frame. It differs from the QoS of the message if `isSplit`. */
   qos = 0
   // The position: QoS 1 and 2 only.
   stream = 0

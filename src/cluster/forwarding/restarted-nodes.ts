@@ -22,7 +22,7 @@ export class RestartedNodes {
   readonly #compared = new Map<NodeId, number>()
   /** What the nodes with a later start had before it. */
   readonly #before = new Map<NodeId, readonly ConfiguredDestination[]>()
-  /** Those of them that only wait for equal definitions. */
+  /** The restarted nodes that only wait for equal definitions. */
   readonly #differing = new Set<NodeId>()
 
   /** @param remove applies the removal of a key from the table of a node */

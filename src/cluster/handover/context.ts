@@ -10,8 +10,8 @@ import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import type { Epochs } from './epochs.ts'
 import type { MissedMoves } from './missed-moves.ts'
-import { NoteTable } from './session-notes.ts'
-import type { ReceivedNote } from '../tables.ts'
+import { SessionRowTable } from './session-rows.ts'
+import type { ReceivedRow } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
@@ -74,7 +74,7 @@ export const refusedTakenOver: SessionDecision = {
   why: 'another client connected with this client id',
 }
 
-export const refusedNoRoom: SessionDecision = {
+export const refusedNoSpace: SessionDecision = {
   refused: Reason.quotaExceeded,
   why: 'the disk of this node has no room for the queue of the session; connect to another node',
   options: { remedy: remedies.diskFull },
@@ -102,7 +102,7 @@ export const refusedUnknownOwner: SessionDecision = {
 export class HandoverContext {
   /** Sessions that were imported, exported, and merged into newer ones here. */
   readonly counts = { arrived: 0, left: 0, merged: 0, mergedMessages: 0 }
-  readonly notes: NoteTable<ReceivedNote>
+  readonly rows: SessionRowTable<ReceivedRow>
   readonly duplicates: DuplicateFilter
   readonly heldIds: HeldPacketIds
   /** Imported sessions that no client has used here. */
@@ -118,13 +118,13 @@ export class HandoverContext {
   constructor(readonly parts: HandoverParts) {
     const { store, nodes } = parts
     this.#startedMs = this.now
-    this.notes = new NoteTable(parts.storedTables.received)
+    this.rows = new SessionRowTable(parts.storedTables.received)
     this.heldIds = new HeldPacketIds(parts.storedTables.heldIds, store, parts.topics)
     this.duplicates = new DuplicateFilter({
       self: parts.peers.self,
       store,
       clock: parts.clock,
-      notes: this.notes,
+      rows: this.rows,
       members: () => nodes.all(),
       directSince: this.directSince,
     })

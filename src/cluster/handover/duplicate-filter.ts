@@ -3,9 +3,9 @@ import type { Message } from '../../message/message.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
 import { groupOf } from './entry-frame.ts'
-import { type NoteTable, SessionNotes } from './session-notes.ts'
+import { type SessionRowTable, SessionRows } from './session-rows.ts'
 import type { ReceivedSummary, LastReceived } from './snapshot-frame.ts'
-import type { ReceivedNote } from '../tables.ts'
+import type { ReceivedRow } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { nothingReceived, ReceivedMessages } from './received-messages.ts'
 import type { RelayTarget } from './relay-target.ts'
@@ -20,7 +20,7 @@ export interface DuplicateFilterParts {
   readonly self: NodeId
   readonly store: Store
   readonly clock: SliceClock
-  readonly notes: NoteTable<ReceivedNote>
+  readonly rows: SessionRowTable<ReceivedRow>
   /** All other nodes of the cluster, reachable or not. */
   readonly members: () => Iterable<NodeId>
   /** See `HandoverContext.directSince`. */
@@ -47,9 +47,9 @@ export class DuplicateFilter {
   }
 
   sessionRestored(session: Session): void {
-    const notes = this.#parts.notes.takeRecovered(session.number)
-    if (notes === undefined) return
-    const { received, directSince } = ReceivedMessages.recover(notes)
+    const rows = this.#parts.rows.takeRecovered(session.number)
+    if (rows === undefined) return
+    const { received, directSince } = ReceivedMessages.recover(rows)
     if (directSince.size > 0) this.#parts.directSince.set(session, directSince)
     this.#add(session, received)
     finish(this.#recordQueue(session))
@@ -98,11 +98,11 @@ export class DuplicateFilter {
   }
 
   #create(session: Session, floors: Iterable<LastReceived>, before: ReceivedSummary): void {
-    const { notes, directSince } = this.#parts
+    const { rows, directSince } = this.#parts
     const received = new ReceivedMessages(floors, before)
-    if (session.persistent && session.number !== 0) received.keep(new SessionNotes(notes, session.number))
+    if (session.persistent && session.number !== 0) received.keep(new SessionRows(rows, session.number))
     if (before.recordsDirect === true) received.recordDirect()
-    for (const [node, serial] of directSince.get(session) ?? []) received.noteDirectSince(node, serial)
+    for (const [node, serial] of directSince.get(session) ?? []) received.recordDirectSince(node, serial)
     this.#add(session, received)
   }
 
@@ -156,7 +156,7 @@ export class DuplicateFilter {
     this.beginForMerge(session)
     const { received } = this.#sessions.get(session)!
     received.subscriptionsMerged()
-    received.noteDirectSince(self, serial)
+    received.recordDirectSince(self, serial)
     directSince.set(session, new Map([[self, serial]]))
     this.queryAgain(session)
   }
@@ -192,7 +192,7 @@ export class DuplicateFilter {
   #record(session: Session, { qos, serial, firstNode = this.#parts.self }: Message, group?: string): boolean {
     const received = this.#sessions.get(session)?.received
     if (received === undefined || qos === 0 || serial === 0) return true
-    received.makeRoomFor(session.pending)
+    received.makeSpaceFor(session.pending)
     if (group !== undefined) return received.add(`${firstNode}\0${group}`, serial, qos === 2)
     // `needsLateMessage` drops relayed copies of these.
     if (!received.recordsDirect && serial > (this.#parts.directSince.get(session)?.get(firstNode) ?? Infinity))
@@ -259,7 +259,7 @@ export class DuplicateFilter {
     const directSince = this.#parts.directSince.get(session)
     if (directSince === undefined || directSince.has(node) || serial === 0) return
     this.#parts.directSince.set(session, new Map([...directSince, [node, serial]]))
-    received.noteDirectSince(node, serial)
+    received.recordDirectSince(node, serial)
   }
 
   /** Yields after each entry. Later ones are recorded when they are added. */

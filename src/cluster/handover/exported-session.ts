@@ -6,7 +6,7 @@ import { ExportStatus } from './states.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { type HandoverContext } from './context.ts'
-import { longQueueBytes } from './disk-room.ts'
+import { longQueueBytes } from './disk-space.ts'
 
 /** Limits of what was sent and not yet reported as received. */
 const windowEntries = 2048
@@ -20,8 +20,8 @@ export interface ExportProgress {
   readonly confirmed: boolean
   /** Nodes that the receiver could not reach, and so may not know them. */
   readonly uninformed: readonly NodeId[]
-  /** In a merge: the receiver has room for so many more bytes. */
-  readonly roomBytes: number
+  /** In a merge: the receiver has space for so many more bytes. */
+  readonly spaceBytes: number
 }
 
 /**
@@ -51,7 +51,7 @@ export class ExportedSession {
   #receivedBytes = 0
   #isFetching = false
   #isScheduled = false
-  /** No entry is sent after so many bytes. Infinity: the queue does not wait for room. */
+  /** No entry is sent after so many bytes. Infinity: the queue does not wait for space. */
   #allowedBytes = Infinity
   #isPaused = false
   readonly #entries: EntryWriter
@@ -75,13 +75,13 @@ export class ExportedSession {
     this.progressMs = context.now
   }
 
-  /** A long queue is sent only as far as the receiver reports room for it. */
-  awaitRoom(): void {
+  /** A long queue is sent only as far as the receiver reports space for it. */
+  awaitSpace(): void {
     const { outbox, retainedProgress } = this.session
     if ((outbox?.bytes ?? 0) >= longQueueBytes || retainedProgress !== undefined) this.#allowedBytes = 0
   }
 
-  /** The receiver has no room for the rest of the queue. */
+  /** The receiver has no space for the rest of the queue. */
   get isPaused(): boolean {
     return this.#isPaused
   }
@@ -91,8 +91,8 @@ export class ExportedSession {
     return this.completedTo >= 0
   }
 
-  progress({ entries, bytes, roomBytes }: ExportProgress): void {
-    if (this.#allowedBytes !== Infinity) this.#allowedBytes = bytes + roomBytes
+  progress({ entries, bytes, spaceBytes }: ExportProgress): void {
+    if (this.#allowedBytes !== Infinity) this.#allowedBytes = bytes + spaceBytes
     this.#isPaused = this.#allowedBytes === bytes
     this.#receivedEntries = entries
     this.#setReceivedBytes(bytes)

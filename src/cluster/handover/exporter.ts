@@ -3,12 +3,12 @@ import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
 import { writeHeldIds } from './held-packet-ids.ts'
 import { resumedEpoch } from './epochs.ts'
-import { NoteTable, SessionNotes } from './session-notes.ts'
+import { SessionRowTable, SessionRows } from './session-rows.ts'
 import { writeSessionSnapshot } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { ExportedSession, type ExportProgress } from './exported-session.ts'
 import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
-import type { ExportNote } from '../tables.ts'
+import type { ExportRow } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 
@@ -52,7 +52,7 @@ const heldClaimMs = 2 * confirmTimeoutMs
 export class SessionExporter {
   /** When an export last made progress. */
   progressMs = -Infinity
-  /** The lsn of the last note of an export. The receiver's barrier waits for it, and so for all that the client has published here. */
+  /** The lsn of the last row of an export. The receiver's barrier waits for it, and so for all that the client has published here. */
   exportedAt: Lsn = 0
   readonly #context: HandoverContext
   readonly #effects: ExporterEffects
@@ -64,23 +64,23 @@ export class SessionExporter {
   /** Sessions of which another node may have a later version, with `ExportedSession.receivedUpTo`. See `resume`. */
   readonly #mayHaveMoved = new Map<Session, ReadonlyMap<NodeId, number>>()
   /** `#results` and `#mayHaveMoved` in the store. */
-  readonly #notes = new Map<Session, SessionNotes<ExportNote>>()
-  readonly #noteTable: NoteTable<ExportNote>
+  readonly #rows = new Map<Session, SessionRows<ExportRow>>()
+  readonly #rowTable: SessionRowTable<ExportRow>
   readonly #heldClaims = new Map<string, HeldClaim>()
 
   constructor(context: HandoverContext, effects: ExporterEffects) {
     this.#context = context
     this.#effects = effects
-    this.#noteTable = new NoteTable(context.parts.storedTables.exports)
+    this.#rowTable = new SessionRowTable(context.parts.storedTables.exports)
   }
 
   sessionRestored(session: Session): void {
-    const notes = this.#noteTable.takeRecovered(session.number)
-    if (notes === undefined) return
-    this.#notes.set(session, notes)
-    for (const [, note] of notes) {
-      this.#setResult(session, note.to, note)
-      this.#mayHaveMoved.set(session, new Map(note.receivedUpTo))
+    const rows = this.#rowTable.takeRecovered(session.number)
+    if (rows === undefined) return
+    this.#rows.set(session, rows)
+    for (const [, row] of rows) {
+      this.#setResult(session, row.to, row)
+      this.#mayHaveMoved.set(session, new Map(row.receivedUpTo))
     }
   }
 
@@ -93,10 +93,10 @@ export class SessionExporter {
   readonly #storeResult = (exported: ExportedSession): void => {
     const { session, to, isOffer, receivedUpTo } = exported
     if (isOffer || !session.persistent || session.number === 0) return
-    const notes = this.#notes.get(session) ?? new SessionNotes(this.#noteTable, session.number)
-    this.#notes.set(session, notes)
-    notes.add({ to, ...resultOf(exported), receivedUpTo: [...receivedUpTo] })
-    this.exportedAt = notes.lsn
+    const rows = this.#rows.get(session) ?? new SessionRows(this.#rowTable, session.number)
+    this.#rows.set(session, rows)
+    rows.add({ to, ...resultOf(exported), receivedUpTo: [...receivedUpTo] })
+    this.exportedAt = rows.lsn
   }
 
   /**
@@ -376,8 +376,8 @@ export class SessionExporter {
   #forgetExports(session: Session): void {
     this.#results.delete(session)
     this.#mayHaveMoved.delete(session)
-    this.#notes.get(session)?.end()
-    this.#notes.delete(session)
+    this.#rows.get(session)?.end()
+    this.#rows.delete(session)
   }
 
   ended(session: Session): void {
@@ -406,7 +406,7 @@ export class SessionExporter {
       if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
-    this.#noteTable.deleteUnused()
+    this.#rowTable.deleteUnused()
     this.#context.exportWindow.resume()
   }
 }

@@ -66,20 +66,20 @@ import { oddReadingOf } from '../../older-formats/creation-ids.ts'
 //
 // Merge (`SessionMerger`): two nodes have different sessions of a client, after a network split or two connections at once. The node with the
 // lower claim sends `offer` and `offeredState` instead of `snapshot`, and continues as in sending. The other node adds the subscriptions
-// and each `entry` to its own session, and answers `complete` with `committed`. Its `progress` says for how much its disk has room.
+// and each `entry` to its own session, and answers `complete` with `committed`. Its `progress` says for how much its disk has space.
 // Late messages are relayed with `offer` alone.
 
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
 
-/** Only the progress of a merge says for how much there is room. */
+/** Only the progress of a merge says for how much there is space. */
 function readProgress(reader: RecordReader): ExportProgress {
   return {
     entries: reader.varint(),
     bytes: reader.varint(),
     confirmed: reader.u8() === 1,
     uninformed: reader.list(() => reader.text()),
-    roomBytes: reader.left > 0 ? reader.varint() : Infinity,
+    spaceBytes: reader.left > 0 ? reader.varint() : Infinity,
   }
 }
 
@@ -120,7 +120,7 @@ export class Handover implements ClusterModule {
       admit: (waiting) => this.#decide(waiting),
       adopted: (session, received) => this.relay.sessionReturned(session, received),
       durable: (session) => this.#merger.claim(session),
-      hasRoom: () => this.#dequeue(),
+      hasSpace: () => this.#dequeue(),
     })
     this.#exporter = new SessionExporter(this.#context, {
       isBusy: (session) => this.#isBusy(session),
@@ -320,7 +320,7 @@ export class Handover implements ClusterModule {
     this.#replacing.delete(request.clientId)
   }
 
-  /** Decides about the first client of the queue. False if there is none, or no room for its import. */
+  /** Decides about the first client of the queue. False if there is none, or no space for its import. */
   #dequeue(): boolean {
     const first = this.#importer.full ? undefined : this.#waiting.dequeue()
     if (first) this.#waitOrDecide(first)
@@ -467,7 +467,7 @@ export class Handover implements ClusterModule {
     for (const client of this.#waiting.takeRetries()) this.#waitOrDecide(client)
     this.#waiting.expire(this.#context.now)
     while (this.#dequeue());
-    this.#context.notes.deleteUnused()
+    this.#context.rows.deleteUnused()
     this.#context.heldIds.tick()
     this.#parts.endedSessions.tick()
     this.#merger.tick()

@@ -10,12 +10,12 @@ import { WireError } from '../transport/wire.ts'
 import { emptyMessage } from './entry-frame.ts'
 
 /** A packet id with the checksum of its message (0: not known), plus `mergedBit`. */
-export type HeldId = readonly [packetId: number, mark: number]
+export type HeldId = readonly [packetId: number, digest: number]
 
 /** The session was merged since the message came. */
 const mergedBit = 1
 /** Limits the memory for a client that ignores the receive maximum and sends no PUBREL. */
-const maxMarks = 1024
+const maxDigests = 1024
 
 /**
  * Knows for which message a session holds a QoS 2 packet id. A client with two sessions releases an id in one of them only. Its next
@@ -29,7 +29,7 @@ export class HeldPacketIds {
   readonly #rows: Table<number>
   readonly #store: Store
   readonly #topics: TopicTable
-  readonly #marks = new Map<Session, Map<number, number>>()
+  readonly #digests = new Map<Session, Map<number, number>>()
   /** Packet ids with a row, by the number of a session that was not restored yet, or has ended. */
   readonly #unused = new Map<number, number[]>()
 
@@ -49,44 +49,44 @@ export class HeldPacketIds {
     const { number } = session
     const ids = this.#unused.get(number)
     this.#unused.delete(number)
-    if (ids) this.#marks.set(session, new Map(ids.map((id) => [id, this.#rows.get(rowKey(number, id))!])))
+    if (ids) this.#digests.set(session, new Map(ids.map((id) => [id, this.#rows.get(rowKey(number, id))!])))
   }
 
   /** See `Cluster.handover.heldIds.received`. */
   received(session: Session, packetId: number, message: Message, dup: boolean): void {
     if (!session.persistent) return
-    const mark = markOf(message)
+    const digest = digestOf(message)
     if (session.incomingLsn(packetId) !== undefined) {
-      const held = this.#marks.get(session)?.get(packetId) ?? 0
-      const isSame = held <= mergedBit || (held & ~mergedBit) === mark
+      const held = this.#digests.get(session)?.get(packetId) ?? 0
+      const isSame = held <= mergedBit || (held & ~mergedBit) === digest
       if (isSame && (dup || (held & mergedBit) === 0)) return
-      // Before the new mark: after a crash in between, the message would be taken for a duplicate.
+      // Before the new digest: after a crash in between, the message would be taken for a duplicate.
       session.releaseIncoming(packetId)
       this.#store.pubrel(session.number, packetId)
     }
-    this.#set(session, packetId, mark)
+    this.#set(session, packetId, digest)
   }
 
   released(session: Session, packetId: number): void {
-    const marks = this.#marks.get(session)
-    if (marks?.delete(packetId) === true) this.#rows.delete(rowKey(session.number, packetId))
+    const digests = this.#digests.get(session)
+    if (digests?.delete(packetId) === true) this.#rows.delete(rowKey(session.number, packetId))
   }
 
   /** The packet ids that the session holds. */
   of(session: Session): HeldId[] {
-    const marks = this.#marks.get(session)
-    return Array.from(session.incoming(), (id) => [id, marks?.get(id) ?? 0])
+    const digests = this.#digests.get(session)
+    return Array.from(session.incoming(), (id) => [id, digests?.get(id) ?? 0])
   }
 
   /** The session was imported with these ids. */
   imported(session: Session, ids: readonly HeldId[]): void {
-    for (const [id, mark] of ids) if (mark !== 0) this.#set(session, id, mark)
+    for (const [id, digest] of ids) if (digest !== 0) this.#set(session, id, digest)
   }
 
   /** Adds the ids of another session of the client, whose messages must not be published again. */
   merge(session: Session, others: readonly HeldId[]): void {
-    for (const [id, mark] of new Map([...others, ...this.of(session)])) {
-      this.#set(session, id, mark | mergedBit)
+    for (const [id, digest] of new Map([...others, ...this.of(session)])) {
+      this.#set(session, id, digest | mergedBit)
       if (session.incomingLsn(id) === undefined)
         session.addIncoming(id, this.#store.message(emptyMessage(this.#topics), false, session.number, id))
     }
@@ -94,9 +94,9 @@ export class HeldPacketIds {
 
   /** The rows are deleted later, after the end of the session is recorded. */
   ended(session: Session): void {
-    const marks = this.#marks.get(session)
-    this.#marks.delete(session)
-    if (marks?.size) this.#unused.set(session.number, [...marks.keys()])
+    const digests = this.#digests.get(session)
+    this.#digests.delete(session)
+    if (digests?.size) this.#unused.set(session.number, [...digests.keys()])
   }
 
   tick(): void {
@@ -104,24 +104,24 @@ export class HeldPacketIds {
     this.#unused.clear()
   }
 
-  #set(session: Session, packetId: number, mark: number): void {
-    let marks = this.#marks.get(session)
-    if (marks === undefined) this.#marks.set(session, (marks = new Map<number, number>()))
-    marks.set(packetId, mark)
-    if (session.number !== 0) this.#rows.set(rowKey(session.number, packetId), mark)
-    if (marks.size > maxMarks) this.released(session, marks.keys().next().value!)
+  #set(session: Session, packetId: number, digest: number): void {
+    let digests = this.#digests.get(session)
+    if (digests === undefined) this.#digests.set(session, (digests = new Map<number, number>()))
+    digests.set(packetId, digest)
+    if (session.number !== 0) this.#rows.set(rowKey(session.number, packetId), digest)
+    if (digests.size > maxDigests) this.released(session, digests.keys().next().value!)
   }
 }
 
 /** Not of the properties: a client may change the expiry when it repeats a message. */
-function markOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
+function digestOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
   return checksum(source, payloadStart, payloadEnd, checksum(bytes, 0, bytes.length, 0)) & 0x3fff_fffe || 2
 }
 
 export function writeHeldIds(writer: RecordWriter, ids: readonly HeldId[]): void {
-  writer.list(ids, ([packetId, mark]) => {
+  writer.list(ids, ([packetId, digest]) => {
     writer.u16(packetId)
-    writer.varint(mark)
+    writer.varint(digest)
   })
 }
 

@@ -127,7 +127,7 @@ export class ImportedSession {
     // A message for a shared subscription does not count: the session gets another copy by its other subscriptions.
     if ((entry & Entry.shared) === 0 && !this.#received.inRanges(origin, message.serial))
       this.#received.add(origin, message.serial, false)
-    if ((entry & Entry.shared) === 0 && seq >= this.#snapshot.queueNext) this.#noteUpdate(message)
+    if ((entry & Entry.shared) === 0 && seq >= this.#snapshot.queueNext) this.#recordUpdate(message)
     this.session.importMessage(seq, entry, message, options, this.#snapshot.perhapsSent)
   }
 
@@ -146,7 +146,7 @@ export class ImportedSession {
       const { serial, firstNode = this.#self } = message
       if (serial !== 0 && (this.#received.inRanges(firstNode, serial) || !this.#received.add(firstNode, serial, false)))
         continue
-      this.#noteUpdate(message)
+      this.#recordUpdate(message)
       if (message.retain) this.appendedRetained.push(message)
       session.importMessage(seq++, flags, message, { subscriptionIds }, this.#snapshot.perhapsSent)
     }
@@ -154,7 +154,7 @@ export class ImportedSession {
     return session
   }
 
-  #noteUpdate({ retain, topic }: Message): void {
+  #recordUpdate({ retain, topic }: Message): void {
     if (retain && this.#snapshot.feeds !== undefined) this.#updated.add(topic.name)
   }
 

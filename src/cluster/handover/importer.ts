@@ -4,7 +4,7 @@ import { Entry, type RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { ImportedSession } from './imported-session.ts'
 import type { SessionClaim } from './claims.ts'
-import { roomForQueues } from './disk-room.ts'
+import { spaceForQueues } from './disk-space.ts'
 import { emptyMessage, readEntry } from './entry-frame.ts'
 import type { SessionSnapshot, ReceivedSummary } from './snapshot-frame.ts'
 import {
@@ -12,7 +12,7 @@ import {
   type HandoverContext,
   HandoverRefusal,
   progressTimeoutMs,
-  refusedNoRoom,
+  refusedNoSpace,
   refusedOtherUser,
   refusedTakenOver,
   refusedTimeout,
@@ -63,8 +63,8 @@ interface ImporterEffects {
   /** @returns true if this node has relayed messages for the session @param received what it had received elsewhere */
   adopted(session: Session, received: ReceivedSummary): boolean
   durable(session: Session): void
-  /** There is room for another import. */
-  hasRoom(): void
+  /** There is space for another import. */
+  hasSpace(): void
 }
 
 /** Imports sessions from other nodes. Their owners keep them until they are durable here. */
@@ -191,14 +191,14 @@ export class SessionImporter {
     let neededBytes = 0
     for (const { queueBytes, progress } of this.#imports.values())
       neededBytes += Math.max(0, queueBytes - progress.bytes)
-    return neededBytes <= (this.#context.parts.store.spareBytes ?? Infinity) * roomForQueues
+    return neededBytes <= (this.#context.parts.store.spareBytes ?? Infinity) * spaceForQueues
   }
 
   #refuseForSpace(pending: PendingImport): void {
     const { waiting } = pending
     pending.waiting = undefined
     this.fail(pending)
-    waiting?.decide(refusedNoRoom)
+    waiting?.decide(refusedNoSpace)
   }
 
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */
@@ -309,7 +309,7 @@ export class SessionImporter {
     // returns messages for them.
     gossip.whenConfirmed(nodes.reachable(), confirmTimeoutMs, (confirmed) => {
       this.#context.sendCommitted(pending.from, pending.id, confirmed)
-      this.#effects.hasRoom()
+      this.#effects.hasSpace()
     })
     if (!pending.awaitsRelease) this.#finish(pending)
   }
@@ -328,7 +328,7 @@ export class SessionImporter {
     pending.state.advance('admit')
     this.#remove(pending)
     if (pending.waiting) this.#effects.admit(pending.waiting)
-    this.#effects.hasRoom()
+    this.#effects.hasSpace()
   }
 
   #sendProgress(pending: PendingImport): void {

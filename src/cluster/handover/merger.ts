@@ -9,7 +9,7 @@ import { epochAbove, hasEnded, isLater, mayBeResumed } from './epochs.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { isUndecided, needsLateMessage } from './late-recipients.ts'
-import { longQueueBytes, mergeRoomBytes } from './disk-room.ts'
+import { longQueueBytes, mergeSpaceBytes } from './disk-space.ts'
 import { mergeEntry } from './merged-entries.ts'
 import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
@@ -19,7 +19,7 @@ import { FrameType } from '../transport/wire.ts'
 import { continuesTarget, type RelayTarget } from './relay-target.ts'
 
 /** More than the window of an export. */
-const maxRoomBytes = 2 ** 30
+const maxSpaceBytes = 2 ** 30
 
 /** The queue of an older session on another node, which is merged into the client's session here. */
 interface OfferedSession {
@@ -32,7 +32,7 @@ interface OfferedSession {
   readonly progress: TransferProgress
   /** Set when the live nodes know the merged subscriptions: the other nodes. */
   uninformed?: readonly NodeId[]
-  /** The last `progress` has reported that there is no room. */
+  /** The last `progress` has reported that there is no space. */
   isPaused: boolean
   wasPaused: boolean
 }
@@ -174,7 +174,7 @@ export class SessionMerger {
       writeOfferedState(writer, session, this.#context),
     )
     this.#context.sessions.pauseTimers(session)
-    exported.awaitRoom()
+    exported.awaitSpace()
     this.#exporter.add(exported)
   }
 
@@ -277,16 +277,16 @@ export class SessionMerger {
   }
 
   /** Late messages do not wait: the limits of the queue apply to them. */
-  #roomBytes({ session, relayTarget }: OfferedSession): number {
-    const bytes = relayTarget ? Infinity : mergeRoomBytes(session, this.#context) / Math.max(1, this.#offers.size)
-    return Math.ceil(Math.min(bytes, maxRoomBytes))
+  #spaceBytes({ session, relayTarget }: OfferedSession): number {
+    const bytes = relayTarget ? Infinity : mergeSpaceBytes(session, this.#context) / Math.max(1, this.#offers.size)
+    return Math.ceil(Math.min(bytes, maxSpaceBytes))
   }
 
   #sendProgress(offer: OfferedSession): void {
     const { from, id, session, progress, uninformed } = offer
     const { entries, bytes } = progress
-    const roomBytes = this.#roomBytes(offer)
-    offer.isPaused = roomBytes === 0
+    const spaceBytes = this.#spaceBytes(offer)
+    offer.isPaused = spaceBytes === 0
     if (offer.isPaused && !offer.wasPaused && bytes >= longQueueBytes) {
       offer.wasPaused = true
       this.#context.parts.log.warn(
@@ -300,7 +300,7 @@ export class SessionMerger {
       writer.u8(uninformed ? 1 : 0)
       writer.varint(uninformed?.length ?? 0)
       for (const node of uninformed ?? []) writer.text(node)
-      writer.varint(roomBytes)
+      writer.varint(spaceBytes)
     })
   }
 

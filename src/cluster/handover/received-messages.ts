@@ -1,6 +1,6 @@
-import type { ReceivedNote } from '../tables.ts'
+import type { ReceivedRow } from '../tables.ts'
 import { decodeRuns, type SerialPage, SerialSet } from './serial-set.ts'
-import type { SessionNotes } from './session-notes.ts'
+import type { SessionRows } from './session-rows.ts'
 import type { ReceivedSummary, LastReceived, ReceivedRuns, SerialRange } from './snapshot-frame.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { decodeTarget, encodeTarget } from './relay-codec.ts'
@@ -14,11 +14,11 @@ export const nothingReceived: ReceivedSummary = { ranges: [], runs: [] }
  * Only a client that goes on reading during a long network split reaches it.
  */
 const defaultSpareRuns = 4_000_000
-/** The changed pages are stored when there are so many of them, or so many notes of single serials. */
+/** The changed pages are stored when there are so many of them, or so many rows of single serials. */
 const maxChangedPages = 16
-const maxSingleNotes = 128
+const maxSingleRows = 128
 
-/** The messages that one session has received, by node and serial. Also stored as notes, which survive a crash. */
+/** The messages that one session has received, by node and serial. Also stored as rows, which survive a crash. */
 export class ReceivedMessages {
   /** For nodes that could not be reached when the session was imported: everything up to these serials was received before. */
   readonly floors: Map<NodeId, number>
@@ -33,13 +33,13 @@ export class ReceivedMessages {
   readonly #spareRuns: number
   #maxRuns: number
   #runs = 0
-  #notes: SessionNotes<ReceivedNote> | undefined = undefined
-  /** The index of the note of each stored page. */
-  readonly #pageNotes = new Map<SerialPage, number>()
-  /** Pages that differ from their notes, with their node. */
+  #rows: SessionRows<ReceivedRow> | undefined = undefined
+  /** The index of the row of each stored page. */
+  readonly #pageRows = new Map<SerialPage, number>()
+  /** Pages that differ from their rows, with their node. */
   readonly #changedPages = new Map<SerialPage, NodeId>()
-  /** The indexes of notes that are deleted when the changed pages are stored. */
-  #replacedNotes: number[] = []
+  /** The indexes of rows that are deleted when the changed pages are stored. */
+  #replacedRows: number[] = []
 
   constructor(
     floors: Iterable<LastReceived>,
@@ -54,44 +54,44 @@ export class ReceivedMessages {
   }
 
   /** Restores what `keep` has stored, and the serials after which messages come directly. */
-  static recover(notes: SessionNotes<ReceivedNote>): {
+  static recover(rows: SessionRows<ReceivedRow>): {
     received: ReceivedMessages
     directSince: ReadonlyMap<NodeId, number>
   } {
     const received = new ReceivedMessages([])
     const directSince = new Map<NodeId, number>()
-    for (const [index, stored] of notes) {
-      const note = convertInheritedEpoch(stored)
-      if (note.kind === 'records-direct') received.recordsDirect = true
-      else if (note.kind === 'relayed') received.relayTarget = decodeTarget(note.epoch)
-      else if (note.kind === 'inherited') received.inherited.add(note.epoch)
-      else if (note.kind === 'subscriptions-merged') {
+    for (const [index, stored] of rows) {
+      const row = convertInheritedEpoch(stored)
+      if (row.kind === 'records-direct') received.recordsDirect = true
+      else if (row.kind === 'relayed') received.relayTarget = decodeTarget(row.epoch)
+      else if (row.kind === 'inherited') received.inherited.add(row.epoch)
+      else if (row.kind === 'subscriptions-merged') {
         received.#clearRanges()
         directSince.clear()
-      } else if (note.kind === 'direct-since') directSince.set(note.node, note.serial)
-      else if (note.kind === 'serials' || note.kind === 'runs') received.#restore(index, note)
+      } else if (row.kind === 'direct-since') directSince.set(row.node, row.serial)
+      else if (row.kind === 'serials' || row.kind === 'runs') received.#restore(index, row)
       else {
-        for (const [node, serial] of note.floors) received.floors.set(node, serial)
-        received.#ranges.push(...note.ranges)
+        for (const [node, serial] of row.floors) received.floors.set(node, serial)
+        received.#ranges.push(...row.ranges)
       }
     }
-    received.#notes = notes
+    received.#rows = rows
     received.#storePagesIfDue()
     return { received, directSince }
   }
 
-  /** Stores everything as notes from now on. */
-  keep(notes: SessionNotes<ReceivedNote>): void {
-    this.#notes = notes
-    notes.add({ kind: 'ranges', floors: [...this.floors], ranges: [...this.#ranges] })
-    for (const epoch of this.inherited) notes.add({ kind: 'inherited', epoch })
+  /** Stores everything as rows from now on. */
+  keep(rows: SessionRows<ReceivedRow>): void {
+    this.#rows = rows
+    rows.add({ kind: 'ranges', floors: [...this.floors], ranges: [...this.#ranges] })
+    for (const epoch of this.inherited) rows.add({ kind: 'inherited', epoch })
     for (const [node, { pages }] of this.#sets) for (const page of pages) this.#changedPages.set(page, node)
-    this.#storePages(notes)
+    this.#storePages(rows)
   }
 
-  /** Deletes the notes. */
+  /** Deletes the rows. */
   end(): void {
-    this.#notes?.end()
+    this.#rows?.end()
   }
 
   /** The lowest serials of each node first. */
@@ -100,7 +100,7 @@ export class ReceivedMessages {
   }
 
   /** No message of a queue of this length is forgotten. */
-  makeRoomFor(queued: number): void {
+  makeSpaceFor(queued: number): void {
     this.#maxRuns = Math.max(this.#maxRuns, this.#spareRuns + queued)
   }
 
@@ -115,37 +115,37 @@ export class ReceivedMessages {
     return this.#ranges.some(([node, after, upTo]) => node === origin && serial > after && serial <= upTo)
   }
 
-  /** Adds a single message. False if it is known. @param isStored it is also written as a note */
+  /** Adds a single message. False if it is known. @param isStored it is also written as a row */
   add(origin: NodeId, serial: number, isStored: boolean): boolean {
     // Before the serial is added: without `isStored` it must not be on disk before its message.
     this.#storePagesIfDue()
     if (!this.#addRun(origin, serial, serial)) return false
     if (this.#runs > this.#maxRuns) this.#forgetOldest()
-    if (isStored && this.#notes)
-      this.#replacedNotes.push(this.#notes.add({ kind: 'serials', node: origin, serials: [serial] }))
+    if (isStored && this.#rows)
+      this.#replacedRows.push(this.#rows.add({ kind: 'serials', node: origin, serials: [serial] }))
     return true
   }
 
   inherit(epoch: number): void {
-    if (!this.inherited.has(epoch)) this.#notes?.add({ kind: 'inherited', epoch })
+    if (!this.inherited.has(epoch)) this.#rows?.add({ kind: 'inherited', epoch })
     this.inherited.add(epoch)
   }
 
   recordDirect(): void {
     this.recordsDirect = true
-    this.#notes?.add({ kind: 'records-direct' })
+    this.#rows?.add({ kind: 'records-direct' })
   }
 
   recordRelay(target: RelayTarget): void {
     const isKnown = target.epoch === this.relayTarget?.epoch && target.isMerged === this.relayTarget.isMerged
-    if (!isKnown) this.#notes?.add({ kind: 'relayed', epoch: encodeTarget(target) })
+    if (!isKnown) this.#rows?.add({ kind: 'relayed', epoch: encodeTarget(target) })
     this.relayTarget = target
   }
 
   /** The ranges do not hold for subscriptions that the session did not have. */
   subscriptionsMerged(): void {
     this.#clearRanges()
-    this.#notes?.add({ kind: 'subscriptions-merged' })
+    this.#rows?.add({ kind: 'subscriptions-merged' })
   }
 
   #clearRanges(): void {
@@ -154,8 +154,8 @@ export class ReceivedMessages {
   }
 
   /** After this message, everything of the node comes directly. */
-  noteDirectSince(node: NodeId, serial: number): void {
-    this.#notes?.add({ kind: 'direct-since', node, serial })
+  recordDirectSince(node: NodeId, serial: number): void {
+    this.#rows?.add({ kind: 'direct-since', node, serial })
   }
 
   #addRun(node: NodeId, first: number, last: number): boolean {
@@ -172,10 +172,10 @@ export class ReceivedMessages {
     for (let at = 0; at < bounds.length; at += 2) this.#addRun(node, bounds[at]!, bounds[at + 1]!)
   }
 
-  #restore(index: number, note: Extract<ReceivedNote, { kind: 'serials' | 'runs' }>): void {
-    if (note.kind === 'runs') this.#addRuns(note.node, note.text)
-    else for (const serial of note.serials) this.#addRun(note.node, serial, serial)
-    this.#replacedNotes.push(index)
+  #restore(index: number, row: Extract<ReceivedRow, { kind: 'serials' | 'runs' }>): void {
+    if (row.kind === 'runs') this.#addRuns(row.node, row.text)
+    else for (const serial of row.serials) this.#addRun(row.node, serial, serial)
+    this.#replacedRows.push(index)
   }
 
   /** Forgets the oldest page of the node with the most runs. */
@@ -185,29 +185,29 @@ export class ReceivedMessages {
     if (page === undefined) return
     this.#runs -= page.runs
     this.#changedPages.delete(page)
-    this.#replaceNoteOf(page)
+    this.#replaceRowOf(page)
   }
 
-  #replaceNoteOf(page: SerialPage): void {
-    const index = this.#pageNotes.get(page)
-    if (index !== undefined) this.#replacedNotes.push(index)
-    this.#pageNotes.delete(page)
+  #replaceRowOf(page: SerialPage): void {
+    const index = this.#pageRows.get(page)
+    if (index !== undefined) this.#replacedRows.push(index)
+    this.#pageRows.delete(page)
   }
 
   #storePagesIfDue(): void {
-    const isDue = this.#changedPages.size >= maxChangedPages || this.#replacedNotes.length >= maxSingleNotes
-    if (isDue && this.#notes) this.#storePages(this.#notes)
+    const isDue = this.#changedPages.size >= maxChangedPages || this.#replacedRows.length >= maxSingleRows
+    if (isDue && this.#rows) this.#storePages(this.#rows)
   }
 
-  /** The new notes come first, so a crash leaves each serial in at least one. */
-  #storePages(notes: SessionNotes<ReceivedNote>): void {
+  /** The new rows come first, so a crash leaves each serial in at least one. */
+  #storePages(rows: SessionRows<ReceivedRow>): void {
     for (const [page, node] of this.#changedPages) {
-      this.#replaceNoteOf(page)
-      this.#pageNotes.set(page, notes.add({ kind: 'runs', node, text: this.#sets.get(node)!.textOf(page) }))
+      this.#replaceRowOf(page)
+      this.#pageRows.set(page, rows.add({ kind: 'runs', node, text: this.#sets.get(node)!.textOf(page) }))
     }
     this.#changedPages.clear()
-    for (const index of this.#replacedNotes) notes.delete(index)
-    this.#replacedNotes = []
+    for (const index of this.#replacedRows) rows.delete(index)
+    this.#replacedRows = []
   }
 }
 

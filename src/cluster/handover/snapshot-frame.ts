@@ -5,7 +5,7 @@ import type { FeedProgress } from '../../sessions/stored-feeds.ts'
 import type { SessionHead } from '../../store/port.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { longQueueBytes } from './disk-room.ts'
+import { longQueueBytes } from './disk-space.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { encodeRuns } from './serial-set.ts'
 

@@ -31,7 +31,7 @@ export interface RetainedAntiEntropyParts {
   readonly buckets: RetainedBuckets
   readonly agreements: BucketAgreements
   readonly durability: DurabilityBarrier
-  /** The limits are reached: there is no room for new topics. */
+  /** The limits are reached: there is no space for new topics. */
   readonly isFull: () => boolean
 }
 

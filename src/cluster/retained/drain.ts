@@ -47,7 +47,7 @@ export class RetainedDrain implements Drainable {
     }
   }
 
-  /** All nodes must answer, and one of them must have had room for everything. */
+  /** All nodes must answer, and one of them must have had space for everything. */
   left(): number {
     if (this.#isEmpty) return 0
     let left = this.#withResult('stored').length > 0 ? 0 : 1

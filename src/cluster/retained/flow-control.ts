@@ -57,7 +57,7 @@ export class RetainedFlowControl {
     return this.#sentBytes
   }
 
-  get hasRoom(): boolean {
+  get hasSpace(): boolean {
     return this.#sentBytes - this.#confirmedBytes <= windowBytes
   }
 
@@ -127,9 +127,9 @@ export class RetainedFlowControl {
   }
 
   /** A message of the node was handled here. */
-  handled(message: Message, hadRoom: boolean): void {
+  handled(message: Message, hadSpace: boolean): void {
     this.#handledBytes += message.bytes
-    if (!hadRoom) this.#refusedBytes = this.#handledBytes
+    if (!hadSpace) this.#refusedBytes = this.#handledBytes
     if (this.#isReportScheduled) return
     this.#isReportScheduled = true
     this.#options.clock.endOfTurn(() => {

@@ -18,7 +18,7 @@ const Flags = { wantsAnswer: 1, durable: 2, wantsBuckets: 4, buckets: 8 } as con
 /** What a node has done with the `retained` frames of a link. Both are positions in the bytes of their messages. */
 export interface LinkReceipt {
   readonly handled: number
-  /** The end of the last one that it had no room for. */
+  /** The end of the last one that it had no space for. */
   readonly refused: number
 }
 
@@ -82,7 +82,7 @@ export function readBucket(reader: RecordReader): number {
   return bucket
 }
 
-/** `last`: the list of the bucket is complete. `full`: the sender has no room for further topics. */
+/** `last`: the list of the bucket is complete. `full`: the sender has no space for further topics. */
 export const ListFlags = { last: 1, full: 2 } as const
 
 /** Longest list in one frame: about 32 KiB. */

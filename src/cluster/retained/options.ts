@@ -33,6 +33,6 @@ export class RetainedCounts {
   /** Changes that were not sent because the window was full. The next comparison finds them. */
   skipped = 0
   /** Changes of other nodes that were rejected: limits reached, disk full. */
-  noRoom = 0
+  noSpace = 0
   diskFull = 0
 }

@@ -26,7 +26,7 @@ const tickMs = 1000
 const compareTicks = 3
 /** After the limits were reached, unknown topics are not requested for this time. */
 const fullMs = 60_000
-const noRoomText =
+const noSpaceText =
   'no room for a retained message of another node: raise the limits, which should be the same everywhere'
 
 /**
@@ -154,7 +154,7 @@ export class RetainedReplication implements ClusterModule {
     if (message.stamp === undefined) return
     for (const [node, flow] of this.#flows) {
       if (isServed(node)) continue
-      if (flow.hasRoom) {
+      if (flow.hasSpace) {
         this.counts.sent++
         flow.send(message)
       } else {
@@ -242,7 +242,7 @@ export class RetainedReplication implements ClusterModule {
     }
   }
 
-  /** False: there is no room for it. */
+  /** False: there is no space for it. */
   #apply(message: Message, stamp: Stamp): boolean {
     const { retained, store, clock, durability, log, corrections } = this.#options
     const { topic } = message
@@ -257,10 +257,10 @@ export class RetainedReplication implements ClusterModule {
     const isVisible = message.payloadLength > 0 || retained.get(topic.name) !== undefined
     if (!retained.set(message)) {
       retained.openReserve()
-      this.counts.noRoom++
+      this.counts.noSpace++
       if (clock.now() >= this.#warnedMs + fullMs) {
         this.#warnedMs = clock.now()
-        log.warn({ topic: topic.name }, noRoomText)
+        log.warn({ topic: topic.name }, noSpaceText)
       }
       this.#fullUntilMs = clock.now() + fullMs
       return false
@@ -319,7 +319,7 @@ export class RetainedReplication implements ClusterModule {
     this.#durability.tick(nowMs)
     this.#antiEntropy.tick(nowMs)
     for (const [node, flow] of this.#flows) {
-      if (!flow.hasSkipped || !flow.hasRoom) continue
+      if (!flow.hasSkipped || !flow.hasSpace) continue
       flow.hasSkipped = false
       this.#antiEntropy.requestDigest(node)
     }

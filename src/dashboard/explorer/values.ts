@@ -48,7 +48,7 @@ interface Stored {
   /** The oldest first. */
   readonly values: readonly Value[]
   readonly error?: string
-  /** Undefined: there are no earlier ones, or the page has no room for them. */
+  /** Undefined: there are no earlier ones, or the page has no space for them. */
   readonly loadEarlier?: () => void
 }
 

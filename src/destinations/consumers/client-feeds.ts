@@ -23,8 +23,8 @@ export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate'
 export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   /** SUBACK was sent. */
   isStarted = false
-  /** A large message has found no room, and none was sent since. */
-  #needsRoom = false
+  /** A large message has found no space, and none was sent since. */
+  #needsSpace = false
   selects: ((message: Message) => boolean) | undefined = undefined
   /** Gives the message as the client gets it, or undefined if it must not get it. */
   adapt: ((message: Message) => Message | undefined) | undefined = undefined
@@ -38,13 +38,13 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   ) {}
 
   get ready(): boolean {
-    return this.isStarted && this.feeds.canSend(this) && (!this.#needsRoom || this.admitsLarge())
+    return this.isStarted && this.feeds.canSend(this) && (!this.#needsSpace || this.admitsLarge())
   }
 
   admitsLarge(): boolean {
-    const hasRoom = this.feeds.admitsLarge()
-    this.#needsRoom ||= !hasRoom
-    return hasRoom
+    const hasSpace = this.feeds.admitsLarge()
+    this.#needsSpace ||= !hasSpace
+    return hasSpace
   }
 
   get takesRuns(): boolean {
@@ -56,7 +56,7 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   }
 
   send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
-    this.#needsRoom = false
+    this.#needsSpace = false
     return this.feeds.send(message, this, ticket, link)
   }
 
@@ -100,9 +100,9 @@ export class ClientFeeds {
 
   canSend({ qos, competes }: ClientTarget): boolean {
     const { hasUnsent, unacked, window } = this.#outbox
-    const hasRoom =
+    const hasSpace =
       qos === 0 ? !competes || this.#pace.allowsMore : unacked < window && !hasUnsent && this.#outbox.findPacketId()
-    return hasRoom && !this.#client.sender.congested && !this.#isClosing
+    return hasSpace && !this.#client.sender.congested && !this.#isClosing
   }
 
   admitsLarge(): boolean {

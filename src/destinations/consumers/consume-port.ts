@@ -82,7 +82,7 @@ export class ConsumePort {
     return why === undefined || feeds.has(filter) ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
   }
 
-  /** A replaced feed stays in memory for a while. Without room, a peer can still repeat each subscription once, as after a reconnect. */
+  /** A replaced feed stays in memory for a while. Without space, a peer can still repeat each subscription once, as after a reconnect. */
   memoryRefusal(peer: Peer, filter: string, partition?: number): MqttError | undefined {
     const own = this.#peers.get(peer)
     const count = partition === undefined ? this.#destinations.partitions.countOf(destinationOf(filter)!.address) : 1

@@ -54,7 +54,7 @@ export class OffsetReader {
 
   /**
    * Passes on the durable, permitted and unexpired messages from `range.next` to before `range.end`, and advances `next`.
-   * @param take its entry is valid during the call. False: it has no room for it
+   * @param take its entry is valid during the call. False: it has no space for it
    */
   read(log: MessageLog, range: { next: number; readonly end: number }, take: (entry: LogEntry) => boolean): ReadEnd {
     const { ledger, warnings, now } = this.#parts

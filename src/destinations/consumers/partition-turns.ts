@@ -8,7 +8,7 @@ export interface TurnTaker {
 }
 
 /**
- * Divides the prefetch of one subscription among its partitions. When there is room again, the partition that has waited longest is
+ * Divides the prefetch of one subscription among its partitions. When there is space again, the partition that has waited longest is
  * asked alone, and then the others. So one on this node cannot always be faster than those on other nodes.
  */
 export class PartitionTurns {
@@ -32,7 +32,7 @@ export class PartitionTurns {
   /** After false, the link is woken when it is its turn. */
   allows(link: TurnTaker): boolean {
     if (!this.isActive) return this.#target.ready
-    if ((this.#round === undefined || this.#round.first === link) && this.#hasRoom) return true
+    if ((this.#round === undefined || this.#round.first === link) && this.#hasSpace) return true
     this.wait(link)
     return false
   }
@@ -57,7 +57,7 @@ export class PartitionTurns {
     this.wake()
   }
 
-  /** There may be room at the end of this turn of the event loop. */
+  /** There may be space at the end of this turn of the event loop. */
   wake(): void {
     if (this.#waiting.size === 0 || this.#round !== undefined) return
     this.#round = {}
@@ -73,7 +73,7 @@ export class PartitionTurns {
     else this.wake()
   }
 
-  get #hasRoom(): boolean {
+  get #hasSpace(): boolean {
     return this.unsettled < this.window.size && this.#target.ready
   }
 
@@ -99,6 +99,6 @@ export class PartitionTurns {
   }
 
   #due(): TurnTaker[] {
-    return this.#hasRoom ? [...this.#waiting].sort((a, b) => a.lastTurn - b.lastTurn) : []
+    return this.#hasSpace ? [...this.#waiting].sort((a, b) => a.lastTurn - b.lastTurn) : []
   }
 }

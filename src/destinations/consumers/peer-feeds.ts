@@ -38,7 +38,7 @@ export class PeerFeeds {
     public rulesVersion: number,
   ) {}
 
-  /** There may be room for more messages. The feeds take turns to be first. */
+  /** There may be space for more messages. The feeds take turns to be first. */
   wake(): void {
     if (!this.isAwaited) return
     this.isAwaited = false

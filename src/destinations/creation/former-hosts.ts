@@ -1,4 +1,4 @@
-import { noteAnnouncement } from '../remote/directory.ts'
+import { recordAnnouncement } from '../remote/directory.ts'
 import type { VoteParts } from './stream-votes.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
@@ -33,7 +33,7 @@ export class FormerHosts {
     this.#rows = store.table('early-messages', numberCodec)
     this.#channel = cluster.channel(ChannelKind.deletions, {
       frame() {},
-      announced: (node, address, value) => noteAnnouncement(this.#others, address, node, value),
+      announced: (node, address, value) => recordAnnouncement(this.#others, address, node, value),
     })
   }
 

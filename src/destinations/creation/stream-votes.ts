@@ -4,7 +4,7 @@ import { previousRanges } from '../../previous-release/replicated-tables.ts'
 import { whyFull } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { type Directory, noteAnnouncement } from '../remote/directory.ts'
+import { type Directory, recordAnnouncement } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
 import { StreamRanges } from './stream-ranges.ts'
 import { voterKey, Voters } from './voters.ts'
@@ -233,7 +233,7 @@ export class StreamVotes {
   #announced(node: string, key: string, value: number): void {
     if (key === voterKey) return this.#voters.announced(node, value !== 0)
     if (key.includes(' ')) return this.onAnnounced(node, key, value)
-    noteAnnouncement(this.#claims, key, node, value)
+    recordAnnouncement(this.#claims, key, node, value)
   }
 
   #send(node: string, frame: VoteFrame): boolean {

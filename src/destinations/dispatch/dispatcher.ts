@@ -44,7 +44,7 @@ export interface DispatchContext extends LogContext {
   readonly openMessages: Quota
 }
 
-/** Without room in its share, a dispatcher may have so many open messages, and one for each member. */
+/** Without space in its share, a dispatcher may have so many open messages, and one for each member. */
 const minOpen = 2
 /** With so many messages that wait for a retry or for their key, no new ones are read. */
 const maxHeld = 10_000
@@ -234,7 +234,7 @@ export class Dispatcher {
     return true
   }
 
-  /** The messages that wait for their keys go on even if a higher lane cannot, because they may take up its room. */
+  /** The messages that wait for their keys go on even if a higher lane cannot, because they may take up its space. */
   #deliverByPriority(): void {
     let takesNew = true
     for (const lane of this.lanes) {
@@ -270,7 +270,7 @@ export class Dispatcher {
     const end = this.#policy.endOf(log)
     const maxOpen = lane.cursor < end ? this.#maxOpen() : 0
     while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
-      // Waiting messages of other priorities leave it some room.
+      // Waiting messages of other priorities leave it some space.
       const isFull = this.#open - this.inFlight >= maxHeld && lane.size >= maxHeld / this.lanes.length
       if (this.#steps-- <= 0 || isFull || this.#open >= maxOpen) return false
       const member = this.#pick(undefined)
@@ -284,8 +284,8 @@ export class Dispatcher {
         continue
       }
       const bytes = sizeOf(message)
-      // A member without room is no longer ready, so another one is picked.
-      if (!member!.hasRoomFor(bytes)) continue
+      // A member without space is no longer ready, so another one is picked.
+      if (!member!.hasSpaceFor(bytes)) continue
       const open = lane.open(bytes)
       this.#open++
       this.#share?.add(1)
@@ -304,7 +304,7 @@ export class Dispatcher {
     return Math.max((limit - used + this.#open) / 2, minOpen + this.attached.size)
   }
 
-  /** When room is short, forgets the newest waiting messages. They are read again for the next member. */
+  /** When space is short, forgets the newest waiting messages. They are read again for the next member. */
   #rewind(lane: Lane): void {
     while (this.#open > 0 && this.#quota.used > this.#quota.limit / 4) {
       const open = lane.beforeCursor

@@ -54,10 +54,10 @@ export class Member {
 
   /** It can get this message now. */
   accepts({ isSuspect, refusers, bytes }: OpenMessage): boolean {
-    return !(isSuspect && this.inFlight > 0) && refusers?.has(this) !== true && this.ready && this.hasRoomFor(bytes)
+    return !(isSuspect && this.inFlight > 0) && refusers?.has(this) !== true && this.ready && this.hasSpaceFor(bytes)
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasSpaceFor(bytes: number): boolean {
     return bytes < largeMessageBytes || this.consumer.admitsLarge?.() !== false
   }
 

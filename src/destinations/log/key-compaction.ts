@@ -47,7 +47,7 @@ export class KeyCompaction {
   readonly #reduced = new Set<LogSegment>()
   /** When the keys whose last message is a tombstone are removed, in the store's time. The earliest is first. */
   readonly #tombstones = new Map<string, number>()
-  /** A key was left out for lack of room, so it may have messages that only its tombstone hides. */
+  /** A key was left out for lack of space, so it may have messages that only its tombstone hides. */
   #hasSkipped = false
   #keyBytes = 0
   #next = 0

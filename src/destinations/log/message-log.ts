@@ -491,7 +491,7 @@ export class MessageLog {
   }
 
   #encode(encoder: SegmentEncoder, first: number, { offset, atMs, message }: LogEntry): void {
-    encoder.noteTime(message, atMs)
+    encoder.recordTime(message, atMs)
     if (this.#owner.keepsSenders) return encoder.addWithOrigin(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
@@ -572,7 +572,7 @@ function searchSegments(segments: readonly LogSegment[], offset: number): number
   return partitionPoint(segments.length, (at) => segments[at]!.summary.end <= offset)
 }
 
-/** Of two results of `dropSeconds`, where 0 means never. */
+/** The earlier of two results of `dropSeconds`, where 0 means never. */
 export function earlierExpiry(a: number, b: number): number {
   return a === 0 || (b !== 0 && b < a) ? b : a
 }

@@ -71,7 +71,7 @@ export class ProducerSequences {
     return row.batches.find((batch) => batch[0] === first && batch[1] === count)?.[2] ?? 'out-of-order'
   }
 
-  /** Forgets another producer if this one is new and needs its place. @returns why there is no room */
+  /** Forgets another producer if this one is new and needs its place. @returns why there is no space */
   reserve(owner: string, { producer }: BatchSequence): string | undefined {
     if (this.#used.get(owner)?.has(this.#keyOf(owner, producer))) return undefined
     const why = this.#context.sessionQuota.refuse(owner, producerBytes)

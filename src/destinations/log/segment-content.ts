@@ -37,7 +37,7 @@ export class SegmentEncoder {
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
   readonly #origins = new RecordWriter(64)
   readonly #offsetMs: number
-  /** The last message for `noteTime`, and its arrival time. */
+  /** The last message for `recordTime`, and its arrival time. */
   #timed: Message | undefined = undefined
   #timedMs = 0
 
@@ -51,7 +51,7 @@ export class SegmentEncoder {
     return this.#packets.at + this.#rows.at + this.#origins.at
   }
 
-  noteTime(message: Message, atMs: number): void {
+  recordTime(message: Message, atMs: number): void {
     const last = this.#timed
     if (atMs === this.#timedMs && last?.topic === message.topic && last.properties === message.properties) return
     this.#timed = message
@@ -128,9 +128,9 @@ export class SegmentContent {
   /** Where the origin of each message begins; 0: it has none. */
   #origins: Uint32Array | undefined = undefined
   readonly #reader = new RecordReader()
-  /** Of the packet whose topic was read last. */
+  /** The end of the packet whose topic was read last. */
   #payloadEnd = 0
-  /** Of the last message with properties. The records of a batch often have the same. */
+  /** The properties of the last message that had any. The records of a batch often have the same. */
   #properties: Uint8Array | undefined = undefined
 
   constructor(content: Uint8Array, offsets: number) {

@@ -11,7 +11,7 @@ import { ProducerSequences } from '../log/producer-sequences.ts'
 import { MessageStream } from '../stream/stream.ts'
 import { type DestinationState, isHeldSession, type MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
-import { SerialMarks } from './serial-marks.ts'
+import { LastSerials } from './last-serials.ts'
 import { type ArrivalEvent, type ArrivalState, arrivalTransitions } from './states.ts'
 import type { LogEntry } from '../log/tail.ts'
 
@@ -32,7 +32,7 @@ export class DestinationArrival implements LogOwner {
   readonly #append: () => void
   /** Undefined until it subscribes. */
   #parts: { readonly hosted: HostedDestination; readonly held: MessageLog } | undefined = undefined
-  #marks: SerialMarks | undefined = undefined
+  #marks: LastSerials | undefined = undefined
   #sentMs = -Infinity
 
   /** @param ended gets the destination, unless the move has failed */
@@ -123,7 +123,7 @@ export class DestinationArrival implements LogOwner {
   #cut(step: StepOf<'cut'>): void {
     const { channel } = this.#context
     const { held } = this.#parts!
-    const marks = (this.#marks = new SerialMarks(channel.self, step.marks))
+    const marks = (this.#marks = new LastSerials(channel.self, step.marks))
     for (let offset = held.seek(0); offset < held.end; offset = held.seek(offset + 1)) {
       const message = held.read(offset, true)?.message
       if (message !== undefined && marks.covers(message)) held.remove(offset, sizeOf(message))

@@ -6,7 +6,7 @@ import type { HostedDestination } from '../hosted-destination.ts'
 import { segmentOffsets } from '../log/segment-content.ts'
 import type { MoveAttempt } from '../tables.ts'
 import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
-import { SerialMarks } from './serial-marks.ts'
+import { LastSerials } from './last-serials.ts'
 import { type DepartureEvent, type DepartureState, departureTransitions } from './states.ts'
 
 /** Consumers have this time to acknowledge the messages that they have. */
@@ -21,7 +21,7 @@ export class DestinationDeparture {
   readonly #state = new StateMachine<DepartureState, MoveStep['type'], DepartureEvent>(departureTransitions, 'offered')
   readonly #context: MoveContext
   readonly #ended: (failure: string | undefined) => void
-  readonly #marks: SerialMarks
+  readonly #marks: LastSerials
   readonly #definition: string
   #changedMs: number
   /** The copy contains the messages before these offsets, by log. */
@@ -42,7 +42,7 @@ export class DestinationDeparture {
   ) {
     this.#context = context
     this.#ended = ended
-    this.#marks = new SerialMarks(context.channel.self)
+    this.#marks = new LastSerials(context.channel.self)
     this.#definition = JSON.stringify(hosted.state.definition)
     this.#changedMs = context.parts.now()
     if (hosted.state.departure !== undefined && this.#tryAdvance('restored')) this.#decide()

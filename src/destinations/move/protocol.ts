@@ -4,7 +4,7 @@ import type { HostContext, HostedDestination } from '../hosted-destination.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
 import type { OutputNodes } from '../output/output-nodes.ts'
 import type { DestinationState, FailureRow, MoveAttempt, OutputRow, ProducerRow, StoredOffset } from '../tables.ts'
-import type { SerialMarks } from './serial-marks.ts'
+import type { LastSerials } from './last-serials.ts'
 
 // A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
 //
@@ -30,7 +30,7 @@ export type MoveStep =
       readonly needsDisk: boolean
       readonly isDrain: boolean
     }
-  | { readonly type: 'cut'; readonly marks: SerialMarks['rows'] }
+  | { readonly type: 'cut'; readonly marks: LastSerials['rows'] }
   /** Followed by messages: offset varint · arrival time f64 · body as in the store, with the expiry as the time left */
   | { readonly type: 'batch'; readonly log: number }
   | {

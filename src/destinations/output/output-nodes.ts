@@ -1,4 +1,4 @@
-import { noteAnnouncement } from '../remote/directory.ts'
+import { recordAnnouncement } from '../remote/directory.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import type { Destination } from '../destination.ts'
@@ -70,7 +70,7 @@ export class OutputNodes {
   }
 
   #set(node: string, name: string, claim: number): void {
-    noteAnnouncement(this.#claims, name, node, claim)
+    recordAnnouncement(this.#claims, name, node, claim)
     this.changed(this.#claims.size > 0)
   }
 }

@@ -5,7 +5,7 @@ import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { ClientDefinition } from '../definition.ts'
-import { noteAnnouncement } from '../remote/directory.ts'
+import { recordAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
 import { convertTopicSize } from '../../older-formats/kafka-topic-sizes.ts'
 
@@ -70,7 +70,7 @@ export class Layouts {
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
-          noteAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
+          recordAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
         if (value !== 0) previous.announced(node, base, row)
       },
     })

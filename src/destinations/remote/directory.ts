@@ -125,7 +125,7 @@ export class Directory {
       if (share !== undefined) return this.#full.setShare(node, key, share, value !== 0)
       return this.#full.setFull(node, address, filter, value !== 0)
     }
-    noteAnnouncement(this.#ranks, key, node, value)
+    recordAnnouncement(this.#ranks, key, node, value)
     if (!this.#ranks.has(key)) this.buffers.delete(key)
     else if (outputOfAddress(key) !== undefined) this.buffers.add(key)
     this.version++
@@ -149,7 +149,7 @@ export class Directory {
 }
 
 /** Keeps the value that `node` has announced for `key`. 0 withdraws it. */
-export function noteAnnouncement(
+export function recordAnnouncement(
   map: Map<string, Map<string, number>>,
   key: string,
   node: string,

@@ -25,7 +25,7 @@ class ConsumersOfNode {
   readonly byId = new Map<number, RemoteConsumer>()
   /** By session key. */
   readonly clients = new Map<string, ConsumersOfClient>()
-  /** Clients with a consumer that has found no room. */
+  /** Clients with a consumer that has found no space. */
   readonly waiting = new Set<ConsumersOfClient>()
   readonly bytesByOwner = new Map<string, number>()
   bytes = 0
@@ -77,13 +77,13 @@ export class RemoteConsumers {
   readonly #channel: Channel
   readonly #attach: Attach
   readonly #now: () => number
-  readonly #roomBytes: () => number
+  readonly #spaceBytes: () => number
 
-  constructor(channel: Channel, attach: Attach, now: () => number, roomBytes: () => number) {
+  constructor(channel: Channel, attach: Attach, now: () => number, spaceBytes: () => number) {
     this.#channel = channel
     this.#attach = attach
     this.#now = now
-    this.#roomBytes = roomBytes
+    this.#spaceBytes = spaceBytes
   }
 
   frame(from: string, type: number, id: number, reader: RecordReader, tasks: Tasks): void {
@@ -106,7 +106,7 @@ export class RemoteConsumers {
   }
 
   #add(from: string, id: number, request: AttachRequest): void {
-    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageMemory(this.#roomBytes))
+    const node = this.#nodes.get(from) ?? new ConsumersOfNode(new MessageMemory(this.#spaceBytes))
     const client = node.clients.get(request.client) ?? new ConsumersOfClient(node, request.owner ?? anonymous)
     const send = frameSender(this.#channel, from, id)
     // After a restart of the other node, the number may belong to another attachment.
@@ -124,11 +124,11 @@ export class RemoteConsumers {
 
 class RemoteConsumer implements Consumer {
   attachment: Attachment | undefined = undefined
-  /** Among the consumers of a client, the one with the lowest turn gets free room first. */
+  /** Among the consumers of a client, the one with the lowest turn gets free space first. */
   lastTurn = 0
   account: MemoryAccount | undefined = undefined
-  /** A large message has found no room, and none was sent since. */
-  #needsRoom = false
+  /** A large message has found no space, and none was sent since. */
+  #needsSpace = false
   readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly bytes: number }>()
   #tag = 0
   #bytes = 0
@@ -147,15 +147,15 @@ class RemoteConsumer implements Consumer {
     const { size } = this.#unsettled
     const { node, isFull, isReduced } = this.client
     if (isFull) node.waiting.add(this.client)
-    const hasRoom = size < this.request.prefetch && this.#bytes < consumerBytes && !isReduced
-    return this.#isAttached && !isFull && (size === 0 || hasRoom) && (!this.#needsRoom || this.admitsLarge())
+    const hasSpace = size < this.request.prefetch && this.#bytes < consumerBytes && !isReduced
+    return this.#isAttached && !isFull && (size === 0 || hasSpace) && (!this.#needsSpace || this.admitsLarge())
   }
 
   admitsLarge(): boolean {
     this.account ??= new MemoryAccount(this.client.node.memory, this.client.owner, () => this.attachment?.wake())
-    const hasRoom = this.account.admits()
-    this.#needsRoom ||= !hasRoom
-    return hasRoom
+    const hasSpace = this.account.admits()
+    this.#needsSpace ||= !hasSpace
+    return hasSpace
   }
 
   attached(result: number | MqttError, streamId?: string, warning?: string): void {
@@ -178,7 +178,7 @@ class RemoteConsumer implements Consumer {
     const bytes = message.bytes + deliveryBytes
     this.#unsettled.set(tag, { ticket, bytes })
     this.#count(bytes)
-    this.#needsRoom = false
+    this.#needsSpace = false
     if (message.bytes >= largeMessageBytes) this.account?.holdCopy(bytes, tag)
     this.lastTurn = ++this.client.turns
     this.send(Frame.deliver, (writer) => {

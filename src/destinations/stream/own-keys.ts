@@ -3,7 +3,7 @@ import { compactionKeyOf, keyEntryBytes } from '../log/key-compaction.ts'
 import { ownKeyFunction, type OwnKeyOf } from '../message-key.ts'
 import type { MessageStream } from './stream.ts'
 
-/** Of the messages that are read in one turn. */
+/** The size of the messages that are read in one turn. */
 const runBytes = 1024 * 1024
 
 /** The keys that a compacted stream has received itself. A copy from an earlier part would replace their newer values. */

@@ -217,7 +217,7 @@ class OpenFetch implements PositionHolder {
 
   #run(): void {
     if (!this.#open.has(this)) return
-    const cursors = this.#call.peer.hasRoom(this.onReadable) ? this.#cursors : []
+    const cursors = this.#call.peer.hasSpace(this.onReadable) ? this.#cursors : []
     let isFull = false
     for (let left = cursors.length; left > 0; left--, this.#first++) {
       const end = this.#read(cursors[this.#first % cursors.length]!)

@@ -5,19 +5,19 @@ import { MessageMemory, MemoryAccount } from '../../sessions/message-memory.ts'
 /** Limits the decoded batches that wait for `authorizePublish`. A connection has at most one. */
 export class HookMemory {
   readonly #parts: BrokerParts
-  readonly #room: MessageMemory
+  readonly #space: MessageMemory
   readonly #accounts = new Map<Peer, MemoryAccount>()
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
-    this.#room = new MessageMemory(() => parts.memory.tableBytes)
+    this.#space = new MessageMemory(() => parts.memory.tableBytes)
   }
 
   /** Holds a producer until its next batch may be decoded. `release` must follow. */
   admit(peer: Peer, then: () => void): void {
     if (!this.#parts.hooks.authorizePublish) return then()
     const wait = (done: () => void): void => {
-      const account = new MemoryAccount(this.#room, peer.session!.owner, done)
+      const account = new MemoryAccount(this.#space, peer.session!.owner, done)
       this.#accounts.set(peer, account)
       if (account.admits()) done()
     }

@@ -10,7 +10,7 @@ interface Refusal {
 }
 
 /**
- * A move or a lack of room can end between two batches in flight. The second one is then out of order, which librdkafka takes for
+ * A move or a lack of space can end between two batches in flight. The second one is then out of order, which librdkafka takes for
  * lost records: it stops the producer. So such a batch gets the error of the first one, and both are sent again.
  */
 export class TemporaryRefusals {

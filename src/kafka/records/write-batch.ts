@@ -24,7 +24,7 @@ const userProperty = 0x26
 const payloadFormatIndicator = 0x01
 /** -1 as a zigzag varint. */
 const nullLength = 1
-/** Room for the record that turns out not to fit. */
+/** Space for the record that turns out not to fit. */
 const slackBytes = 1024
 const payloads = new RepeatedCopy()
 

@@ -169,7 +169,7 @@ export class StoredSource implements OutputSource, PositionHolder {
       const message = this.#letterAt(offset)
       return message ? [[message, message.bytes + message.topic.bytes.length + why.length + letterBytes] as const] : []
     })
-    return !this.#stream.context.deadLetters.hasRoom(bufferAddress(this.output), letters)
+    return !this.#stream.context.deadLetters.hasSpace(bufferAddress(this.output), letters)
   }
 
   whenDurable(then: () => void): void {

@@ -6,7 +6,7 @@ import { DamagedIndexError, type Disk } from '../../host.ts'
 import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
-import { restoreMarkName } from './restore-mark.ts'
+import { restoreMarkerName } from './restore-marker.ts'
 import { readOnlyCause } from './read-only.ts'
 import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
 import { openLmdbIndex } from '../../older-formats/lmdb/folder.ts'
@@ -121,7 +121,7 @@ const identityName = 'store.json'
  * system, and of file managers.
  */
 const ignoredNames = new Set([
-  restoreMarkName,
+  restoreMarkerName,
   'lock',
   'index.new',
   `${identityName}.new`,

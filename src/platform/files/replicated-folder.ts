@@ -6,8 +6,8 @@ import { type DataFolder, writeIdentity } from './data-folder.ts'
 import { createFolder, ifPresent, rename, sync } from './file-system.ts'
 import { PositionFile } from './position-file.ts'
 
-const markName = 'replica-id'
-/** Not in the file of the mark, which earlier versions read. Both are valid only for the mark that they contain. */
+const markerName = 'replica-id'
+/** Not in the file of the marker, which earlier versions read. Both are valid only for the marker that they contain. */
 const historyName = 'replica-history'
 const acknowledgedName = 'replica-acknowledged'
 const storeEntries = ['log', 'index']
@@ -16,17 +16,17 @@ const storeEntries = ['log', 'index']
 export class MarkedFolder<Entry> {
   readonly disk: Disk
   storeId: number
-  mark: string | undefined
+  marker: string | undefined
   history: readonly Entry[] | undefined
   #acknowledged: PositionFile
   readonly #root: string
 
   constructor(root: string, { disk, storeId }: DataFolder) {
-    const file = join(root, markName)
+    const file = join(root, markerName)
     this.#root = root
     this.disk = disk
     this.storeId = storeId
-    this.mark = existsSync(file) ? readFileSync(file, 'utf8').trim() : undefined
+    this.marker = existsSync(file) ? readFileSync(file, 'utf8').trim() : undefined
     this.history = this.#readHistory()
     this.#acknowledged = this.#positionFile()
   }
@@ -39,12 +39,12 @@ export class MarkedFolder<Entry> {
     this.#acknowledged.raise(lsn)
   }
 
-  setMark(mark: string, history?: readonly Entry[]): void {
-    if (history && history !== this.history) this.#replace(historyName, JSON.stringify({ mark, history }))
+  setMarker(marker: string, history?: readonly Entry[]): void {
+    if (history && history !== this.history) this.#replace(historyName, JSON.stringify({ marker, history }))
     this.history = history
-    if (mark === this.mark) return
-    this.#replace(markName, mark)
-    this.mark = mark
+    if (marker === this.marker) return
+    this.#replace(markerName, marker)
+    this.marker = marker
     this.#acknowledged = this.#positionFile()
   }
 
@@ -61,13 +61,13 @@ export class MarkedFolder<Entry> {
   }
 
   #positionFile(): PositionFile {
-    return new PositionFile(join(this.#root, acknowledgedName), this.mark ?? '')
+    return new PositionFile(join(this.#root, acknowledgedName), this.marker ?? '')
   }
 
   #readHistory(): readonly Entry[] | undefined {
     const text = ifPresent(() => readFileSync(join(this.#root, historyName), 'utf8')) ?? ''
-    const stored = parseJson(text) as { mark: string; history: Entry[] } | undefined
-    return stored?.mark === this.mark ? stored?.history : undefined
+    const stored = parseJson(text) as { marker: string; history: Entry[] } | undefined
+    return stored?.marker === this.marker ? stored?.history : undefined
   }
 
   #replace(name: string, line: string): void {

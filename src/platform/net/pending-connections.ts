@@ -60,7 +60,7 @@ const causes: Record<ConnectionRefusalReason | Exclude<ConnectionFailure, 'not-a
 /** Memory of one connection without the received bytes: measured values, rounded up. */
 export const plainBytes = 4096
 export const tlsBytes = 131_072
-/** After this time a pending connection may be closed to make room for new ones. */
+/** After this time a pending connection may be closed to make space for new ones. */
 export const minWaitMs = 1000
 /** For WebSocket framing around the CONNECT packet. */
 const framingBytes = 1024
@@ -151,7 +151,7 @@ export class PendingConnections {
     }
     this.#waiting.add(connection)
     this.#bytes += bytes
-    this.#makeRoom(connection)
+    this.#makeSpace(connection)
     return connection
   }
 
@@ -208,7 +208,7 @@ export class PendingConnections {
     this.#bytes += bytes
     const maxBytes = this.limits.packetBytesBeforeConnect + framingBytes
     if (connection.sent > maxBytes) this.refuse(connection, 'too-much', `${connection.sent} bytes without a CONNECT`)
-    else this.#makeRoom(connection)
+    else this.#makeSpace(connection)
   }
 
   /** Closes the connection at once. */
@@ -276,7 +276,7 @@ export class PendingConnections {
   }
 
   /** Closes connections until the memory limit holds, or this one is closed. */
-  #makeRoom(connection: PendingConnection): void {
+  #makeSpace(connection: PendingConnection): void {
     const nowMs = this.#options.clock.now()
     const maxBytes = this.limits.bytesBeforeConnectTotal
     while (this.#bytes > maxBytes) {

@@ -46,7 +46,7 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
     try {
       return writeSync(fd, bytes, 0, length)
     } catch {
-      // `write` waits for room, or reports the error.
+      // `write` waits for space, or reports the error.
       return 0
     }
   }

@@ -30,7 +30,7 @@ export interface AdmissionRules extends Reservations {
 /** The ingresses that are published for a client that was allowed to send them earlier. */
 type StoredIngress = Extract<Ingress, 'delayed' | 'commit' | 'tx-check'>
 
-/** User properties that the broker adds to its own messages. Those of queues and streams are in `AddedProperties`. */
+/** User properties that the broker adds to its own messages. The properties of queues and streams are in `AddedProperties`. */
 export const brokerProperties = [...deadLetterProperties, 'tx-check', republishedBy, producerOffsetProperty].map(
   (name) => Buffer.from(name),
 )

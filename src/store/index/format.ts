@@ -69,7 +69,7 @@ export interface Meta {
 
 /** Encodes records into a frame. */
 export class FrameWriter {
-  /** Begins with room for the head of the frame. */
+  /** Begins with space for the head of the frame. */
   readonly frame = new RecordWriter(4096)
   /** Position of the current record. */
   #record = 0

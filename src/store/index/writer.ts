@@ -26,7 +26,7 @@ type IndexWriteDone = (refusal: DiskError | undefined) => void
 type WriteCallback = (error: DiskError | undefined) => void
 type WriteStep = (next: IndexWriteDone) => void
 
-const noRoom: DiskError = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' })
+const noSpace: DiskError = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' })
 
 /**
  * Writes checkpoints to both files of a generation. Each frame is synced in both before the next one is written.
@@ -90,12 +90,13 @@ export class IndexWriter {
 
   /** Writes a frame. Its records begin at `frameHead`, and must not change until `done` is called. */
   append(frame: RecordWriter, done: IndexWriteDone): void {
-    const checkRoom: WriteStep = (next) => (this.#hasRoomFor(frame.at) ? next(undefined) : this.#discard(noRoom, next))
-    this.#run([checkRoom, ...this.#frame(frame, FrameKind.changes)], done)
+    const checkSpace: WriteStep = (next) =>
+      this.#hasSpaceFor(frame.at) ? next(undefined) : this.#discard(noSpace, next)
+    this.#run([checkSpace, ...this.#frame(frame, FrameKind.changes)], done)
   }
 
   /** A checkpoint that does not fit must leave the last bytes to the log. */
-  #hasRoomFor(bytes: number): boolean {
+  #hasSpaceFor(bytes: number): boolean {
     try {
       const freeBytes = this.#options.disk.freeBytes()
       // A privileged process can write even if nothing is free.

@@ -136,7 +136,7 @@ export class RecordWriter {
     return true
   }
 
-  /** Ensures that there is room for `count` more bytes. */
+  /** Ensures that there is space for `count` more bytes. */
   need(count: number): void {
     if (this.at + count > this.buffer.length) this.#grow(count)
   }

@@ -126,7 +126,7 @@ export class MessagePacker {
   unpack({ name, packed, expiresAtMs, stamp, owner }: PackedRetained): Message {
     const isString = typeof packed === 'string'
     const nameBytes = Buffer.byteLength(name)
-    this.#makeRoom(nameBytes + (isString ? packed.length : 0))
+    this.#makeSpace(nameBytes + (isString ? packed.length : 0))
     const page = this.#page
     const topic = new Topic(name, page.subarray(this.#used, (this.#used += page.write(name, this.#used, 'utf8'))))
     const start = isString ? this.#used : 0
@@ -145,7 +145,7 @@ export class MessagePacker {
     return message
   }
 
-  #makeRoom(bytes: number): void {
+  #makeSpace(bytes: number): void {
     if (this.#used + bytes <= this.#page.length) return
     this.#page = Buffer.allocUnsafeSlow(Math.max(pageBytes, bytes))
     this.#used = 0

@@ -1,5 +1,5 @@
 import type { DiskFile } from '../../host.ts'
-import { restoreMarkName, streamGapIn } from '../../platform/files/restore-mark.ts'
+import { restoreMarkerName, streamGapIn } from '../../platform/files/restore-marker.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
 import { keyOf } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
@@ -51,22 +51,22 @@ export function recover(options: DiskStoreOptions): RecoveredStore {
   dirtySessions.dirtyTopics = replay.dirtyTopics
   replay.losses.report()
   const sessions = takeSessions(replay.sessions, stoppedMs, offsetMs)
-  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs, restoreMark: markOf(options) }
+  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs, restoreMarker: markerOf(options) }
   return { log, indexEnd, replay, dirtySessions, time, recovered }
 }
 
-function markOf({ disk, log }: DiskStoreOptions): Recovered['restoreMark'] {
+function markerOf({ disk, log }: DiskStoreOptions): Recovered['restoreMarker'] {
   const remove = (): void => {
     try {
-      disk.remove(restoreMarkName)
+      disk.remove(restoreMarkerName)
     } catch (error) {
       log.warn(
-        { file: restoreMarkName, why: (error as Error).message },
+        { file: restoreMarkerName, why: (error as Error).message },
         'a file of the data directory cannot be removed',
       )
     }
   }
-  if (!disk.list('').includes(restoreMarkName)) return undefined
+  if (!disk.list('').includes(restoreMarkerName)) return undefined
   return { streamGap: chosenGap(disk), remove }
 }
 
@@ -74,7 +74,7 @@ function chosenGap(disk: DiskStoreOptions['disk']): number | undefined {
   const bytes = Buffer.alloc(256)
   let file: DiskFile | undefined
   try {
-    file = disk.open(restoreMarkName, false)
+    file = disk.open(restoreMarkerName, false)
     const length = file.readNow(bytes, 0)
     // The rest of a longer file may continue the number.
     return length < bytes.length ? streamGapIn(bytes.subarray(0, length)) : undefined

@@ -48,7 +48,7 @@ export class RecoveredQueue implements QueueView {
     this.lsn = lsn
     this.trim(head)
     if (next <= this.next) return
-    this.#makeRoom(next)
+    this.#makeSpace(next)
     this.#page.entries.fill(Entry.gone, this.#slotOf(this.next), this.#slotOf(next))
     this.next = next
   }
@@ -67,7 +67,7 @@ export class RecoveredQueue implements QueueView {
   append(seq: number, entry: number, lsn: Lsn, expirySeconds: number): void {
     this.appendedFrom ??= seq
     if (this.head === this.next) this.#base = this.head = this.next = seq
-    this.#makeRoom(seq + 1)
+    this.#makeSpace(seq + 1)
     this.#page.entries.fill(Entry.gone, this.#slotOf(this.next), this.#slotOf(seq))
     this.next = seq + 1
     this.#set(seq, entry, lsn, expirySeconds)
@@ -155,7 +155,7 @@ export class RecoveredQueue implements QueueView {
   }
 
   /** Ensures that there are slots for messages before `next`: reuses those before the head, or takes a larger block. */
-  #makeRoom(next: number): void {
+  #makeSpace(next: number): void {
     if (next - this.#base <= this.#size) return
     const passed = this.head - this.#base
     if (passed * 2 >= this.#size) {

@@ -68,7 +68,7 @@ test.each([false, true])('a merge reads a long queue in several turns, and doubl
 test.each(['at once', 'later'])('the last message of a long queue is a duplicate if it is merged %s', (when) => {
   const { cluster, store, clock, session } = parted()
   const parts = { self: 'a', store, clock, members: () => [], directSince: new Map() }
-  const filter = new DuplicateFilter({ ...parts, notes: undefined as never })
+  const filter = new DuplicateFilter({ ...parts, rows: undefined as never })
   // Its notes are not needed.
   vi.spyOn(session, 'persistent', 'get').mockReturnValue(false)
   cluster.machine('a').process.enter(() => filter.beginForMerge(session))

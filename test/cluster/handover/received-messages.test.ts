@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { NoteTable, SessionNotes } from '../../../src/cluster/handover/session-notes.ts'
+import { SessionRowTable, SessionRows } from '../../../src/cluster/handover/session-rows.ts'
 import { ReceivedMessages } from '../../../src/cluster/handover/received-messages.ts'
 import { decodeRuns, encodeRuns } from '../../../src/cluster/handover/serial-set.ts'
 import { clusterTables } from '../../../src/cluster/tables.ts'
@@ -20,16 +20,16 @@ function serialsOf(received: ReceivedMessages): Map<string, number[]> {
 /** The notes of session 1. A restart keeps only the rows, in another order. */
 function noteStore() {
   const rows = clusterTables(new MemoryStore()).received
-  let table = new NoteTable(rows)
+  let table = new SessionRowTable(rows)
   const restart = () => {
     for (const [key, note] of [...rows].reverse()) {
       rows.delete(key)
       rows.set(key, note)
     }
-    table = new NoteTable(rows)
+    table = new SessionRowTable(rows)
     return table.takeRecovered(1)!
   }
-  return { notes: new SessionNotes(table, 1), restart, rows, tick: () => table.deleteUnused() }
+  return { notes: new SessionRows(table, 1), restart, rows, tick: () => table.deleteUnused() }
 }
 
 test('the received messages are the same as in a model, after any number of crashes', { tags: 'slow' }, () => {
@@ -83,7 +83,7 @@ test('directSince and recordsDirect survive a crash', () => {
   const { notes, restart, rows, tick } = noteStore()
   const received = new ReceivedMessages([])
   received.keep(notes)
-  received.noteDirectSince('b', 17)
+  received.recordDirectSince('b', 17)
   received.recordDirect()
   const after = ReceivedMessages.recover(restart())
   expect([after.received.recordsDirect, [...after.directSince]]).toEqual([true, [['b', 17]]])
@@ -96,7 +96,7 @@ test('a queue of any length is remembered, and only the oldest serials beyond it
   const { notes, restart, rows } = noteStore()
   const received = new ReceivedMessages([], undefined, 500)
   received.keep(notes)
-  received.makeRoomFor(2000)
+  received.makeSpaceFor(2000)
   const add = (from: number, to: number) => {
     for (let at = from; at < to; at++) received.add('a', 2 ** 50 + 2 * at, true)
   }
@@ -140,11 +140,11 @@ test('recovered notes with one serial each are packed', () => {
 test('notes of a session that was not restored are deleted, and new notes of a session outlast its ended ones', () => {
   const { notes, rows } = noteStore()
   notes.add({ kind: 'records-direct' })
-  const table = new NoteTable(rows)
-  const ended = new SessionNotes(table, 2)
+  const table = new SessionRowTable(rows)
+  const ended = new SessionRows(table, 2)
   ended.add({ kind: 'direct-since', node: 'a', serial: 1 })
   ended.end()
-  new SessionNotes(table, 2).add({ kind: 'direct-since', node: 'a', serial: 2 })
+  new SessionRows(table, 2).add({ kind: 'direct-since', node: 'a', serial: 2 })
   table.deleteUnused()
   expect([...rows].map(([, note]) => note)).toEqual([{ kind: 'direct-since', node: 'a', serial: 2 }])
 })

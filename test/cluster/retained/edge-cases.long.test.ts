@@ -157,7 +157,7 @@ test('each node has its own limits, and does not request refused messages repeat
   cluster.heal()
   cluster.run(10_000)
   expect([a.retained.size, b.retained.size]).toEqual([10, 10])
-  expect(a.replication.counts.noRoom + b.replication.counts.noRoom).toBeGreaterThan(0)
+  expect(a.replication.counts.noSpace + b.replication.counts.noSpace).toBeGreaterThan(0)
   cluster.publish(a, 'a/0', 'again', Infinity, 0)
   cluster.publish(a, 'a/1', '', Infinity, 0)
   cluster.run(200_000)

@@ -159,7 +159,7 @@ describe('a start', () => {
   test('refuses a folder that was never replicated', () => {
     const { site, a } = loaded()
     site.crash('a')
-    a.folder.mark = undefined
+    a.folder.marker = undefined
     expect(site.boot('a').exits).toEqual([expect.stringContaining('belongs to another data directory')])
   })
 

@@ -17,7 +17,7 @@ import { Process } from '../process.ts'
 import type { Deployment } from './deployment.ts'
 
 class Folder implements ReplicatedFolder {
-  mark: string | undefined = undefined
+  marker: string | undefined = undefined
   history: readonly LogBranch[] | undefined = undefined
   acknowledged: number | undefined = undefined
   hasMovedAside = false
@@ -27,9 +27,9 @@ class Folder implements ReplicatedFolder {
     public storeId: number,
   ) {}
 
-  setMark(mark: string, history?: readonly LogBranch[]): void {
-    if (mark !== this.mark) this.acknowledged = undefined
-    this.mark = mark
+  setMarker(marker: string, history?: readonly LogBranch[]): void {
+    if (marker !== this.marker) this.acknowledged = undefined
+    this.marker = marker
     this.history = history
   }
 

@@ -114,10 +114,10 @@ test('a node that has returned after a failover keeps its disk when a dump from 
   site.deliver()
   site.devices[0]!.drop()
   work(site)
-  const { mark } = site.machine('a').folder
+  const { marker } = site.machine('a').folder
   site.crash('a')
   site.database.rows = dump
-  expect(site.boot('a').folder.mark).toBe(mark)
+  expect(site.boot('a').folder.marker).toBe(marker)
   site.deliver(20_000)
 })
 

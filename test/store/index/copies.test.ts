@@ -84,8 +84,8 @@ test('after an incomplete checkpoint, the next one needs space only for the chan
   }
   simulation.crash('kill')
   simulation.disk.capacity = 0
-  const roomBytes = sizeOf(newest())
-  simulation.disk.capacity = roomBytes - simulation.disk.freeBytes()
+  const spaceBytes = sizeOf(newest())
+  simulation.disk.capacity = spaceBytes - simulation.disk.freeBytes()
   simulation.store.maintenance.startCheckpoint()
   simulation.rest()
   expect(simulation.store.stats.checkpoints).toBe(1)

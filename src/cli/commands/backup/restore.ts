@@ -5,7 +5,7 @@ import { identityOf } from '../../../platform/files/data-folder.ts'
 import { stateEntries } from '../../../platform/files/data-snapshot.ts'
 import { createFolder, namesIn, rename, sync } from '../../../platform/files/file-system.ts'
 import { FolderLock, LockedError } from '../../../platform/files/folder-lock.ts'
-import { restoreMarkName, restoreMarkText } from '../../../platform/files/restore-mark.ts'
+import { restoreMarkerName, restoreMarkerText } from '../../../platform/files/restore-marker.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
@@ -88,7 +88,7 @@ async function install(
   try {
     adoptOwner(data, join(data, 'lock'))
     await readBackup(backup, manifest, partial, io)
-    writeFileSync(join(partial, restoreMarkName), restoreMarkText(streamGap), { mode: 0o600, flush: true })
+    writeFileSync(join(partial, restoreMarkerName), restoreMarkerText(streamGap), { mode: 0o600, flush: true })
     adoptOwner(data, partial)
   } catch (error) {
     removePartial()
@@ -104,7 +104,7 @@ async function install(
     move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
-  move([restoreMarkName, ...stateEntries], partial, data)
+  move([restoreMarkerName, ...stateEntries], partial, data)
   removePartial()
 }
 

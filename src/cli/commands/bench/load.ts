@@ -36,27 +36,27 @@ export class WindowedLoad {
 
   readonly #turn = (): void => {
     this.#scheduled = false
-    let room = this.#room()
+    let space = this.#space()
     const count = this.senders.length
-    for (let i = 0; i < count && room > 0; i++) {
+    for (let i = 0; i < count && space > 0; i++) {
       const at = (this.#first + i) % count
-      room -= this.#send(this.senders[at]!, room)
+      space -= this.#send(this.senders[at]!, space)
     }
     this.#first = (this.#first + 1) % count
   }
 
   /** @returns how many messages it wrote. */
-  #send(sender: BenchSender, room = Number.POSITIVE_INFINITY): number {
+  #send(sender: BenchSender, space = Number.POSITIVE_INFINITY): number {
     const left = this.#left[sender.index]!
     if (left === 0) return 0
-    const written = sender.send(Math.min(left, perTurn, room))
+    const written = sender.send(Math.min(left, perTurn, space))
     this.#left[sender.index] = left - written
     // Without subscribers, PINGRESP shows that the broker has read all earlier packets.
     if (written === left && this.deliveries === 0) sender.socket.write(pingFrame)
     return written
   }
 
-  #room(): number {
+  #space(): number {
     const { deliveries, counters, senders } = this
     const { batch, window } = senders[0]!
     if (batch.qos > 0 || deliveries === 0) return Number.POSITIVE_INFINITY

@@ -64,7 +64,7 @@ export class BenchSender {
   }
 
   /**
-   * Writes `count` messages, or as many as the window and the socket have room for.
+   * Writes `count` messages, or as many as the window and the socket have space for.
    * @param stampUs written into each payload when given
    * @returns how many were written
    */
@@ -72,7 +72,7 @@ export class BenchSender {
     const { batch } = this
     let left = count
     while (left > 0 && this.socket.pendingBytes < fullBytes) {
-      const frames = this.#room(Math.min(left, batch.frames))
+      const frames = this.#space(Math.min(left, batch.frames))
       if (frames === 0) break
       const plain = batch.bytes.subarray(0, frames * batch.frameBytes)
       const same = batch.qos === 0 && !this.#numbered && stampUs === undefined
@@ -104,11 +104,11 @@ export class BenchSender {
   }
 
   /** How many of the next `wanted` packet ids are free. Ids are used in rotation. */
-  #room(wanted: number): number {
+  #space(wanted: number): number {
     if (this.batch.qos === 0) return wanted
-    const room = Math.min(wanted, this.window - this.inFlight)
-    for (let i = 0; i < room; i++) if (this.#states[((this.#packetId + i) % lastId) + 1] !== free) return i
-    return room
+    const space = Math.min(wanted, this.window - this.inFlight)
+    for (let i = 0; i < space; i++) if (this.#states[((this.#packetId + i) % lastId) + 1] !== free) return i
+    return space
   }
 
   #fill(bytes: Buffer, frames: number, stampUs: number | undefined): Buffer {

@@ -166,7 +166,7 @@ export function leaveCommand(io: Io): Command {
       if (flags.json) return printJson(io, answer)
       const { sessions, messages, waiting } = answer.lost
       note(io, 'the node has left the cluster, and stops')
-      if (answer.givenUp) return noteGivenUp(io, 'given up:', answer.givenUp)
+      if (answer.givenUp) return recordGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
         note(
           io,
@@ -183,7 +183,7 @@ It first lists what is given up: what the node has last reported to store, and t
 Of these, messages for configured queues and streams are kept until a node has the queue or stream again, and those for
 a shared subscription go to another member if there is one.`
 
-function noteGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
+function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
   if (items.length > 0) note(io, head)
   for (const { text } of items) note(io, `  ${escapeControls(text)}`)
 }
@@ -205,7 +205,7 @@ export function evictCommand(io: Io): Command {
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
       const question = `${name} is ${state}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
       const { items } = await client.call(api.cluster.inventory, { of: node })
-      if (!(flags.json && flags.yes)) noteGivenUp(io, `an eviction of ${name} gives up:`, items)
+      if (!(flags.json && flags.yes)) recordGivenUp(io, `an eviction of ${name} gives up:`, items)
       await confirm(io, question, flags.yes)
       const answer = await client.call(api.cluster.evict, { node })
       if (flags.json) return printJson(io, answer)

@@ -7,7 +7,7 @@ import { type FleetContext, type FleetCounts, SimulatedDevice } from './device.t
 import { readingsOf } from './readings.ts'
 
 /** Different error messages that are printed; further ones are only counted. */
-const maxNotes = 10
+const maxRows = 10
 
 /** `godwit simulate`. */
 export async function simulate(settings: ClientSettings, flags: SimulateFlags, io: Io): Promise<void> {
@@ -80,7 +80,7 @@ class SimulatedFleet {
 
   #failed(message: string): void {
     this.#context.counts.failures++
-    if (this.#notes.has(message) || this.#notes.size === maxNotes) return
+    if (this.#notes.has(message) || this.#notes.size === maxRows) return
     this.#notes.add(message)
     note(this.#context.io, message)
   }

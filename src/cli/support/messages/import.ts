@@ -42,7 +42,7 @@ export function importFlags(command: Command): Command {
 /**
  * Imports the messages of a file. It is checked completely before the first message is sent.
  * @param from `-`: stdin
- * @throws CliError when a line is not valid, or the broker has no room for all messages
+ * @throws CliError when a line is not valid, or the broker has no space for all messages
  */
 export function importMessages(from: string, target: ImportTarget, flags: ImportFlags, io: Io): Promise<void> {
   return withLines(from, io, (file) => importLines(file, target, flags, io))

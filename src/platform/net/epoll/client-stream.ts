@@ -123,8 +123,8 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.arrival?.pending.count(bytes)
   }
 
-  room(): Bytes | undefined {
-    return this.#broker?.room?.()
+  freeSpace(): Bytes | undefined {
+    return this.#broker?.freeSpace?.()
   }
 
   data(chunk: Bytes): void {

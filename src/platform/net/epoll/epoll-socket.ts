@@ -105,12 +105,12 @@ export class EpollSocket implements Wire, Watched {
     const engine = this.#engine
     const { calls } = engine
     for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
-      const room = this.events.room?.()
-      const into = room ?? engine.input
+      const freeSpace = this.events.freeSpace?.()
+      const into = freeSpace ?? engine.input
       const length = calls.recv(this.#fd, into, into.length, 0)
       if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
-      this.events.data(room === undefined ? engine.take(length) : room.subarray(0, length))
+      this.events.data(freeSpace === undefined ? engine.take(length) : freeSpace.subarray(0, length))
       countReceived(length)
       if (length < into.length || this.#isPaused) return
     }

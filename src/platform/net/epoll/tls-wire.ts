@@ -43,7 +43,7 @@ export class TlsWire implements Wire, WireEvents {
   /** The layer above, or the core until the handshake is complete. */
   #events: WireEvents
   #handshake: Handshake | undefined
-  /** Encrypted when the socket has room, so that clients share the memory of a large message. */
+  /** Encrypted when the socket has space, so that clients share the memory of a large message. */
   #waiting: { readonly bytes: Bytes; readonly written: () => void }[] | undefined = undefined
   /** Writes that the socket has not completed. */
   #unsent = 0

@@ -78,11 +78,11 @@ export abstract class RingChannel implements Watched, FrameReceiver {
 
   abstract frame(kind: number, fd: number, value: number, bytes: Bytes, start: number, end: number): void
 
-  /** The other thread has published frames, or has room for more. */
+  /** The other thread has published frames, or has space for more. */
   ready(): void {
     this.engine.calls.read(this.#incoming, counter, counter.length)
     if (this.#reader.take(this, this.#framesPerTurn)) this.#signal(this.#incoming)
-    if (this.#reader.offerRoom()) this.#signal(this.#outgoing)
+    if (this.#reader.offerSpace()) this.#signal(this.#outgoing)
   }
 
   protected publishLater(): void {

@@ -35,7 +35,7 @@ export class CoreChannel extends RingChannel {
   send(kind: number, fd: number, value: number, bytes?: Bytes, start = 0, end = bytes?.length ?? 0): void {
     while (!this.writer.put(kind, fd, value, bytes, start, end)) {
       this.publish()
-      this.writer.waitForRoom()
+      this.writer.waitForSpace()
     }
     this.publishLater()
   }

@@ -47,7 +47,7 @@ export class IoThread extends RingChannel {
   readonly #wires: (ThreadWire | undefined)[] = []
   /** What the thread knows of each listener. */
   readonly #layers = new Map<number, LayerSettings>()
-  /** Frames for which the ring has no room. Their bytes are not copied, and the broker counts them as unsent. */
+  /** Frames for which the ring has no space. Their bytes are not copied, and the broker counts them as unsent. */
   readonly #waiting: WaitingFrame[] = []
   /** The payloads that were sent in this turn, by buffer and position. */
   readonly #kept = new Map<ArrayBufferLike, Map<number, { readonly length: number; readonly number: number }>>()
@@ -86,7 +86,7 @@ export class IoThread extends RingChannel {
 
   // ── To the thread ──
 
-  /** False: the ring has no room. */
+  /** False: the ring has no space. */
   trySend(kind: number, fd: number, bytes: Bytes, length: number): boolean {
     this.publishLater()
     return this.#waiting.length === 0 && this.writer.put(kind, fd, 0, bytes, 0, length)
@@ -139,7 +139,7 @@ export class IoThread extends RingChannel {
 
   override ready(): void {
     super.ready()
-    // The signal may have reported room.
+    // The signal may have reported space.
     if (this.#waiting.length > 0) this.publishLater()
   }
 

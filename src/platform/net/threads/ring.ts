@@ -3,13 +3,13 @@ import { copyInto } from '../../../message/bytes.ts'
 
 // A queue of frames in shared memory, from one thread to one other.
 //
-//   shared words: read position · write position, signalled, wants room      then the frames
+//   shared words: read position · write position, signalled, wants space      then the frames
 //   frame: kind u8, length u24 · descriptor i32 · value i32 · `length` bytes, padded to a multiple of 4
 //
 // A frame is never split. Where the next one does not fit before the end, kind 0 says that it is at the start.
 
 /** The two positions are in different cache lines. */
-const Word = { read: 0, write: 16, signalled: 17, wantsRoom: 18 } as const
+const Word = { read: 0, write: 16, signalled: 17, wantsSpace: 18 } as const
 const sharedBytes = 128
 const headerBytes = 12
 
@@ -37,7 +37,7 @@ export class RingWriter extends RingEnd {
   /** As last seen. The reader may be further. */
   #read = 0
 
-  /** Adds a frame, which the reader sees after `publish`. False: the ring is full, and the reader will report room. @param kind 1 to 127 */
+  /** Adds a frame, which the reader sees after `publish`. False: the ring is full, and the reader will report space. @param kind 1 to 127 */
   put(kind: number, fd: number, value: number, from: Bytes | undefined, start: number, end: number): boolean {
     const size = frameBytes(end - start)
     let at = this.#placeOf(size)
@@ -60,7 +60,7 @@ export class RingWriter extends RingEnd {
   }
 
   /** Blocks after a `put` that has failed, until the reader has taken frames. */
-  waitForRoom(): void {
+  waitForSpace(): void {
     Atomics.wait(this.shared, Word.read, this.#read)
   }
 
@@ -73,10 +73,10 @@ export class RingWriter extends RingEnd {
 
   #placeAfterReading(size: number): number {
     // Set first: a reader that moves on after the position was loaded then sees it.
-    Atomics.store(this.shared, Word.wantsRoom, 1)
+    Atomics.store(this.shared, Word.wantsSpace, 1)
     this.#read = Atomics.load(this.shared, Word.read)
     const at = this.#placeOf(size)
-    if (at >= 0) Atomics.store(this.shared, Word.wantsRoom, 0)
+    if (at >= 0) Atomics.store(this.shared, Word.wantsSpace, 0)
     return at
   }
 }
@@ -112,9 +112,9 @@ export class RingReader extends RingEnd {
     return this.#read !== write
   }
 
-  /** Call it after `take`. Wakes a writer that blocks. @returns whether the writer waits for room */
-  offerRoom(): boolean {
-    if (Atomics.exchange(this.shared, Word.wantsRoom, 0) === 0) return false
+  /** Call it after `take`. Wakes a writer that blocks. @returns whether the writer waits for space */
+  offerSpace(): boolean {
+    if (Atomics.exchange(this.shared, Word.wantsSpace, 0) === 0) return false
     Atomics.notify(this.shared, Word.read)
     return true
   }

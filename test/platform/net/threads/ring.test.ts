@@ -12,7 +12,7 @@ test.each([1, 2, 3, 4])(
     const [unpublished, published]: [string[], string[]] = [[], []]
     const seen = { frames: 0, full: 0 }
     let isSignalled = false
-    let wantsRoom = false
+    let wantsSpace = false
     for (let step = 0; step < 20_000; step++) {
       const action = random.below(4)
       if (action < 2) {
@@ -22,7 +22,7 @@ test.each([1, 2, 3, 4])(
         else seen.full++
         // An empty ring takes any frame, or the writer would wait for ever.
         expect(fits || unpublished.length + published.length > 0).toBe(true)
-        wantsRoom = !fits
+        wantsSpace = !fits
       } else if (action === 2) {
         published.push(...unpublished.splice(0))
         expect(writer.publish()).toBe(!isSignalled)
@@ -34,9 +34,9 @@ test.each([1, 2, 3, 4])(
         const most = 1 + random.below(4)
         const hasMore = reader.take({ frame }, most)
         expect([frames, hasMore]).toEqual([published.splice(0, most), published.length > 0])
-        expect(reader.offerRoom() || !wantsRoom).toBe(true)
+        expect(reader.offerSpace() || !wantsSpace).toBe(true)
         seen.frames += frames.length
-        isSignalled = wantsRoom = false
+        isSignalled = wantsSpace = false
       }
     }
     expect(Math.min(seen.frames, seen.full)).toBeGreaterThan(1000)

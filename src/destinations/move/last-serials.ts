@@ -4,12 +4,12 @@ import type { Message } from '../../message/message.ts'
  * The last message that a destination has got from each node. Messages of one node and QoS arrive in the order of their
  * serials, so this separates those that the old node has stored from those that the new node must store.
  */
-export class SerialMarks {
+export class LastSerials {
   readonly #self: string
   /** By node, then by QoS. */
   readonly #serials: Map<string, number[]>
 
-  constructor(self: string, rows: SerialMarks['rows'] = []) {
+  constructor(self: string, rows: LastSerials['rows'] = []) {
     this.#self = self
     this.#serials = new Map(rows)
   }

@@ -3,29 +3,29 @@ import type { Table } from '../../store/tables/table.ts'
 import { parseRowKey, rowKey } from '../tables.ts'
 
 /** Facts about one session that must survive a crash. Each is a row, so adding or removing one costs one small record. */
-export class SessionNotes<T> {
+export class SessionRows<T> {
   /** The position in the log of the last row that was added. */
   lsn: Lsn = 0
   /** The oldest first. */
   readonly #indexes: Set<number>
   readonly #session: number
-  readonly #table: NoteTable<T>
+  readonly #table: SessionRowTable<T>
 
-  constructor(table: NoteTable<T>, session: number, indexes: readonly number[] = []) {
+  constructor(table: SessionRowTable<T>, session: number, indexes: readonly number[] = []) {
     this.#table = table
     this.#session = session
     this.#indexes = new Set(indexes)
   }
 
-  *[Symbol.iterator](): Iterator<[index: number, note: T]> {
+  *[Symbol.iterator](): Iterator<[index: number, row: T]> {
     for (const index of this.#indexes) yield [index, this.#table.rows.get(rowKey(this.#session, index)) as T]
   }
 
   /** @returns the index for `delete` */
-  add(note: T): number {
+  add(row: T): number {
     const index = this.#table.nextIndex++
     this.#indexes.add(index)
-    this.lsn = this.#table.rows.set(rowKey(this.#session, index), note)
+    this.lsn = this.#table.rows.set(rowKey(this.#session, index), row)
     return index
   }
 
@@ -40,11 +40,11 @@ export class SessionNotes<T> {
   }
 }
 
-/** The notes of all sessions. A session is identified by its number, which is never reused. */
-export class NoteTable<T> {
+/** The rows of all sessions. A session is identified by its number, which is never reused. */
+export class SessionRowTable<T> {
   nextIndex = 0
-  readonly ended: SessionNotes<T>[] = []
-  /** Notes from the store, until `takeRecovered` is called for them. */
+  readonly ended: SessionRows<T>[] = []
+  /** Rows from the store, until `takeRecovered` is called for them. */
   readonly #recovered = new Map<number, number[]>()
 
   constructor(readonly rows: Table<T>) {
@@ -57,16 +57,16 @@ export class NoteTable<T> {
     }
   }
 
-  /** Undefined if the store had no notes of the session, or they were taken before. */
-  takeRecovered(session: number): SessionNotes<T> | undefined {
+  /** Undefined if the store had no rows of the session, or they were taken before. */
+  takeRecovered(session: number): SessionRows<T> | undefined {
     const indexes = this.#recovered.get(session)?.sort((a, b) => a - b)
     this.#recovered.delete(session)
-    return indexes && new SessionNotes(this, session, indexes)
+    return indexes && new SessionRows(this, session, indexes)
   }
 
-  /** Deletes the notes that have ended, and those of sessions that were not restored. */
+  /** Deletes the rows that have ended, and those of sessions that were not restored. */
   deleteUnused(): void {
     for (const session of this.#recovered.keys()) this.takeRecovered(session)?.end()
-    for (const notes of this.ended.splice(0)) for (const [index] of notes) notes.delete(index)
+    for (const rows of this.ended.splice(0)) for (const [index] of rows) rows.delete(index)
   }
 }

@@ -1,10 +1,10 @@
 import { decodeText } from './read-file.ts'
 
-/** A file in the data directory: see `Recovered.restoreMark`. */
-export const restoreMarkName = 'restored'
+/** A file in the data directory: see `Recovered.restoreMarker`. */
+export const restoreMarkerName = 'restored'
 
 /** The content of the file. It is empty unless the operator has chosen the gap. */
-export function restoreMarkText(streamGap: number | undefined): string {
+export function restoreMarkerText(streamGap: number | undefined): string {
   return streamGap === undefined ? '' : `stream-gap=${streamGap}\n`
 }
 
