@@ -69,7 +69,7 @@ function makeBroker(to: string): void {
   saveFolder(disk, folder.storeId, join(to, 'broker'))
   const row = deployment.database.rows.get('a')!
   const chunks = row.chunks.map((chunk) => ({ ...chunk, bytes: Buffer.from(chunk.bytes).toString('base64') }))
-  const { mark, history } = folder
+  const { marker: mark, history } = folder
   writeFileSync(join(to, 'replica.json'), `${JSON.stringify({ mark, history, row: { ...row, chunks } })}\n`)
 }
 
