@@ -26,7 +26,7 @@ export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) =
     } catch (fault) {
       last = `seed ${seed}: ${String(fault)}`
       if (!rule.test(last)) continue
-      if (seed >= firstSeed + quickSeeds) console.log(`This search is faster with the first seed ${seed}.`)
+      if (seed >= firstSeed + quickSeeds) process.stdout.write(`The first seed ${seed} would shorten this search.\n`)
       break
     }
   return last

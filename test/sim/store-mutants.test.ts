@@ -16,6 +16,8 @@ interface Mutant {
   readonly what: string
   /** The rule that the bug violates. */
   readonly rule: RegExp
+  /** A seed that is known to find the bug. */
+  readonly firstSeed?: number
   readonly inject?: () => () => void
   readonly habits?: StoreSizes
   /** The test that detects it; default: the simulation of a broker and its clients. */
@@ -39,11 +41,13 @@ const mutants: readonly Mutant[] = [
   {
     what: 'an acknowledgement is sent after the write, before the fsync',
     rule: /lost|not subscribed|stale/,
+    firstSeed: 71,
     inject: () => replaceGetter('durable', (store) => store.written),
   },
   {
     what: 'checksums of the log are not verified',
     rule: /payload|error log|RangeError|codec|from nobody/,
+    firstSeed: 67,
     habits: { checksum: () => 7 },
   },
   {
@@ -66,6 +70,7 @@ const mutants: readonly Mutant[] = [
   {
     what: 'acknowledged deliveries are not recorded',
     rule: /settled/,
+    firstSeed: 16,
     inject: () =>
       patch(
         DiskStore.prototype,
@@ -79,11 +84,13 @@ const mutants: readonly Mutant[] = [
   {
     what: 'PUBREL of a publisher is not recorded',
     rule: /not recorded|QoS 2 lost/,
+    firstSeed: 38,
     inject: () => patch(DiskStore.prototype, 'pubrel', () => () => 0),
   },
   {
     what: 'PUBREC of a subscriber is not recorded',
     rule: /exactly once/,
+    firstSeed: 6,
     inject: () => patch(DiskStore.prototype, 'pubrec', () => () => 0),
   },
   {
@@ -117,9 +124,9 @@ test('the unchanged store with many checkpoints passes', () => {
 })
 
 test.each(mutants)('detects: $what', (mutant) => {
-  const { rule, inject, habits, live = (seed) => runSeed(seed, undefined, habits) } = mutant
+  const { rule, firstSeed, inject, habits, live = (seed) => runSeed(seed, undefined, habits) } = mutant
   if (inject) onTestFinished(inject())
-  expect(searchFailure(rule, mostSeeds, live)).toMatch(rule)
+  expect(searchFailure(rule, mostSeeds, live, firstSeed)).toMatch(rule)
 })
 
 /** Replaces a getter. */

@@ -18,37 +18,43 @@ const twoSessions = { clients: 3, steps: 20, move: 10, split: 10 }
 const mutants: readonly (readonly [
   what: string,
   rule: RegExp,
+  firstSeed: number,
   profile: Partial<LoadProfile>,
   insert: () => () => void,
 ])[] = [
-  ['the disk only pretends to sync', /lost/, { crash: 25, publish: 70 }, skipSyncs],
+  ['the disk only pretends to sync', /lost/, 2, { crash: 25, publish: 70 }, skipSyncs],
   [
     'the store does not record subscriptions',
     /lost|rest/,
+    16,
     { crash: 25, publish: 70 },
     () => patch(DiskStore.prototype, 'subscribed', () => () => 0),
   ],
   [
     'a link sends no credit frames',
     /QoS [012] lost|rest/,
+    7,
     {},
     () => patch(Link.prototype, 'sendCredit', () => () => {}),
   ],
   [
     'SUBACK does not wait for the other nodes',
     /QoS [12] lost/,
+    17,
     { publish: 50, subscribe: 40 },
     () => patch(ClusterNode.prototype, 'subscribeBarrier', () => () => undefined),
   ],
   [
     'a merge drops the queue of the other session',
     /QoS [12] lost/,
+    1,
     twoSessions,
     () => patch(SessionMerger.prototype, 'onEntry', () => () => {}),
   ],
   [
     'a merge drops the subscriptions of the other session',
     /QoS [12] lost/,
+    1,
     twoSessions,
     () =>
       patch(
@@ -63,12 +69,14 @@ const mutants: readonly (readonly [
   [
     'subscribers do not get a retained message that is only replicated',
     /old state: .* never got/,
+    9,
     { retains: 60, subscribe: 25, partition: 4 },
     () => patch(RetainedCorrections.prototype, 'missed', () => () => {}),
   ],
   [
     'the retained message does not follow an older one',
     /old state: .* after/,
+    1,
     { retains: 60, subscribe: 25, partition: 4 },
     () =>
       patch(
@@ -83,12 +91,14 @@ const mutants: readonly (readonly [
   [
     'a forwarded copy does not replace the correction',
     /retained twice|exactly once/,
+    84,
     { retains: 60, subscribe: 25, partition: 4 },
     () => patch(RetainedCorrections.prototype, 'forwarded', () => () => {}),
   ],
   [
     'a retained message is stamped with the wall clock alone',
     /stale retained/,
+    17,
     { retains: 60 },
     () => {
       const restore = [
@@ -108,6 +118,7 @@ const mutants: readonly (readonly [
   [
     'an eviction does not report discarded messages',
     /given up/,
+    7,
     { move: 4, crash: 4, evict: 6 },
     () =>
       patch(
@@ -122,7 +133,7 @@ const mutants: readonly (readonly [
   ],
 ]
 
-test.each(mutants)('detects: %s', (_what, rule, profile, insert) => {
+test.each(mutants)('detects: %s', (_what, rule, firstSeed, profile, insert) => {
   onTestFinished(insert())
-  expect(searchFailure(rule, mostSeeds, (seed) => runSeed(seed, undefined, profile))).toMatch(rule)
+  expect(searchFailure(rule, mostSeeds, (seed) => runSeed(seed, undefined, profile), firstSeed)).toMatch(rule)
 })
