@@ -14,14 +14,18 @@ export interface DeliveryParts extends Pick<BrokerServices, 'store' | 'ledger' |
 
 /** What has happened to a message: a sum of the following bits. It is a number, so that a message allocates nothing. */
 export type Outcome = number
-/** The message has a recipient. */
-export const matched = 1
-/** The store's record of the message has begun, and must be completed. */
-export const recorded = 2
-/** A queue or stream has recorded a forwarded message. */
-export const entered = 4
-/** A shared subscription has no member here that may receive the message. */
-export const unserved = 8
+export const Outcome = {
+  /** The message has a recipient. */
+  matched: 1,
+  /** The store's record of the message has begun, and must be completed. */
+  recorded: 2,
+  /** A queue or stream has recorded a forwarded message. */
+  entered: 4,
+  /** A shared subscription has no member here that may receive the message. */
+  unserved: 8,
+} as const
+// V8 compiles local constants into the code, but reads exported ones each time.
+const { matched, recorded, entered, unserved } = Outcome
 
 /** Fewer recipients are not worth a prefetch. */
 const prefetchMinimum = 64

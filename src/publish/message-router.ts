@@ -16,7 +16,7 @@ import type { SparkplugBirths } from '../sparkplug/births.ts'
 import type { Durability, Lsn } from '../store/port.ts'
 import { type CapacityParts, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
-import { entered, type LocalDelivery, matched, type Outcome, recorded, unserved } from './local-delivery.ts'
+import { type LocalDelivery, Outcome } from './local-delivery.ts'
 import { PartitionCopies } from './partition-copies.ts'
 
 export interface RouterParts
@@ -30,6 +30,8 @@ export interface RouterParts
 
 /** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
 export type AwaitedStorage = Lsn | RemoteAckCounter
+
+const { matched, recorded, entered, unserved } = Outcome
 
 /**
  * Routes a message to its recipients, in these stages:
