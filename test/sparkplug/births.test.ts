@@ -170,7 +170,7 @@ test('the tree has decoded payloads only if payloads are asked for', async () =>
   expect(JSON.stringify(await search(false))).not.toMatch(/decode|birthNote/)
 })
 
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/sparkplug/births.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/sparkplug/births.test.ts
 describe('after a restart', () => {
   const golden = fileURLToPath(new URL('../store/golden/', import.meta.url))
   const stored: Step = [born[0], born[1], { qos: 1, messageId: 1 }]

@@ -10,7 +10,7 @@ import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
 
 // Stores of three nodes. The cut-off node c has messages for a former filter of an output, and for a session that was merged into one on b.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-backlog.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-backlog.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const outputsOf = (filter: string) => new SimulatedOutputs([bufferDefinition('far', { filters: [filter], node: 'b' })])

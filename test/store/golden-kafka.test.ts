@@ -14,7 +14,7 @@ import { sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, startAll } from './golden/whole-state.ts'
 
 // Stores of three nodes with a partitioned stream, and the state of Kafka clients.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-kafka.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-kafka.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const nodes = ['a', 'b', 'c']

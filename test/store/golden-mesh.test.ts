@@ -6,7 +6,7 @@ import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 
 // A store with the id of a message that a bridge has brought.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-mesh.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-mesh.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 /** The checksum is that of the topic `a` and the payload `x`. */

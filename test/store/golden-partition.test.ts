@@ -16,7 +16,7 @@ import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
 
 // Stores of three nodes that were killed during a partition, with the state that format 7 has added.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-partition.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-partition.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const output = bufferDefinition('far', { filters: ['out/#'], node: 'c' })

@@ -11,7 +11,7 @@ import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
 
 // Stores of three nodes, one of which was restored from a backup. A session has read its stream up to the gap.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-restored.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-restored.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 

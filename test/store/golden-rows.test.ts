@@ -14,7 +14,7 @@ import { persistent, sizes } from './golden/make-state.ts'
 import { hourMs, machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
 
 // Stores with rows that only rare events write.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-rows.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-rows.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const bridge = { ...both(), urls: ['there', 'spare'], sessionExpirySeconds: 86_400 }

@@ -12,10 +12,11 @@ import { passwordLine } from '../node/kit.ts'
 import { eventually, scriptedRemote } from '../bridges/kit.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
+import { formatOfFolder } from './golden/folders.ts'
 
 // Stores with the state that needs a whole node: a bridge, the mark of another broker's bridge, an output to a topic, presence, and
 // stored users, rules and bans. Release 5f7f5628 has written state-6/services.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-services.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-services.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const never = 0xffff_ffff
@@ -33,7 +34,7 @@ test('a new store has the same content as the stored ones', async () => {
 })
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'services'))))('%s', async (name) => {
-  const clientId = await expectServices(join(here, name, 'services'), name >= 'state-7')
+  const clientId = await expectServices(join(here, name, 'services'), formatOfFolder(name) >= 7)
   expect([name, clientId]).toEqual([name, bridgeClientIds[name]])
 })
 
@@ -43,6 +44,7 @@ const bridgeClientIds: Record<string, string> = {
   'state-7': 'godwit-cloud-fdcfe6ffa79f',
   'state-8': 'godwit-cloud-167850a8124f',
   'state-9': 'godwit-cloud-93f01f3b4165',
+  'state-10': 'godwit-cloud-f28e8c0b0981',
 }
 
 async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}, fileUser = 'filed') {

@@ -11,7 +11,7 @@ import { Deployment } from '../sim/replica/deployment.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { bySize } from '../support/size.ts'
 import { SimulatedOutputs } from '../sim/outputs.ts'
-import { loadFolder } from './golden/folders.ts'
+import { formatOfFolder, loadFolder } from './golden/folders.ts'
 import { acknowledged, goldenOutput, limits, makeState } from './golden/make-state.ts'
 import {
   crashAll,
@@ -25,7 +25,7 @@ import {
 } from './golden/whole-state.ts'
 
 // Stores with every kind of state, in each format from 4 on. Release b4cd3568 has written state-4.
-// To add a new format: MAKE_GOLDEN=state-10 npx vitest run test/store/golden-state.test.ts
+// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-state.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 
@@ -53,7 +53,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
     startAll(cluster)
     cluster.publish(cluster.client('a', 'new'), 'out/a', ['8'])
     cluster.run(1000)
-    const stored = name < 'state-6' ? [] : [2, 3, 4, 5, 6, 7].map((n) => `${n} sensor ann ${n === 3}`)
+    const stored = formatOfFolder(name) < 6 ? [] : [2, 3, 4, 5, 6, 7].map((n) => `${n} sensor ann ${n === 3}`)
     const rows = outputs
       .table('golden')
       .rows.map(({ text, client, user, retain }) => `${text} ${client} ${user} ${retain}`)

@@ -20,7 +20,7 @@ import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
 
 // Data directories of all released formats, with the same content. All later versions must be able to read them.
-// To add a new format: MAKE_GOLDEN=format-10 npx vitest run test/store/golden.test.ts. This must not change the existing ones.
+// To add a new format: MAKE_GOLDEN=format-11 npx vitest run test/store/golden.test.ts. This must not change the existing ones.
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const segmentBytes = 4096

@@ -5,6 +5,11 @@ import type { SimDisk } from '../../sim/disk.ts'
 
 const parts = ['index', 'log']
 
+/** The store format of a golden folder, such as `state-10`. */
+export function formatOfFolder(name: string): number {
+  return Number(name.split('-')[1])
+}
+
 /** Writes the files of a simulated disk as a data directory. */
 export function saveFolder(disk: SimDisk, storeId: number, folder: string): void {
   for (const part of parts) {
