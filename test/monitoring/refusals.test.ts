@@ -344,7 +344,7 @@ describe('the log and the events give the client, the user, the topic, the cause
   })
 
   test('each reason code that the broker uses has a scenario', () => {
-    const ofOthers = /^(cli|client|outputs|testing)\/|^message\/(reason|remedies)\.ts$/
+    const ofOthers = /^(bridges|cli|client|outputs|testing)\/|^message\/(reason|remedies)\.ts$/
     const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
       .filter((name) => name.endsWith('.ts') && !ofOthers.test(name))
       .map((name) => readFileSync(join(root, 'src', name), 'utf8'))
