@@ -9,6 +9,7 @@ import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { birthNote, firstArrival } from './stored-messages.ts'
+import { kindsText, outputKindNames } from './output-kinds.ts'
 
 // Outputs and bridges as the admin API shows them. No request names a destination: only the configuration does.
 
@@ -17,7 +18,7 @@ const counter = (text: string) => int.describe(`${text}, since the output has st
 const summary = z.object({
   name: z.string(),
   node: z.string(),
-  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`.'),
+  kind: z.string().describe(kindsText(outputKindNames)),
   to: z.string().describe('The destination, without secrets.'),
   isStored: z.boolean().optional().describe('It was created at run time. Others are changed in the configuration.'),
   filters: z.array(z.string()),

@@ -8,6 +8,7 @@ import { previewedMessage, sampleFields } from './outputs.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { withKnownSpellings } from '../previous-release/spellings.ts'
+import { kindsText, outputKindNames } from './output-kinds.ts'
 
 // Outputs that are created while the broker runs. Their addresses and secrets are in the section `connectors`.
 
@@ -96,7 +97,7 @@ export type StoredOutput = z.output<typeof stored>
 
 const connector = z.object({
   name: z.string(),
-  kind: z.string().describe('`postgres`, `webhook`, `influxdb`, `kafka` or `bridge`.'),
+  kind: z.string().describe(kindsText(outputKindNames.filter((kind) => kind !== 'topic'))),
   to: z.string().describe('The destination, without secrets.'),
 })
 export type ConnectorSummary = z.output<typeof connector>

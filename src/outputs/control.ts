@@ -17,7 +17,7 @@ type PartitionStats = Pick<OutputStats, 'state' | 'offset' | 'lagMessages'> & { 
 
 export interface OutputStats {
   readonly name: string
-  /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. Empty for a removed one, like `to`. */
+  /** The kind of target, such as `postgres` or `bridge`. Empty for a removed output, like `to`. */
   readonly kind: string
   /** The target, without secrets. */
   readonly to: string

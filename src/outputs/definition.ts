@@ -51,7 +51,7 @@ export type CreateSink = (context: SinkContext) => Sink
 
 /** An output or a bridge of the configuration. */
 export interface OutputDefinition extends BufferDefinition {
-  /** `postgres`, `webhook`, `influxdb`, `kafka`, `topic` or `bridge`. */
+  /** The kind of target, such as `postgres` or `bridge`. */
   readonly kind: string
   /** The target, without secrets. */
   readonly to: string

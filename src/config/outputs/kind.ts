@@ -2,6 +2,7 @@ import type { z } from 'zod'
 import type { OutputDefinition } from '../../outputs/definition.ts'
 import type { Splitter } from '../../expressions/each.ts'
 import type { Expression } from '../../expressions/expression.ts'
+import type { OutputKindName } from '../../api/output-kinds.ts'
 
 /** What a kind needs to check one entry of `outputs` or `bridges`. */
 export interface EntryContext {
@@ -30,7 +31,7 @@ export interface OutputTarget extends Pick<OutputDefinition, 'to' | 'loadSink' |
 
 /** A kind of target in the section `outputs`. */
 export interface OutputKind<Shape extends z.ZodRawShape = z.ZodRawShape> {
-  readonly name: string
+  readonly name: Exclude<OutputKindName, 'bridge'>
   /** The form of `to` for messages, such as `postgres://…`. */
   readonly example: string
   /** Its keys besides the common ones. Several kinds may have the same key. */

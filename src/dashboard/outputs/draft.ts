@@ -1,5 +1,6 @@
 // The content of the output form, and its conversion from and to a definition.
 
+import type { OutputKindName } from '../../api/output-kinds.ts'
 import type { StoredDefinition } from '../../api/stored-outputs.ts'
 import { columnTypes, type Proposal, type ProposedColumn } from './proposal.ts'
 
@@ -22,7 +23,7 @@ const source: readonly Setting[] = [
   { key: 'when', label: 'Only when', hint: 'Optional, such as payload.temp > 30' },
   { key: 'each', label: 'For each', hint: 'Optional: a list, whose elements become item.' },
 ]
-const settingsByKind: Readonly<Record<string, readonly Setting[]>> = {
+const settingsByKind: Readonly<Record<OutputKindName, readonly Setting[]>> = {
   postgres: [
     { key: 'table', label: 'Table', hint: 'Default: the name.' },
     ...source,
@@ -59,8 +60,9 @@ const settingsByKind: Readonly<Record<string, readonly Setting[]>> = {
   ],
 }
 
+/** A node of a newer version may name a kind that has no form here. */
 export function settingsOf(kind: string): readonly Setting[] {
-  return settingsByKind[kind] ?? []
+  return Object.hasOwn(settingsByKind, kind) ? settingsByKind[kind as OutputKindName] : []
 }
 
 export interface Target {

@@ -2,11 +2,11 @@ import type { Bytes } from '../../host.ts'
 import { digests } from '../../platform/passwords/digests.ts'
 import type { SinkContext } from '../definition.ts'
 import type { Splitter } from '../../expressions/each.ts'
-import { compileExpression, type Expression, whyNoValue } from '../../expressions/expression.ts'
+import { type Expression, whyNoValue } from '../../expressions/expression.ts'
 import { toJson } from '../../expressions/json.ts'
-import { encodeText, kept, largeSize } from '../../expressions/pausable.ts'
-import { payloadOf } from '../../expressions/payload.ts'
+import { encodeText, largeSize } from '../../expressions/pausable.ts'
 import { type OutputRecord, RecordError } from '../../expressions/record.ts'
+import { messageJson } from '../message-json.ts'
 import type { Sink } from '../sink.ts'
 import { type HttpTarget, type OutgoingRequest, HttpSink, type Part } from './http-sink.ts'
 
@@ -31,9 +31,6 @@ interface WebhookPart extends Content {
 }
 
 const types = { json: 'application/json', text: 'text/plain; charset=utf-8', bytes: 'application/octet-stream' }
-const properties = compileExpression('properties')
-/** Consecutive messages mostly have the same time, and formatting it is slow. */
-let lastTime = { ms: NaN, text: '' }
 
 export function webhookSink(target: HttpTarget, settings: WebhookSettings, { host, buffer }: SinkContext): Sink {
   const { each, batch, concurrency, keys } = settings
@@ -60,40 +57,6 @@ function contentOf(record: OutputRecord, { body, batch }: WebhookSettings): Cont
   // The text may be a slice, which would keep the whole payload in memory.
   if (typeof value === 'string') return { type: types.text, content: encodeText(value) }
   return { type: types.json, content: toJson(value) }
-}
-
-function messageJson(record: OutputRecord): string {
-  const { message, client, user, element } = record
-  const { encoding, json, error } = element ? { encoding: 'json', json: toJson(element.item) } : encodedPayload(record)
-  const { topic, qos, retain } = message
-  if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }
-  return (
-    `{"id":"${record.id()}","time":"${lastTime.text}","topic":${JSON.stringify(topic.shown)},"qos":${qos},"retain":${retain},` +
-    `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},` +
-    (error === undefined ? '' : `"error":${JSON.stringify(error)},`) +
-    `"encoding":"${encoding}","properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},` +
-    `${element ? `"key":${toJson(element.key)},` : ''}"payload":${json}}`
-  )
-}
-
-/** A payload that is JSON stays as it is written, so that large numbers keep their digits. */
-function encodedPayload(record: OutputRecord): { encoding: string; json: string; error?: string | undefined } {
-  if (record.decoded) return { encoding: 'json', json: toJson(record.decoded.value(record)) }
-  const payload = payloadOf(record)
-  let error: string | undefined
-  try {
-    const found = payload.json('json')
-    if (found?.fits) return { encoding: 'json', json: found.json }
-    // As JSON, it could make the receiver fail at each attempt.
-    if (found) error = 'the payload is JSON that is too large or too deep'
-  } catch (fault) {
-    if (!(fault instanceof RecordError)) throw fault
-    error = fault.message
-  }
-  const bytes = record.message.payload()
-  if (payload.text === undefined) return { encoding: 'base64', json: toJson(bytes), error }
-  const hasBom = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
-  return { encoding: 'text', json: toJson(hasBom ? kept(() => `\uFEFF${payload.text}`) : payload.text), error }
 }
 
 /** A receiver may drop a request whose id it knows. So a batch has the id of an earlier one only if it has the same messages. */
