@@ -1,6 +1,6 @@
 import type { Disk } from '../host.ts'
 import { restoreMarkerName } from '../platform/files/restore-marker.ts'
-import { format } from '../store/index/format.ts'
+import { format } from '../platform/files/store-format.ts'
 import { type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
 import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
 import { call, pause, type Procedure } from './procedure.ts'

@@ -2,7 +2,10 @@ import type { Lsn, Store } from '../store/port.ts'
 import type { TableName } from '../store/tables/names.ts'
 import type { Codec, LargeTable, Table } from '../store/tables/table.ts'
 
-/** The name identifies the table between nodes. A stored table also needs a number in `tableNumbers`. */
+/**
+ * The name identifies the table between nodes. A stored table also needs a number in `tableNumbers` and a new store format, because
+ * an older version cannot open a store with a table that it does not know.
+ */
 type TablePlace =
   { readonly isStored: true; readonly name: TableName } | { readonly isStored: false; readonly name: string }
 

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { godwit, startGodwit, temporary } from '../support/program.ts'
+import { format } from '../../src/platform/files/store-format.ts'
 
 // A broker refuses data directories that it must not use: it exits with 3, prints one line, and changes no file.
 
@@ -53,8 +54,9 @@ describe('start refuses a data directory', () => {
       ],
       [
         'of a newer version',
-        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: 11, more: 1 })),
-        (data) => `${data} was written by a newer version (format 11; this one reads up to 10); use that version`,
+        (data) => writeFileSync(join(data, 'store.json'), json({ ...identity, format: format + 1, more: 1 })),
+        (data) =>
+          `${data} was written by a newer version (format ${format + 1}; this one reads up to ${format}); use that version`,
       ],
       [
         'without its index',
@@ -93,7 +95,7 @@ describe('start refuses a data directory', () => {
 
   test('whose log belongs to another store', async () => {
     const data = await used()
-    writeFileSync(join(data, 'store.json'), json({ ...identity, format: 10 }))
+    writeFileSync(join(data, 'store.json'), json({ ...identity, format }))
     const message = `error: ${data}: a segment belongs to another store\n`
     expect(await refused(['start', ...listen, '--data', data])).toBe(message)
     expect(await refused(['store', 'verify', data])).toBe(message)

@@ -21,6 +21,7 @@ import { birth, data, encoded } from '../formats/sparkplug-payloads.ts'
 import { startBroker, temporaryFolder, type TestBrokerOptions } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { received, rule, send, Site, topicsOf } from '../publish/admission/site.ts'
+import { goldenPart } from '../store/golden/parts.ts'
 
 const formats = [{ filter: 'spBv1.0/#', format: sparkplugFormat }]
 const topicOf = (kind: string): string =>
@@ -170,7 +171,6 @@ test('the tree has decoded payloads only if payloads are asked for', async () =>
   expect(JSON.stringify(await search(false))).not.toMatch(/decode|birthNote/)
 })
 
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/sparkplug/births.test.ts
 describe('after a restart', () => {
   const golden = fileURLToPath(new URL('../store/golden/', import.meta.url))
   const stored: Step = [born[0], born[1], { qos: 1, messageId: 1 }]
@@ -202,13 +202,11 @@ describe('after a restart', () => {
     expect(await next(folder)).toContain('its birth is unknown')
   })
 
-  const made = process.env.MAKE_GOLDEN
-  if (made !== undefined)
-    test(`make ${made}`, async () => {
-      const folder = await storeWith(stored, first)
-      for (const part of ['store.json', 'log', 'index'])
-        cpSync(join(folder, part), join(golden, made, 'sparkplug', part), { recursive: true })
-    })
+  goldenPart('state', async (to) => {
+    const folder = await storeWith(stored, first)
+    for (const part of ['store.json', 'log', 'index'])
+      cpSync(join(folder, part), join(to, 'sparkplug', part), { recursive: true })
+  })
 
   test.each(readdirSync(golden).filter((name) => existsSync(join(golden, name, 'sparkplug'))))('%s', async (name) => {
     const folder = temporaryFolder()

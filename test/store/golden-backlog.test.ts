@@ -8,15 +8,14 @@ import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { saveFolder } from './golden/folders.ts'
 import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores of three nodes. The cut-off node c has messages for a former filter of an output, and for a session that was merged into one on b.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-backlog.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const outputsOf = (filter: string) => new SimulatedOutputs([bufferDefinition('far', { filters: [filter], node: 'b' })])
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makeBacklog(join(here, made, 'backlog')))
+goldenPart('state', (to) => makeBacklog(join(to, 'backlog')))
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'backlog'))))('%s', (name) => {
   const outputs = outputsOf('new')

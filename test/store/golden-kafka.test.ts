@@ -12,9 +12,9 @@ import { encodeBatch, fetched, produced } from '../kafka/support/record-batches.
 import { saveFolder } from './golden/folders.ts'
 import { sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, startAll } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores of three nodes with a partitioned stream, and the state of Kafka clients.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-kafka.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const nodes = ['a', 'b', 'c']
@@ -26,28 +26,25 @@ const commit = { index: 1, offset: 1, metadata: 'note' }
 const clientOn = (cluster: TestCluster, node: string) =>
   new KafkaTestClient(kafkaOf(cluster.machine(node).broker), (isDone) => cluster.until(isDone))
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined)
-  test(`make ${made}`, () => {
-    const cluster = new TestCluster(nodes, { keeps: sizes, joinsAll: true, withBroker: kafkaOf })
-    cluster.run(3000)
-    const { process, broker } = cluster.machine('a')
-    const definition = { ...streamDefaults, filter: 't', partitions: 2, node: 'a' }
-    process.enter(() => broker.destinations.declare('$stream/s', definition, 'api'))
-    cluster.run(5000)
-    expect(produced(clientOn(cluster, 'a'), batch, 's', 1).errorCode).toBe(0)
-    const topics = [{ name: 's', partitions: [commit] }]
-    clientOn(cluster, coordinator).call(offsetCommit, { group: 'g', generation: -1, topics })
-    const member = cluster.client('b', 'member')
-    cluster.subscribe(member, '$share/m/$stream/s')
-    member.disconnect()
-    cluster.run(3000)
-    cluster.crash('a')
-    cluster.run(8000)
-    cluster.publish(cluster.client('b', 'p'), 't', ['waiting'])
-    for (const name of nodes)
-      saveFolder(cluster.machine(name).disk, name.charCodeAt(0), join(here, made, 'kafka', name))
-  })
+goldenPart('state', (to) => {
+  const cluster = new TestCluster(nodes, { keeps: sizes, joinsAll: true, withBroker: kafkaOf })
+  cluster.run(3000)
+  const { process, broker } = cluster.machine('a')
+  const definition = { ...streamDefaults, filter: 't', partitions: 2, node: 'a' }
+  process.enter(() => broker.destinations.declare('$stream/s', definition, 'api'))
+  cluster.run(5000)
+  expect(produced(clientOn(cluster, 'a'), batch, 's', 1).errorCode).toBe(0)
+  const topics = [{ name: 's', partitions: [commit] }]
+  clientOn(cluster, coordinator).call(offsetCommit, { group: 'g', generation: -1, topics })
+  const member = cluster.client('b', 'member')
+  cluster.subscribe(member, '$share/m/$stream/s')
+  member.disconnect()
+  cluster.run(3000)
+  cluster.crash('a')
+  cluster.run(8000)
+  cluster.publish(cluster.client('b', 'p'), 't', ['waiting'])
+  for (const name of nodes) saveFolder(cluster.machine(name).disk, name.charCodeAt(0), join(to, 'kafka', name))
+})
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'kafka'))))('%s', (name) => {
   const cluster = machinesOf(nodeFolders(join(here, name, 'kafka')), { withBroker: kafkaOf })

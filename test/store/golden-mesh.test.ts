@@ -4,9 +4,9 @@ import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // A store with the id of a message that a bridge has brought.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-mesh.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 /** The checksum is that of the topic `a` and the payload `x`. */
@@ -25,14 +25,12 @@ async function bring(data: string, numbers: readonly number[]) {
   return { broker, first: await subscriber.expect('publish') }
 }
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined)
-  test(`make ${made}`, async () => {
-    const data = temporaryFolder()
-    await (await bring(data, [1])).broker.node.close()
-    for (const part of ['store.json', 'log', 'index'])
-      cpSync(join(data, part), join(here, made, 'mesh', part), { recursive: true })
-  })
+goldenPart('state', async (to) => {
+  const data = temporaryFolder()
+  await (await bring(data, [1])).broker.node.close()
+  for (const part of ['store.json', 'log', 'index'])
+    cpSync(join(data, part), join(to, 'mesh', part), { recursive: true })
+})
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'mesh'))))('%s', async (name) => {
   const data = temporaryFolder()

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
-import { format } from '../../src/store/index/format.ts'
+import { format } from '../../src/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
 import { ownerOf } from '../../src/store/quotas.ts'
 import { tableNames, tableNumbers } from '../../src/store/tables/names.ts'
@@ -14,9 +14,9 @@ import { temporaryFolder } from '../support/broker.ts'
 import { saveFolder } from './golden/folders.ts'
 import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores of three nodes that were killed during a partition, with the state that format 7 has added.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-partition.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const output = bufferDefinition('far', { filters: ['out/#'], node: 'c' })
@@ -29,8 +29,7 @@ const stored = {
 }
 const shelves = ['a', 'b', 'c', 'd']
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makePartition(join(here, made, 'partition')))
+goldenPart('state', (to) => makePartition(join(to, 'partition')))
 
 test('new stores have the same content as the stored ones', () => {
   const folder = temporaryFolder()
@@ -54,7 +53,8 @@ test('the stores of the current format have a row in each table from format 7 on
     for (const { disk, name } of machinesOf(nodeFolders(join(golden, folder))).machines.values())
       for (const [table, { size }] of readStore({ disk, storeId: name.charCodeAt(0) }).tables)
         if (size > 0) used.add(table)
-  expect(tableNames.filter((name) => tableNumbers[name] >= 100 && !used.has(name))).toEqual([])
+  const empty = tableNames.filter((name) => tableNumbers[name] >= 100 && !used.has(name))
+  expect(empty, 'write a row in makePartition, and make the golden stores of the new format again').toEqual([])
 })
 
 function makePartition(to: string): void {

@@ -20,15 +20,14 @@ import {
   subscribeFromStart,
   writtenMs,
 } from './golden/make-queues.ts'
+import { goldenPart } from './golden/parts.ts'
 
-// Data directorys with queues, streams, delayed messages, dead letters, message ids and transactions, in all released layouts.
-// To add a new layout: MAKE_GOLDEN=queues-2 npx vitest run test/store/golden-queues.test.ts
+// Data directories with queues, streams, delayed messages, dead letters, message ids and transactions.
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const hourMs = 3_600_000
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makeQueues(join(here, made)))
+goldenPart('queues', makeQueues)
 
 test('a new store has the same content as the stored ones', async () => {
   const data = temporaryFolder()

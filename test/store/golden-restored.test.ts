@@ -9,9 +9,9 @@ import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { saveFolder } from './golden/folders.ts'
 import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores of three nodes, one of which was restored from a backup. A session has read its stream up to the gap.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-restored.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 
@@ -23,26 +23,24 @@ function declare(cluster: TestCluster, name: string): void {
   cluster.run(5000)
 }
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined)
-  test(`make ${made}`, () => {
-    const cluster = new TestCluster(['a', 'b', 'c'], { keeps: sizes, joinsAll: true })
-    cluster.run(3000)
-    declare(cluster, 's')
-    const reader = cluster.client('b', 'reader', persistent)
-    cluster.subscribe(reader, '$stream/s')
-    cluster.publish(cluster.client('c', 'p'), 't', ['before'])
-    cluster.run(1000)
-    reader.disconnect()
-    cluster.run(3000)
-    cluster.machine('a').backUp()()
-    cluster.restart('a')
-    cluster.run(8000)
-    cluster.publish(cluster.client('c', 'p'), 't', ['after'])
-    cluster.run(3000)
-    for (const { name, disk } of cluster.machines.values())
-      saveFolder(disk, name.charCodeAt(0), join(here, made, 'restored', name))
-  })
+goldenPart('state', (to) => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { keeps: sizes, joinsAll: true })
+  cluster.run(3000)
+  declare(cluster, 's')
+  const reader = cluster.client('b', 'reader', persistent)
+  cluster.subscribe(reader, '$stream/s')
+  cluster.publish(cluster.client('c', 'p'), 't', ['before'])
+  cluster.run(1000)
+  reader.disconnect()
+  cluster.run(3000)
+  cluster.machine('a').backUp()()
+  cluster.restart('a')
+  cluster.run(8000)
+  cluster.publish(cluster.client('c', 'p'), 't', ['after'])
+  cluster.run(3000)
+  for (const { name, disk } of cluster.machines.values())
+    saveFolder(disk, name.charCodeAt(0), join(to, 'restored', name))
+})
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'restored'))))('%s', (name) => {
   const cluster = machinesOf(nodeFolders(join(here, name, 'restored')))

@@ -12,9 +12,9 @@ import { temporaryFolder } from '../support/broker.ts'
 import { loadFolder, saveFolder } from './golden/folders.ts'
 import { persistent, sizes } from './golden/make-state.ts'
 import { hourMs, machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores with rows that only rare events write.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-rows.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const bridge = { ...both(), urls: ['there', 'spare'], sessionExpirySeconds: 86_400 }
@@ -22,11 +22,8 @@ const plainBridge = { ...bridge, ...both(2), protocol: '3.1.1', bridgeFlag: fals
 const ann = { ...persistent, username: 'ann' }
 const copyTo = (topic: string) => partsOf({ outputs: { b: { filter: 'a', to: 'topic', topic, retain: true } } })
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined)
-  test.each([makeBridge, makePlainBridge, makeWithdrawnClaim, makeDeletion, makeAbsences])(`make ${made}: %#`, (make) =>
-    make(join(here, made, 'rows')),
-  )
+for (const make of [makeBridge, makePlainBridge, makeWithdrawnClaim, makeDeletion, makeAbsences])
+  goldenPart('state', (to) => make(join(to, 'rows')))
 
 describe.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'rows'))))('%s', (name) => {
   const golden = join(here, name, 'rows')

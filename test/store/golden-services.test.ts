@@ -13,10 +13,11 @@ import { eventually, scriptedRemote } from '../bridges/kit.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { connectPacket, RawClient } from '../support/raw.ts'
 import { formatOfFolder } from './golden/folders.ts'
+import { goldenPart, readExpected, saveExpected } from './golden/parts.ts'
+import { format } from '../../src/platform/files/store-format.ts'
 
 // Stores with the state that needs a whole node: a bridge, the mark of another broker's bridge, an output to a topic, presence, and
 // stored users, rules and bans. Release 5f7f5628 has written state-6/services.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-services.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const never = 0xffff_ffff
@@ -24,28 +25,22 @@ const persistent = { clean: false, properties: { sessionExpiryInterval: never } 
 const numbering = { properties: { userProperties: { 'producer-offset': '1' } } }
 const incoming = { cmd: 'publish', topic: 'down/a', qos: 2, retain: false, dup: false } as const
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makeServices(join(here, made, 'services')))
+goldenPart('state', async (to) => {
+  const clientId = await makeServices(join(to, 'services'))
+  saveExpected(join(to, '..', `expected-${format}`), 'bridge-client-id', clientId)
+})
 
 test('a new store has the same content as the stored ones', async () => {
   const folder = temporaryFolder()
-  await makeServices(folder)
-  await expectServices(folder, true)
+  const clientId = await makeServices(folder)
+  expect(await expectServices(folder, true)).toBe(clientId)
 })
 
 test.each(readdirSync(here).filter((name) => existsSync(join(here, name, 'services'))))('%s', async (name) => {
   const clientId = await expectServices(join(here, name, 'services'), formatOfFolder(name) >= 7)
-  expect([name, clientId]).toEqual([name, bridgeClientIds[name]])
+  // The remote broker knows the session of the bridge by this id.
+  expect(clientId).toBe(readExpected(formatOfFolder(name), 'bridge-client-id'))
 })
-
-/** With which the remote broker knows the session of the bridge. */
-const bridgeClientIds: Record<string, string> = {
-  'state-6': 'godwit-cloud-ce200d07d9c4',
-  'state-7': 'godwit-cloud-fdcfe6ffa79f',
-  'state-8': 'godwit-cloud-167850a8124f',
-  'state-9': 'godwit-cloud-93f01f3b4165',
-  'state-10': 'godwit-cloud-f28e8c0b0981',
-}
 
 async function startSite(data: string, filters: readonly string[], hooks: Hooks = {}, fileUser = 'filed') {
   const remote = await scriptedRemote()
@@ -82,8 +77,8 @@ async function startSite(data: string, filters: readonly string[], hooks: Hooks 
   }
 }
 
-/** Writes a store as a kill leaves it. */
-async function makeServices(to: string): Promise<void> {
+/** Writes a store as a kill leaves it. @returns the client id of the bridge, which is random */
+async function makeServices(to: string): Promise<string> {
   const data = temporaryFolder()
   const filters = ['down/#', 'removed/#']
   const { site, run, connect: logIn } = await startSite(data, filters)
@@ -117,6 +112,7 @@ async function makeServices(to: string): Promise<void> {
   await publish(online, 'up/a', 'not confirmed')
   await eventually(() => remote.of('publish')).toHaveLength(1)
   for (const part of ['store.json', 'log', 'index']) cpSync(join(data, part), join(to, part), { recursive: true })
+  return remote.of('connect')[0]!.clientId
 }
 
 /** @returns the client id of the bridge */

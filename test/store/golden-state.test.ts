@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
-import { format } from '../../src/store/index/format.ts'
+import { format } from '../../src/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
 import { PersistenceSimulation } from '../aedes/simulation.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -23,14 +23,13 @@ import {
   received,
   startAll,
 } from './golden/whole-state.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Stores with every kind of state, in each format from 4 on. Release b4cd3568 has written state-4.
-// To add a new format: MAKE_GOLDEN=state-11 npx vitest run test/store/golden-state.test.ts
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makeState(join(here, made)))
+goldenPart('state', makeState)
 
 test('new stores have the same content as the stored ones', async () => {
   const golden = temporaryFolder()

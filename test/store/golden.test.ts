@@ -13,22 +13,21 @@ import { nodeHost } from '../../src/platform/host.ts'
 import { unpackGrant } from '../../src/routing/delivery.ts'
 import { type DiskStore, openDiskStore } from '../../src/store/disk-store.ts'
 import { Entry, type RecoveredSession } from '../../src/store/port.ts'
-import { format } from '../../src/store/index/format.ts'
+import { format } from '../../src/platform/files/store-format.ts'
 import { type Golden, type GoldenMessage, goldenOf, type GoldenSession, makeGolden } from './golden/make.ts'
 import { silent } from './model.ts'
 import { aliveIn } from './queue-entries.ts'
 import { unpacked } from './unpacked.ts'
+import { goldenPart } from './golden/parts.ts'
 
 // Data directories of all released formats, with the same content. All later versions must be able to read them.
-// To add a new format: MAKE_GOLDEN=format-11 npx vitest run test/store/golden.test.ts. This must not change the existing ones.
 
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const segmentBytes = 4096
 const scratch = mkdtempSync(join(tmpdir(), 'godwit-golden-'))
 afterAll(() => rmSync(scratch, { recursive: true }))
 
-const made = process.env.MAKE_GOLDEN
-if (made !== undefined) test(`make ${made}`, () => makeGolden(join(scratch, 'work'), join(here, made)))
+goldenPart('format', (to) => makeGolden(join(scratch, 'work'), to))
 
 test('a new store has the same content as the stored one', async () => {
   const directory = join(scratch, 'today')

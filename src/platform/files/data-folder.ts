@@ -8,11 +8,9 @@ import { NodeDisk } from './node-disk.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { restoreMarkerName } from './restore-marker.ts'
 import { readOnlyCause } from './read-only.ts'
+import { format as currentFormat } from './store-format.ts'
 import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
 import { openLmdbIndex } from '../../older-formats/lmdb/folder.ts'
-
-/** The format of the folder that this version writes, and the newest that it reads: see `format` of the store's index. */
-const dataFormat = 10
 
 /** Content of `store.json`. */
 export interface FolderIdentity {
@@ -94,7 +92,7 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
     const lmdb = found && (await openLmdbIndex(root, found.format))
     const storeId = found?.id ?? randomBytes(4).readUInt32LE()
     // Before anything else, so that an older version refuses the new format.
-    if (found === undefined || found.format < dataFormat) writeIdentity(root, storeId)
+    if (found === undefined || found.format < currentFormat) writeIdentity(root, storeId)
     return {
       disk: new NodeDisk(root),
       lmdb,
@@ -104,7 +102,7 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
         const { ino, birthtimeNs } = statSync(join(root, 'log'), { bigint: true })
         return `${ino} ${birthtimeNs}`
       },
-      olderFormat: found && found.format < dataFormat ? found.format : undefined,
+      olderFormat: found && found.format < currentFormat ? found.format : undefined,
       refusal: (fault) => (fault instanceof DamagedIndexError ? damaged(root, fault) : fault),
       close: () => Promise.resolve(lock.release()),
     }
@@ -145,10 +143,10 @@ export function identityOf(root: string): FolderIdentity | undefined {
 function parseIdentity(root: string, text: string): FolderIdentity {
   const { store, format, id } = Object(parseJson(text)) as Record<string, unknown>
   // Checked first, because a newer version may have changed the other fields.
-  if (store === 'godwit' && typeof format === 'number' && format > dataFormat)
+  if (store === 'godwit' && typeof format === 'number' && format > currentFormat)
     throw new DataFolderError(
       'newer',
-      `${root} was written by a newer version (format ${format}; this one reads up to ${dataFormat}); use that version`,
+      `${root} was written by a newer version (format ${format}; this one reads up to ${currentFormat}); use that version`,
     )
   const known = store === 'godwit' && typeof format === 'number' && format >= 1 && format === Math.floor(format)
   if (!known || typeof id !== 'number' || id !== id >>> 0)
@@ -161,7 +159,7 @@ function parseIdentity(root: string, text: string): FolderIdentity {
 
 /** Atomic and durable. */
 export function writeIdentity(root: string, id: number): void {
-  writeAtomically(join(root, identityName), `${JSON.stringify({ store: 'godwit', format: dataFormat, id })}\n`, true)
+  writeAtomically(join(root, identityName), `${JSON.stringify({ store: 'godwit', format: currentFormat, id })}\n`, true)
   sync(root)
 }
 

@@ -1,6 +1,7 @@
 import type { Log } from '../../host.ts'
 import { MqttError } from '../../message/reason.ts'
-import { format, IndexRecord, type Meta, readMeta, readEntries, readQueue, readSession } from '../index/format.ts'
+import { format } from '../../platform/files/store-format.ts'
+import { IndexRecord, type Meta, readMeta, readEntries, readQueue, readSession } from '../index/format.ts'
 import type { WalVisitor } from '../wal/wal.ts'
 import { LogLosses } from './loss.ts'
 import { MessageReader } from '../records/message.ts'

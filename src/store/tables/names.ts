@@ -1,4 +1,4 @@
-/** All tables of the store, with the numbers that stand for them on disk. A number is never reused. */
+/** All tables of the store, with their numbers on disk. A number is never reused, and a new table needs a new store format. */
 export const tableNumbers = {
   /** Definitions of queues and streams. */
   destinations: 1,

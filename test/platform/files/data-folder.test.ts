@@ -18,6 +18,7 @@ import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { DataFolderError, openDataFolder } from '../../../src/platform/files/data-folder.ts'
 import { FolderLock, LockedError } from '../../../src/platform/files/folder-lock.ts'
+import { format } from '../../../src/platform/files/store-format.ts'
 
 const golden = fileURLToPath(new URL('../../store/golden/format-3', import.meta.url))
 let folder: string
@@ -94,7 +95,7 @@ describe('a data directory', () => {
     ['somebody’s files', { 'notes.txt': 'mine' }, 'foreign'],
     ['somebody’s hidden file', { '.profile': '' }, 'foreign'],
     ['a log without an identity', { 'log/0000000004000000.seg': '' }, 'foreign'],
-    ['a newer format', { 'store.json': JSON.stringify({ ...ours, format: 11, id: 'another kind' }) }, 'newer'],
+    ['a newer format', { 'store.json': JSON.stringify({ ...ours, format: format + 1, id: 'another kind' }) }, 'newer'],
     ['a format that never was', { 'store.json': JSON.stringify({ ...ours, format: 0 }) }, 'damaged'],
     ['an empty identity', { 'store.json': '' }, 'damaged'],
     ['half an identity', { 'store.json': '{"store":"godwit","fo' }, 'damaged'],
@@ -114,12 +115,12 @@ describe('a data directory', () => {
     expect(names().sort()).toEqual(before)
   })
 
-  test('of format 3 reports its index until that is removed, and then has format 10', async () => {
+  test('of format 3 reports its index until that is removed, and then has the current format', async () => {
     cpSync(golden, data, { recursive: true })
     const opened = await openDataFolder(data, false)
     expect([...opened.lmdb!].length).toBeGreaterThan(10)
     await opened.close()
-    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format: 10 })
+    expect(JSON.parse(readFileSync(join(data, 'store.json'), 'utf8'))).toMatchObject({ format })
     rmSync(join(data, 'index'), { recursive: true })
     const again = await openDataFolder(data, false)
     expect(again.lmdb).toBeUndefined()

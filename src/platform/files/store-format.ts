@@ -1,0 +1,16 @@
+/**
+ * The format of the data directory, its index and the records of its log that this version writes. After raising it, run
+ * `npm run golden`. This version also reads the older formats:
+ *
+ *   1   the index is in LMDB
+ *   2   retained messages may have a stamp, and an empty one records that its topic was cleared
+ *   3   times are those of `StoreTime`, and the log records changes of the wall clock
+ *   4   segments of the log may have any size, and the index has its own files
+ *   5   tables; recipients may have an arrival time and an annotation
+ *   6   buffers of outputs; messages may have a sender note; sessions may name a listener
+ *   7   sessions and stored publishers may have an account, and retained messages an owner; the tables from 100 on
+ *   8   partitions, and the records, producers and commits of Kafka clients; the tables from 130 on
+ *   9   known devices; the tables from 150 on
+ *   10  the origin of a message has tagged fields, also in the segments of streams and in dead letters
+ */
+export const format = 10
